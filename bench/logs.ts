@@ -11,7 +11,7 @@ import { must, programs, run } from "../cluster-tests/lib/command.ts";
 import { LoneNode } from "../cluster-tests/lib/lone-node.ts";
 import { PingWatch } from "../cluster-tests/lib/ping-watch.ts";
 import { createRandom } from "../sim/random.ts";
-import type { LoggedTask } from "../src/logs/model/task-log.ts";
+import type { LoggedTask } from "../src/features/logs/model/task-log.ts";
 
 const [taskCount, filesPerTask, fileBytes] = [5, 10, 20_000_000];
 const rounds = Number(parseArgs({ options: { rounds: { type: "string" } } }).values.rounds ?? 3);

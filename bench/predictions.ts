@@ -4,6 +4,7 @@
  */
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { predict } from "../src/daemon/common/predictions.ts";
+import { computePlan } from "../src/features/stacks/control/plan.ts";
 import { errorMessage } from "../src/lib/errors.ts";
 import { runToCompletion, type Steps } from "../src/lib/steps.ts";
 import { runInSlices } from "../src/lib/time-slices.ts";
@@ -23,7 +24,6 @@ import {
 import { currentLevel } from "../src/model/feature-level.ts";
 import type { ServiceSpec } from "../src/model/service.ts";
 import { instant } from "../src/model/testing/rows.ts";
-import { computePlan } from "../src/stacks/control/plan.ts";
 import { insertRow } from "../src/store/actions.ts";
 import { createStore } from "../src/store/store.ts";
 import type { View } from "../src/store/types.ts";

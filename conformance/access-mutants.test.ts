@@ -4,14 +4,14 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { applyChange, type Change, findStaleReason } from "../sim/mutants/change.ts";
-import type { checkService } from "../src/access/control/check.ts";
+import type { checkService } from "../src/features/access/control/check.ts";
 import {
   ana,
   createSwarmView,
   forbiddenSpecs,
-} from "../src/access/control/testing/forbidden-specs.ts";
+} from "../src/features/access/control/testing/forbidden-specs.ts";
 
-const source = resolve("src/access/control");
+const source = resolve("src/features/access/control");
 const skip = (find: string): Change => ({ find, replace: `if (false) ${find}` });
 const free = (field: string, rest: string): Change => ({
   find: `${field}: ${rest}`,

@@ -36,7 +36,7 @@ const seldom = { undici: "undici.cjs", "@peculiar/x509": "x509.cjs", yaml: "yaml
  * The daemon's bundle has a file for each of these directories, with those of its imports that no earlier file has. V8 needs
  * 8 MB to parse all of it at once, and the C library does not return that memory.
  */
-const daemonParts = ["node_modules", "src/io", "src/manager", "src/engine", "src/image", "src/volumes", "src/api", "src/access"];
+const daemonParts = ["node_modules", "src/io", "src/manager", "src/engine", "src/image", "src/features/volumes", "src/api", "src/features/access"];
 /** Packages that Fastify requires for tests and for schemas of routes, which there are none of: left out. */
 const unused = ["light-my-request", "@fastify/ajv-compiler", "@fastify/fast-json-stringify-compiler"];
 const loadedLate = "const loadedLate = (id) => new Proxy({}, { get: (_, name) => require(id)[name] });\n";
@@ -99,12 +99,12 @@ export async function bundleDaemon(lib) {
       parts: daemonParts,
       modules: (id) => id in seldom,
     })),
-    ...(await bundle("src/stacks/backend/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
+    ...(await bundle("src/features/stacks/backend/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
       external: ["yaml"],
       modules: (id) => id in seldom,
     })),
     ...(await bundle("src/daemon/adapters/disk-usage/disk-usage-thread.ts", join(lib, "disk-usage-thread.cjs"))),
-    ...(await bundle("src/logs/node/scan/log-scan-thread.ts", join(lib, "log-scan-thread.cjs"))),
+    ...(await bundle("src/features/logs/node/scan/log-scan-thread.ts", join(lib, "log-scan-thread.cjs"))),
   ];
   for (const [id, file] of Object.entries(seldom)) packages.push(...(await bundle(id, join(lib, file), { isCompact: true })));
   return packages;

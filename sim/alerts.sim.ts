@@ -4,7 +4,7 @@ import { Operator } from "../soak/operator.ts";
 import { runOnSimulatedSite } from "../soak/simulator/episode.ts";
 import type { Site } from "../soak/site.ts";
 import { images } from "../soak/stack-file.ts";
-import type { AlertList } from "../src/alerts/model/status.ts";
+import type { AlertList } from "../src/features/alerts/model/status.ts";
 
 const minuteMs = 60_000;
 

@@ -1,8 +1,8 @@
 // Verifies that a distant node gets a longer timeout by itself, and that a node behind NAT keeps its
 // tasks when its public address changes. The swarm has three managers and two workers.
 import { describe, expect, test } from "vitest";
-import { distantManagerWarnings } from "../src/distance/control/warnings.ts";
-import { extraTimeoutMs } from "../src/distance/model/round-trip.ts";
+import { distantManagerWarnings } from "../src/features/distance/control/warnings.ts";
+import { extraTimeoutMs } from "../src/features/distance/model/round-trip.ts";
 import { present } from "../src/lib/assert.ts";
 import { createService } from "../src/manager/control/services.ts";
 import { testServiceSpec } from "../src/manager/testing/rows.ts";

@@ -1,10 +1,10 @@
 // Puts a CPU load on an autoscaled service in a simulated swarm, and follows its count through elections.
 import { expect, test } from "vitest";
+import { getReplicas } from "../src/features/scaling/model/count.ts";
 import { present } from "../src/lib/assert.ts";
 import { nsPerMs } from "../src/lib/clock.ts";
 import { createService } from "../src/manager/control/services.ts";
 import { testServiceSpec } from "../src/manager/testing/rows.ts";
-import { getReplicas } from "../src/scaling/model/count.ts";
 import { Cluster } from "./cluster.ts";
 import { generateMix } from "./fault-mix.ts";
 import { createRandom } from "./random.ts";

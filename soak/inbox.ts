@@ -1,5 +1,5 @@
 /** The messages that the webhooks of a swarm have received. */
-import type { MessageEntry } from "../src/alerts/model/alert.ts";
+import type { MessageEntry } from "../src/features/alerts/model/alert.ts";
 
 export interface ReceivedEntry extends MessageEntry {
   /** The path of the receiver, without its slash. */

@@ -57,10 +57,14 @@ interface Row {
   readonly allowed: readonly string[];
 }
 
-const files = readdirSync("src", { recursive: true, encoding: "utf8" }).filter(
-  (file) => file.endsWith(".ts") && !/\.(test|bench)\.ts$|\/testing\//.test(file),
+const shorten = (path: string) => path.replace(/^(features|tools)\//, "");
+const paths = new Map(
+  readdirSync("src", { recursive: true, encoding: "utf8" })
+    .filter((file) => file.endsWith(".ts") && !/\.(test|bench)\.ts$|\/testing\//.test(file))
+    .map((path) => [shorten(path), path]),
 );
-const read = (file: string) => readFileSync(join("src", file), "utf8");
+const files = [...paths.keys()];
+const read = (file: string) => readFileSync(join("src", paths.get(file) ?? ""), "utf8");
 const topDirectory = (file: string) => file.split("/")[0] ?? "";
 const isAdapter = (file: string) => file.includes("/adapters/");
 const isPure = (file: string) =>
@@ -113,7 +117,7 @@ function readImports(file: string): { local: string[]; packages: string[] } {
   return {
     local: targets
       .filter((target) => target.startsWith(".") && !target.endsWith(".json"))
-      .map((target) => join(dirname(file), target)),
+      .map((target) => shorten(join(dirname(paths.get(file) ?? ""), target))),
     packages: targets.filter((target) => !target.startsWith(".")),
   };
 }

@@ -45,7 +45,7 @@ test("no code is deferred or hidden from the compiler and the linter", () => {
 test("the daemon and the CLI run programs through execute(), which enforces a deadline", () => {
   // These stream data to a process, give it the terminal, or keep it running.
   const exempt =
-    /\.test\.ts:|\/testing\/|^src\/(io\/programs|volumes\/(node|backup)\/adapters|docker-import|machine)\/|\/(file-helpers|readiness|core-supervisor|splice|registry-auth|machine-package|ssh-agent)\.ts:/;
+    /\.test\.ts:|\/testing\/|^src\/(io\/programs|features\/volumes\/(node|backup)\/adapters|tools\/(docker-import|machine))\/|\/(file-helpers|readiness|core-supervisor|splice|registry-auth|machine-package|ssh-agent)\.ts:/;
   const imports = findLines(/"node:child_process"/).filter((line) => line.startsWith("src/"));
   expect(imports.filter((line) => !exempt.test(line))).toEqual([]);
 });
@@ -53,14 +53,16 @@ test("the daemon and the CLI run programs through execute(), which enforces a de
 test("lines of data are read with onLines(), which splits only at line feeds", () => {
   // These read a terminal, or QEMU's replies in ASCII.
   const exempt =
-    /\.test\.ts:|\/testing\/|^src\/cli\/(confirm|read-secret)\.ts:|^src\/machine\/qemu\//;
+    /\.test\.ts:|\/testing\/|^src\/cli\/(confirm|read-secret)\.ts:|^src\/tools\/machine\/qemu\//;
   const uses = findLines(/"node:readline|\.readLines\(/).filter((line) => line.startsWith("src/"));
   expect(uses.filter((line) => !exempt.test(line))).toEqual([]);
 });
 
 test("the daemon creates directories with makeDirectories(), which reports a full disk", () => {
   const calls = findLines(/\bmkdir\(.*recursive: true/).filter((line) => line.startsWith("src/"));
-  expect(calls.filter((line) => !/\.test\.ts:|\/testing\/|^src\/machine\//.test(line))).toEqual([]);
+  expect(
+    calls.filter((line) => !/\.test\.ts:|\/testing\/|^src\/tools\/machine\//.test(line)),
+  ).toEqual([]);
 });
 
 test("fields are written out instead of being spread from an object literal", () => {

@@ -12,8 +12,8 @@ const handlesUserPaths =
 /** The functions that such files call directly, on Shoal's own files or after `requireResponsive`. */
 const reviewed: Readonly<Record<string, string>> = {
   "image/builder/steps/copy-step.ts": "chmod chown lstat mkdir",
-  "volumes/backup/adapters/capture.ts": "mkdir writeFile",
-  "volumes/backup/adapters/restic.ts": "mkdir",
+  "features/volumes/backup/adapters/capture.ts": "mkdir writeFile",
+  "features/volumes/backup/adapters/restic.ts": "mkdir",
   "engine/adapters/containers/container-root.ts": "mkdir mkdtemp readdir rm symlink",
   "engine/adapters/containers/files.ts": "stat",
   "engine/adapters/containers/volume-fill.ts": "mkdir mkdtemp symlink",
@@ -21,8 +21,8 @@ const reviewed: Readonly<Record<string, string>> = {
   "io/files/mount.ts": "readFile realpath",
   "engine/adapters/host/facts.ts": "existsSync readFileSync readdir readFile",
   "engine/adapters/plugins/plugin-transport.ts": "existsSync readdir readFile stat",
-  "volumes/node/adapters/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
-  "volumes/node/adapters/local-volumes.ts": "rename rmdir",
+  "features/volumes/node/adapters/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
+  "features/volumes/node/adapters/local-volumes.ts": "rename rmdir",
 };
 
 const sources = readdirSync("src", { recursive: true, encoding: "utf8" })

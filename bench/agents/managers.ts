@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kill, pidsOf } from "../../cluster-tests/lib/kill.ts";
 import { type ApiNode, Swarm } from "../../cluster-tests/lib/swarm.ts";
-import { processCpuSeconds } from "../../src/machine/netns/boot.ts";
+import { processCpuSeconds } from "../../src/tools/machine/netns/boot.ts";
 
 const answerMsMax = 30_000;
 /**

@@ -11,7 +11,7 @@ import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { runMain } from "../../cluster-tests/lib/run-main.ts";
-import { findTroubles } from "../../src/alerts/detection/find-troubles.ts";
+import { findTroubles } from "../../src/features/alerts/detection/find-troubles.ts";
 import { findImageNeeds } from "../../src/image/collection/image-needs.ts";
 import { systemClock as clock } from "../../src/io/host/system-clock.ts";
 import { present } from "../../src/lib/assert.ts";

@@ -9,7 +9,7 @@ import { request } from "node:https";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import type { AuditEntry } from "../../src/access/model/audit.ts";
+import type { AuditEntry } from "../../src/features/access/model/audit.ts";
 import { certificateAuthority, createNodeKey } from "../../src/io/cluster/certificates.ts";
 import type { InstantMs } from "../../src/lib/clock.ts";
 import { Browser } from "../lib/browser.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { Webhook } from "standardwebhooks";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Inbox } from "../../soak/inbox.ts";
-import type { AlertList } from "../../src/alerts/model/status.ts";
+import type { AlertList } from "../../src/features/alerts/model/status.ts";
 import { isLong, must, programs, until } from "../lib/command.ts";
 import {
   findHostAddress,

@@ -12,7 +12,7 @@ import { join } from "node:path";
 import * as tls from "node:tls";
 import bcrypt from "bcryptjs";
 import { expect, test } from "vitest";
-import { healthPath } from "../../src/http/model/proxy.ts";
+import { healthPath } from "../../src/features/http/model/proxy.ts";
 import { isLong, must, run, until } from "../lib/command.ts";
 import { HttpSites, requestHttp2 } from "../lib/http-site.ts";
 import { kill, pidsOf } from "../lib/kill.ts";

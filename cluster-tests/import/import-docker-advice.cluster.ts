@@ -13,7 +13,7 @@ import { hasDockerd } from "../lib/dockerd.ts";
 import { busyboxTar } from "../lib/swarm.ts";
 
 test("each shoal command that a message names exists", async () => {
-  const directory = join(checkout, "src/docker-import");
+  const directory = join(checkout, "src/tools/docker-import");
   const sources = readdirSync(directory, { recursive: true, encoding: "utf8" })
     .filter((name) => /(?<!\.test)\.ts$/.test(name))
     .map((name) => readFileSync(join(directory, name), "utf8"));

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { copyFile, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { freePort } from "../../src/dashboard/testing/serve.ts";
-import { debianSuite } from "../../src/machine/qemu/image-scripts.ts";
+import { debianSuite } from "../../src/tools/machine/qemu/image-scripts.ts";
 import { must, until } from "./command.ts";
 
 /** The timeout for one step on a busy host. */

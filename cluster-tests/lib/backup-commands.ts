@@ -1,6 +1,6 @@
 /** Helpers for the tests of volume backups. */
 import { join } from "node:path";
-import type { ManagedVolumeJson } from "../../src/volumes/model/volume-types.ts";
+import type { ManagedVolumeJson } from "../../src/features/volumes/model/volume-types.ts";
 import { type Outcome, programs, run } from "./command.ts";
 import type { Swarm } from "./swarm.ts";
 

@@ -7,7 +7,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { readBody, send } from "../../src/docker-import/node/engine-socket.ts";
+import { readBody, send } from "../../src/tools/docker-import/node/engine-socket.ts";
 import { must, type Outcome, programs, until } from "./command.ts";
 import { getDockerd } from "./dockerd.ts";
 import { LoneNode } from "./lone-node.ts";

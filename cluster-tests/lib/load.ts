@@ -3,7 +3,7 @@
  * counts the responses.
  */
 import { spawn } from "node:child_process";
-import { netnsFile } from "../../src/machine/netns/network.ts";
+import { netnsFile } from "../../src/tools/machine/netns/network.ts";
 
 export interface LoadReport {
   readonly answered: number;

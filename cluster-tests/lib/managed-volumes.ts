@@ -1,7 +1,7 @@
 /** Drives managed volumes in a test swarm through the `shoal` command. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { ManagedVolumeJson } from "../../src/volumes/model/volume-types.ts";
+import type { ManagedVolumeJson } from "../../src/features/volumes/model/volume-types.ts";
 import { type Outcome, programs, run, until } from "./command.ts";
 import type { Swarm } from "./swarm.ts";
 

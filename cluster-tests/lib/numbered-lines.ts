@@ -1,7 +1,7 @@
 /** Services whose tasks print numbered lines, and the check that a log has each of them once. */
 import { join } from "node:path";
 import { expect } from "vitest";
-import type { LogLineRecord } from "../../src/logs/model/search.ts";
+import type { LogLineRecord } from "../../src/features/logs/model/search.ts";
 import { type Outcome, programs, run } from "./command.ts";
 import type { Swarm } from "./swarm.ts";
 

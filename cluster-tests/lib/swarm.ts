@@ -8,8 +8,8 @@ import { randomBytes } from "node:crypto";
 import { copyFile, mkdir, rm, symlink, writeFile } from "node:fs/promises";
 import { request } from "node:http";
 import { join } from "node:path";
-import { bridgeName, netnsFile, switchName } from "../../src/machine/netns/network.ts";
-import { MachineStore } from "../../src/machine/store.ts";
+import { bridgeName, netnsFile, switchName } from "../../src/tools/machine/netns/network.ts";
+import { MachineStore } from "../../src/tools/machine/store.ts";
 import { isLong, must, type Outcome, programs, run, until } from "./command.ts";
 
 /** The long tests leave hundreds of thousands of files to delete. */

@@ -7,15 +7,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { HttpEngineApi } from "../../src/cli/machine-api.ts";
-import { createCluster, listClusters, removeCluster } from "../../src/machine/cluster.ts";
-import { parseFault } from "../../src/machine/faults/fault.ts";
-import { NetnsDriver } from "../../src/machine/netns/driver.ts";
-import { exitCode } from "../../src/machine/process.ts";
-import { AlreadyInState, type CreateRequest, Machines } from "../../src/machine/provision.ts";
-import type { MachineRecord } from "../../src/machine/record.ts";
-import { scp } from "../../src/machine/scp.ts";
-import { MachineStore } from "../../src/machine/store.ts";
-import { driverChecks } from "../../src/machine/testing/driver-suite.ts";
+import { createCluster, listClusters, removeCluster } from "../../src/tools/machine/cluster.ts";
+import { parseFault } from "../../src/tools/machine/faults/fault.ts";
+import { NetnsDriver } from "../../src/tools/machine/netns/driver.ts";
+import { exitCode } from "../../src/tools/machine/process.ts";
+import { AlreadyInState, type CreateRequest, Machines } from "../../src/tools/machine/provision.ts";
+import type { MachineRecord } from "../../src/tools/machine/record.ts";
+import { scp } from "../../src/tools/machine/scp.ts";
+import { MachineStore } from "../../src/tools/machine/store.ts";
+import { driverChecks } from "../../src/tools/machine/testing/driver-suite.ts";
 import { checkout, must } from "../lib/command.ts";
 import { type StandIn, writeStandIn } from "../lib/stand-in.ts";
 
@@ -34,7 +34,7 @@ afterAll(() => {
 });
 
 it.skipIf(!isRoot)("a namespace can be removed after the host's first `ip netns add`", async () => {
-  const unpin = `import("${checkout}/dist/src/machine/netns/network.js").then((network) => network.unpinNamespace("ours"))`;
+  const unpin = `import("${checkout}/dist/src/tools/machine/netns/network.js").then((network) => network.unpinNamespace("ours"))`;
   const script = `mount -t tmpfs none /run; mkdir /run/netns; touch /run/netns/ours
     unshare --net=/run/netns/ours true; ip netns add theirs; node -e '${unpin}'; ip netns exec theirs ls /run/netns`;
   expect(await must("unshare", ["--mount", "sh", "-ec", script])).toBe("theirs");

@@ -1,6 +1,6 @@
 /** Checks each kind of traffic between each pair of nodes. It works on machines and on stock guests. */
 import { expect } from "vitest";
-import type { NodePathsJson } from "../../src/mesh/model/status.ts";
+import type { NodePathsJson } from "../../src/features/mesh/model/status.ts";
 import { until } from "../lib/command.ts";
 import { page } from "../lib/visitors.ts";
 

@@ -5,8 +5,8 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { beforeAll, expect, test } from "vitest";
-import { switchName } from "../../src/machine/netns/network.ts";
-import { MachineStore } from "../../src/machine/store.ts";
+import { switchName } from "../../src/tools/machine/netns/network.ts";
+import { MachineStore } from "../../src/tools/machine/store.ts";
 import { until } from "../lib/command.ts";
 import { kill, type Program, pidsOf } from "../lib/kill.ts";
 import { Services } from "../lib/services.ts";

@@ -4,8 +4,12 @@
  * outside the cluster, in a task, and on the nodes.
  */
 import { beforeAll, describe, expect, test } from "vitest";
-import { machineNetnsName, runInNamespace, switchName } from "../../src/machine/netns/network.ts";
-import { MachineStore } from "../../src/machine/store.ts";
+import {
+  machineNetnsName,
+  runInNamespace,
+  switchName,
+} from "../../src/tools/machine/netns/network.ts";
+import { MachineStore } from "../../src/tools/machine/store.ts";
 import { until } from "../lib/command.ts";
 import { startLoad } from "../lib/load.ts";
 import { Services } from "../lib/services.ts";

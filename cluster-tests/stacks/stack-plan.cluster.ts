@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { PlanJson } from "../../src/stacks/model/stack-plan.ts";
+import type { PlanJson } from "../../src/features/stacks/model/stack-plan.ts";
 import { isLong, run, until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 

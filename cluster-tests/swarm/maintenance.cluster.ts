@@ -5,7 +5,7 @@
 import { chmod, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { buildDeb } from "../../src/maintenance/cli/testing/packages.ts";
+import { buildDeb } from "../../src/features/maintenance/cli/testing/packages.ts";
 import { isLong, programs, run, until } from "../lib/command.ts";
 import { Services } from "../lib/services.ts";
 import { Swarm, webCommand } from "../lib/swarm.ts";

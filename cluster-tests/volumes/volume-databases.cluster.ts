@@ -6,7 +6,7 @@ import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import type { ManagedVolumeJson } from "../../src/volumes/model/volume-types.ts";
+import type { ManagedVolumeJson } from "../../src/features/volumes/model/volume-types.ts";
 import { isLong, must, until } from "../lib/command.ts";
 import { pidsOf } from "../lib/kill.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";

@@ -9,7 +9,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import {
   createTestRepository,
   testPassword,
-} from "../../src/volumes/backup/adapters/testing/repository.ts";
+} from "../../src/features/volumes/backup/adapters/testing/repository.ts";
 import { BackupCommands } from "../lib/backup-commands.ts";
 import { isLong, must, programs, run, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";

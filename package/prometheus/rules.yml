@@ -1,5 +1,5 @@
 # Alerts for a Shoal swarm. Load this file with rule_files in prometheus.yml.
-# It is generated from src/alerts/model/rules.ts.
+# It is generated from src/features/alerts/model/rules.ts.
 groups:
   - name: shoal
     rules:

@@ -2,13 +2,14 @@
  * Checks that a healthy container is stopped only when the user requested it or a replacement is
  * running. If its node was silent for less than the grace period, the original task must be kept.
  */
+
+import type { ManagedVolume } from "../../src/features/volumes/model/managed-volume.ts";
 import { readLabel, shoalLabels } from "../../src/model/labels.ts";
 import { isShuttingDown, type Node } from "../../src/model/node.ts";
 import type { Service } from "../../src/model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../src/model/task.ts";
 import { isTerminal } from "../../src/model/task-state.ts";
 import type { Change } from "../../src/store/types.ts";
-import type { ManagedVolume } from "../../src/volumes/model/managed-volume.ts";
 import type { World } from "../world.ts";
 
 const defaultGraceMs = 60_000;

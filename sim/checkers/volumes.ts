@@ -2,11 +2,12 @@
  * Checks that a task starts only on the newest generation of its managed volumes, and that this copy
  * has the writes of all earlier tasks. Only a promotion may lose writes.
  */
+
+import { volumeNotice } from "../../src/features/volumes/control/status.ts";
+import type { ManagedVolume } from "../../src/features/volumes/model/managed-volume.ts";
 import { findVolume } from "../../src/manager/common/task-volumes.ts";
 import { mountedVolumes } from "../../src/model/volume-declarations.ts";
 import type { Change } from "../../src/store/types.ts";
-import { volumeNotice } from "../../src/volumes/control/status.ts";
-import type { ManagedVolume } from "../../src/volumes/model/managed-volume.ts";
 import type { Cluster } from "../cluster.ts";
 import type { Machine } from "../machine.ts";
 import type { Process } from "../world.ts";

@@ -1,14 +1,14 @@
 /** Runs generated commands on one generated swarm. Each is predicted first, and then really run. */
 
-import type { UserSpec } from "../../src/access/model/user.ts";
 import type { StackDefinition } from "../../src/backend/stacks.ts";
+import type { UserSpec } from "../../src/features/access/model/user.ts";
+import type { PlanJson } from "../../src/features/stacks/model/stack-plan.ts";
 import { present } from "../../src/lib/assert.ts";
 import { ShoalError } from "../../src/lib/errors.ts";
 import type { NodeSpec } from "../../src/model/node.ts";
 import type { ServiceSpec } from "../../src/model/service.ts";
 import { isEquivalentSpec } from "../../src/model/spec-comparison.ts";
 import type { Task } from "../../src/model/task.ts";
-import type { PlanJson } from "../../src/stacks/model/stack-plan.ts";
 import { createRandom, type SimRandom } from "../random.ts";
 import * as facts from "./facts.ts";
 import { type Feature, findFeatures } from "./features.ts";

@@ -4,10 +4,10 @@
  */
 import type { LossForecast } from "../../src/backend/nodes.ts";
 import type { RebalanceView, TrialView } from "../../src/backend/services.ts";
+import type { PlanJson } from "../../src/features/stacks/model/stack-plan.ts";
 import type { Service } from "../../src/model/service.ts";
 import { formatSlot, type Task } from "../../src/model/task.ts";
 import { isBefore, isTerminal } from "../../src/model/task-state.ts";
-import type { PlanJson } from "../../src/stacks/model/stack-plan.ts";
 
 export type Facts = readonly string[];
 

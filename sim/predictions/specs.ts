@@ -1,13 +1,13 @@
 /** Generates and edits the services of a swarm whose nodes have four CPUs each. */
 
-import { stackLabel } from "../../src/access/model/user.ts";
+import { stackLabel } from "../../src/features/access/model/user.ts";
+import { testVolumeMount } from "../../src/features/volumes/control/testing/volume-fixture.ts";
 import { nsPerMs } from "../../src/lib/clock.ts";
 import { testServiceSpec, testTaskSpec } from "../../src/manager/testing/rows.ts";
 import { defaultUpdate } from "../../src/model/defaults.ts";
 import type { ServiceMode, ServiceSpec } from "../../src/model/service.ts";
 import type { Labels } from "../../src/model/stored.ts";
 import type { Placement, TaskSpec } from "../../src/model/task.ts";
-import { testVolumeMount } from "../../src/volumes/control/testing/volume-fixture.ts";
 import type { SimRandom } from "../random.ts";
 
 export const zones: readonly string[] = ["a", "b"];

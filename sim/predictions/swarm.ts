@@ -3,11 +3,11 @@
  * managers, with Raft, the controller loop and the dispatcher, and the real agents.
  */
 
-import type { UserSpec } from "../../src/access/model/user.ts";
 import {
   type ClusterBackendOptions,
   createClusterBackend,
 } from "../../src/daemon/backend/cluster.ts";
+import type { UserSpec } from "../../src/features/access/model/user.ts";
 import { present } from "../../src/lib/assert.ts";
 import type { SwarmNode } from "../../src/membership/swarm-node.ts";
 import type { Service } from "../../src/model/service.ts";

@@ -3,8 +3,9 @@
  * on it. Unlike the real host, it does not check for running containers, so that only the managers'
  * rules keep a copy from being taken too early.
  */
+
+import type { VolumeHost } from "../../src/features/volumes/node/volume-host.ts";
 import { failure } from "../../src/lib/errors.ts";
-import type { VolumeHost } from "../../src/volumes/node/volume-host.ts";
 import type { HolderAssignment, TargetAssignment } from "../../src/wire/volumes.ts";
 import type { SimRandom } from "../random.ts";
 import type { Process, World } from "../world.ts";

@@ -2,6 +2,13 @@
  * The client of the `volumes` scenario. Its services share volumes and have one volume per slot. It
  * drains nodes, updates services, and moves, cancels and promotes volumes.
  */
+
+import { testVolumeMount } from "../../src/features/volumes/control/testing/volume-fixture.ts";
+import {
+  cancelTransfer,
+  moveVolume,
+  promoteStandby,
+} from "../../src/features/volumes/control/volumes.ts";
 import { nsPerMs } from "../../src/lib/clock.ts";
 import { errorMessage, ShoalError } from "../../src/lib/errors.ts";
 import { commit } from "../../src/manager/control/commit.ts";
@@ -10,8 +17,6 @@ import { testServiceSpec, testTaskSpec } from "../../src/manager/testing/rows.ts
 import type { ServiceSpec } from "../../src/model/service.ts";
 import { updateRow } from "../../src/store/actions.ts";
 import type { ActionGroup, View } from "../../src/store/types.ts";
-import { testVolumeMount } from "../../src/volumes/control/testing/volume-fixture.ts";
-import { cancelTransfer, moveVolume, promoteStandby } from "../../src/volumes/control/volumes.ts";
 import type { Cluster } from "../cluster.ts";
 import type { Machine } from "../machine.ts";
 import type { SimRandom } from "../random.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { anEntry } from "../../src/alerts/model/testing/rows.ts";
+import { anEntry } from "../../src/features/alerts/model/testing/rows.ts";
 import type { ReceivedEntry } from "../inbox.ts";
 import { type Service, SwarmState } from "../state.ts";
 import { AlertJudge } from "./alerts.ts";

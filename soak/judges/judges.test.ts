@@ -1,6 +1,6 @@
 // Each judge accepts a good outcome, and breaks its promise for a bad one.
 import { describe, expect, test } from "vitest";
-import type { PlanJson, PlannedTaskJson } from "../../src/stacks/model/stack-plan.ts";
+import type { PlanJson, PlannedTaskJson } from "../../src/features/stacks/model/stack-plan.ts";
 import type { PromiseName } from "../promises.ts";
 import { type Service, SwarmState } from "../state.ts";
 import { comparePlan } from "./plans.ts";

@@ -1,5 +1,5 @@
 /** Compares the plan of a deployment with what the deployment did. */
-import type { PlanJson } from "../../src/stacks/model/stack-plan.ts";
+import type { PlanJson } from "../../src/features/stacks/model/stack-plan.ts";
 import { BrokenPromise } from "../promises.ts";
 import { isJob, type SwarmState } from "../state.ts";
 

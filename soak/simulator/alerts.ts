@@ -1,10 +1,10 @@
 /** Runs the production notifier on a simulated machine. Its messages go straight to the inbox. */
 import type { Cluster } from "../../sim/cluster.ts";
 import type { Machine } from "../../sim/machine.ts";
-import type { NodeAlerts } from "../../src/alerts/backend/alerts.ts";
-import { formatWebhook } from "../../src/alerts/model/formats.ts";
-import type { OutageRecord, Send } from "../../src/alerts/notifier/context.ts";
-import { Notifier } from "../../src/alerts/notifier/notifier.ts";
+import type { NodeAlerts } from "../../src/features/alerts/backend/alerts.ts";
+import { formatWebhook } from "../../src/features/alerts/model/formats.ts";
+import type { OutageRecord, Send } from "../../src/features/alerts/notifier/context.ts";
+import { Notifier } from "../../src/features/alerts/notifier/notifier.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { runToCompletion } from "../../src/lib/steps.ts";
 import type { Inbox } from "../inbox.ts";

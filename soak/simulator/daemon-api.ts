@@ -3,8 +3,6 @@ import { Agent, type ClientRequest, createServer, type Server } from "node:http"
 import type { Socket } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
 import type { Cluster } from "../../sim/cluster.ts";
-import { AccessControl } from "../../src/access/backend/access-backend.ts";
-import { createUser } from "../../src/access/control/users.ts";
 import { createApiServer } from "../../src/api/server.ts";
 import { fakeBackend } from "../../src/api/testing/fake-backend.ts";
 import { aFakeState } from "../../src/api/testing/fake-state.ts";
@@ -16,6 +14,8 @@ import {
   createClusterBackend,
 } from "../../src/daemon/backend/cluster.ts";
 import { createStoreAccess, type RequestHooks } from "../../src/daemon/common/store-access.ts";
+import { AccessControl } from "../../src/features/access/backend/access-backend.ts";
+import { createUser } from "../../src/features/access/control/users.ts";
 import { acceptWebSocket } from "../../src/io/connections/web-socket.ts";
 import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";

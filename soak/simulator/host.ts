@@ -1,5 +1,5 @@
 /** The operating system of a simulated node. Its reboot command only leaves a mark. */
-import type { RebootableHost } from "../../src/maintenance/node/rebooter.ts";
+import type { RebootableHost } from "../../src/features/maintenance/node/rebooter.ts";
 
 export class SimHost implements RebootableHost {
   readonly problem = null;

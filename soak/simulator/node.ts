@@ -2,12 +2,12 @@
 import type { Cluster } from "../../sim/cluster.ts";
 import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
+import { Rebooter } from "../../src/features/maintenance/node/rebooter.ts";
+import { findOwnerConflict } from "../../src/features/volumes/model/volume-owner.ts";
 import { present } from "../../src/lib/assert.ts";
 import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
-import { Rebooter } from "../../src/maintenance/node/rebooter.ts";
 import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
-import { findOwnerConflict } from "../../src/volumes/model/volume-owner.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 import type { Inbox } from "../inbox.ts";

@@ -1,6 +1,6 @@
 /** Stands in for the HTTP proxy of a simulated node. It has the node's routes, but no TLS or passwords. */
-import { noTraffic } from "../../src/http/model/traffic.ts";
-import { RouteStore } from "../../src/http/node/route-store.ts";
+import { noTraffic } from "../../src/features/http/model/traffic.ts";
+import { RouteStore } from "../../src/features/http/node/route-store.ts";
 import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import { backendsByService } from "../../src/overlay-net/plan/backends.ts";
 import type { HttpAssignment, TrafficSample } from "../../src/wire/http.ts";

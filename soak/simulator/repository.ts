@@ -1,12 +1,13 @@
 /** A backup repository in memory. It selects and expires snapshots with the production rules. */
+
+import type { BackupRequest } from "../../src/features/volumes/backup/backup-store.ts";
+import { findExpiredSnapshots } from "../../src/features/volumes/model/backup-expiry.ts";
+import { isRemovableSnapshot } from "../../src/features/volumes/model/backup-owner.ts";
+import type { BackupSnapshot } from "../../src/features/volumes/model/backup-snapshot.ts";
+import { readSnapshot, writeOriginTags } from "../../src/features/volumes/model/backup-tags.ts";
 import type { InstantMs } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
 import type { Random } from "../../src/lib/random.ts";
-import type { BackupRequest } from "../../src/volumes/backup/backup-store.ts";
-import { findExpiredSnapshots } from "../../src/volumes/model/backup-expiry.ts";
-import { isRemovableSnapshot } from "../../src/volumes/model/backup-owner.ts";
-import type { BackupSnapshot } from "../../src/volumes/model/backup-snapshot.ts";
-import { readSnapshot, writeOriginTags } from "../../src/volumes/model/backup-tags.ts";
 import type { DataFile } from "../site.ts";
 
 /** The content of a volume, as the lines of its files. */

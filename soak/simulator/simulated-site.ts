@@ -8,21 +8,21 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
 import { drainMicrotasks } from "../../sim/world.ts";
-import { addCertificate, findUser } from "../../src/access/control/users.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import { createStoreAccess } from "../../src/daemon/common/store-access.ts";
+import { addCertificate, findUser } from "../../src/features/access/control/users.ts";
+import {
+  decideAccess,
+  hasStackPolicy,
+  listAllowedPorts,
+  toPolicyTarget,
+} from "../../src/features/policy/model/network-policy.ts";
 import { present } from "../../src/lib/assert.ts";
 import {
   backendsByService,
   findOrigin,
   planBackends,
 } from "../../src/overlay-net/plan/backends.ts";
-import {
-  decideAccess,
-  hasStackPolicy,
-  listAllowedPorts,
-  toPolicyTarget,
-} from "../../src/policy/model/network-policy.ts";
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
 import { Inbox } from "../inbox.ts";

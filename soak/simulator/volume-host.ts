@@ -1,11 +1,11 @@
 /** Gives a simulated node's agent its volumes. Every operation takes time, and copies need the network. */
 import type { SimRandom } from "../../sim/random.ts";
+import type { BackupHost } from "../../src/features/volumes/backup/backup-jobs.ts";
+import { describeVolumes } from "../../src/features/volumes/node/adapters/inventory.ts";
+import type { VolumeHost } from "../../src/features/volumes/node/volume-host.ts";
 import { present } from "../../src/lib/assert.ts";
 import { after, type Clock } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
-import type { BackupHost } from "../../src/volumes/backup/backup-jobs.ts";
-import { describeVolumes } from "../../src/volumes/node/adapters/inventory.ts";
-import type { VolumeHost } from "../../src/volumes/node/volume-host.ts";
 import type { StandbyAssignment, TargetAssignment } from "../../src/wire/volumes.ts";
 import { copyFiles, type Files, measureFiles, type SimRepository } from "./repository.ts";
 import type { SimVolumes } from "./volumes.ts";

@@ -2,11 +2,15 @@
  * The volumes of a simulated node, with their rows. It follows the rules of the real node for
  * naming and keeping copies, so that the managers get the same reports.
  */
+
+import { asKeptCopy, keptCopyName } from "../../src/features/volumes/model/kept-copy.ts";
+import {
+  findOwnerConflict,
+  getVolumeOwner,
+} from "../../src/features/volumes/model/volume-owner.ts";
 import { after, type InstantMs } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
 import type { Volume } from "../../src/model/volume.ts";
-import { asKeptCopy, keptCopyName } from "../../src/volumes/model/kept-copy.ts";
-import { findOwnerConflict, getVolumeOwner } from "../../src/volumes/model/volume-owner.ts";
 import type { HolderAssignment, OldAssignment, VolumeProbe } from "../../src/wire/volumes.ts";
 import { type Files, measureFiles } from "./repository.ts";
 

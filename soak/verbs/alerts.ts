@@ -1,5 +1,5 @@
 /** The verbs that cause trouble on purpose, and judge that the receivers hear of it once. */
-import type { AlertList } from "../../src/alerts/model/status.ts";
+import type { AlertList } from "../../src/features/alerts/model/status.ts";
 import type { ReceivedEntry } from "../inbox.ts";
 import { alertCalmMs, alertDelayMs } from "../judges/alerts.ts";
 import { healAll } from "../judges/settle.ts";

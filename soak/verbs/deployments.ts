@@ -1,5 +1,5 @@
 /** The verbs that deploy, plan, export and remove stacks. */
-import type { PlanJson } from "../../src/stacks/model/stack-plan.ts";
+import type { PlanJson } from "../../src/features/stacks/model/stack-plan.ts";
 import { drawStackFile, editStackFile, repairStackFile } from "../edits.ts";
 import { comparePlan } from "../judges/plans.ts";
 import { findWrongAnswer, settle } from "../judges/settle.ts";

@@ -1,5 +1,5 @@
 /** The verbs that reboot nodes. A node's reboot command leaves a mark, and the operator then restarts it. */
-import type { RebootStatusJson } from "../../src/maintenance/model/status.ts";
+import type { RebootStatusJson } from "../../src/features/maintenance/model/status.ts";
 import { confirm, outputOf } from "../judges/commands.ts";
 import { checkOneAtATime } from "../judges/maintenance.ts";
 import { settle } from "../judges/settle.ts";

@@ -1,5 +1,5 @@
 /** The verbs that control updates and roll them back. */
-import type { RevisionJson } from "../../src/stacks/model/stack-plan.ts";
+import type { RevisionJson } from "../../src/features/stacks/model/stack-plan.ts";
 import { comparePlan } from "../judges/plans.ts";
 import { settle } from "../judges/settle.ts";
 import { BrokenPromise } from "../promises.ts";

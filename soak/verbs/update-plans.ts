@@ -1,5 +1,5 @@
 /** The verb that compares the update of a service with its dry run. */
-import type { PlanJson, PlannedTaskJson } from "../../src/stacks/model/stack-plan.ts";
+import type { PlanJson, PlannedTaskJson } from "../../src/features/stacks/model/stack-plan.ts";
 import { comparePlan } from "../judges/plans.ts";
 import { settle } from "../judges/settle.ts";
 import { BrokenPromise } from "../promises.ts";

@@ -1,7 +1,7 @@
 /** Describes the rows that a request has written, by the names of objects and fields and without values. */
 
-import type { ObjectChange } from "../access/model/audit.ts";
 import type { RowChange } from "../backend/access.ts";
+import type { ObjectChange } from "../features/access/model/audit.ts";
 import { findChangedPaths } from "../model/changed-paths.ts";
 import type { Service } from "../model/service.ts";
 import { writeServiceSpec } from "./convert/service-spec.ts";

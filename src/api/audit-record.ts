@@ -1,11 +1,11 @@
 /** Collects the audit entry of one request, and writes it at most once. */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
-import type { AuditEntry } from "../access/model/audit.ts";
-import { AccessDenied, discoveryUser, getStack } from "../access/model/user.ts";
 import type { RowChange } from "../backend/access.ts";
 import type { ServerBackend } from "../backend/backend.ts";
 import { type Caller, getCredential, type Principal } from "../backend/requests.ts";
+import type { AuditEntry } from "../features/access/model/audit.ts";
+import { AccessDenied, discoveryUser, getStack } from "../features/access/model/user.ts";
 import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode } from "../lib/errors.ts";
 import type { Labels } from "../model/stored.ts";

@@ -7,12 +7,12 @@
 import { type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { authorize } from "../access/api/access.ts";
-import { UserContainers } from "../access/api/user-containers.ts";
 import type { OnCommit } from "../backend/access.ts";
 import type { Backend, ServerBackend } from "../backend/backend.ts";
 import type { ExecRequest } from "../backend/containers.ts";
 import { type Caller, getCredential, type Operation, type Principal } from "../backend/requests.ts";
+import { authorize } from "../features/access/api/access.ts";
+import { UserContainers } from "../features/access/api/user-containers.ts";
 import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";

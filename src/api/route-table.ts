@@ -4,8 +4,8 @@
  */
 import type { FastifyInstance, RouteHandlerMethod } from "fastify";
 import createRouter from "find-my-way";
-import type { Role } from "../access/model/user.ts";
 import type { Operation } from "../backend/requests.ts";
+import type { Role } from "../features/access/model/user.ts";
 import type { Takeover } from "./api-request.ts";
 import { pathParameterLengthMax } from "./limits.ts";
 import type { UpgradeHandler } from "./upgrades.ts";

@@ -7,24 +7,29 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
-import { auditRoutes, quotaRoutes, userAuthorityRoutes, userRoutes } from "../access/api/users.ts";
-import { alertRoutes } from "../alerts/api/alerts.ts";
 import type { ServerBackend } from "../backend/backend.ts";
 import type { OffloadCopy } from "../backend/containers.ts";
 import type { Caller } from "../backend/requests.ts";
-import { httpRoutes } from "../http/api/http.ts";
+import {
+  auditRoutes,
+  quotaRoutes,
+  userAuthorityRoutes,
+  userRoutes,
+} from "../features/access/api/users.ts";
+import { alertRoutes } from "../features/alerts/api/alerts.ts";
+import { httpRoutes } from "../features/http/api/http.ts";
+import { logRoutes } from "../features/logs/api/logs.ts";
+import { rebootRoutes } from "../features/maintenance/api/reboots.ts";
+import { meshRoutes } from "../features/mesh/api/mesh.ts";
+import { wakeRoutes } from "../features/sleep/api/wake.ts";
+import { serviceRevisionRoutes, stackRoutes } from "../features/stacks/api/stacks.ts";
+import { managedVolumeRoutes } from "../features/volumes/api/managed-volumes.ts";
+import { volumeBackupRoutes } from "../features/volumes/api/volume-backups.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { unmapIpv4Address } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import { shoalVersion } from "../lib/version.ts";
-import { logRoutes } from "../logs/api/logs.ts";
-import { rebootRoutes } from "../maintenance/api/reboots.ts";
-import { meshRoutes } from "../mesh/api/mesh.ts";
-import { wakeRoutes } from "../sleep/api/wake.ts";
-import { serviceRevisionRoutes, stackRoutes } from "../stacks/api/stacks.ts";
-import { managedVolumeRoutes } from "../volumes/api/managed-volumes.ts";
-import { volumeBackupRoutes } from "../volumes/api/volume-backups.ts";
 import type { ApiContext } from "./context.ts";
 import { RequestEntry } from "./entry.ts";
 import { closeGraceMs } from "./limits.ts";

@@ -1,8 +1,8 @@
 /** The backend contracts for users, quotas, the audit log and the access check. */
 
-import type { AuditEntry, AuditPage, AuditQuery } from "../access/model/audit.ts";
-import type { Quota, QuotaLimits, QuotaUsage } from "../access/model/quota.ts";
-import type { Role, User, UserSpec } from "../access/model/user.ts";
+import type { AuditEntry, AuditPage, AuditQuery } from "../features/access/model/audit.ts";
+import type { Quota, QuotaLimits, QuotaUsage } from "../features/access/model/quota.ts";
+import type { Role, User, UserSpec } from "../features/access/model/user.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { RegistryLogin, RegistryLoginSpec } from "../model/registry-login.ts";
 import type { Stored } from "../model/stored.ts";

@@ -1,5 +1,5 @@
 /** The backend for alerts, their receivers and silences. */
-import type { ReceiverSpec } from "../alerts/model/alert.ts";
+import type { ReceiverSpec } from "../features/alerts/model/alert.ts";
 import type {
   AlertList,
   OutageJson,
@@ -7,7 +7,7 @@ import type {
   ReceiverJson,
   SilenceJson,
   SilenceRequest,
-} from "../alerts/model/status.ts";
+} from "../features/alerts/model/status.ts";
 
 export interface AlertBackend {
   /** Lists the alerts that the caller may see. It also answers while the swarm has no leader. */

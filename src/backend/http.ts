@@ -1,13 +1,13 @@
 /** The backend for HTTP routes, their certificates and the entry nodes. */
-import type { AccessLogQuery, AccessLogRecord } from "../http/model/access-log.ts";
+import type { AccessLogQuery, AccessLogRecord } from "../features/http/model/access-log.ts";
 import type {
   EntryNodeList,
   HttpSettingsChange,
   HttpSettingsJson,
   RenewalRequest,
   RouteList,
-} from "../http/model/status.ts";
-import type { RecentTraffic } from "../http/model/traffic.ts";
+} from "../features/http/model/status.ts";
+import type { RecentTraffic } from "../features/http/model/traffic.ts";
 
 export interface HttpBackend {
   settings(): Promise<HttpSettingsJson>;

@@ -1,6 +1,6 @@
 /** The log query and log line types that are shared by containers, tasks and services. */
-import type { LogRecord, LogRemoval } from "../logs/model/search.ts";
-import type { LoggedTask } from "../logs/model/task-log.ts";
+import type { LogRecord, LogRemoval } from "../features/logs/model/search.ts";
+import type { LoggedTask } from "../features/logs/model/task-log.ts";
 
 export interface TaskLogLine {
   readonly taskId: string;

@@ -1,5 +1,5 @@
 /** The backend contract for the volumes that the managers track. */
-import type { ManagedVolume } from "../volumes/model/managed-volume.ts";
+import type { ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 
 /** A managed volume with the values that are derived from other rows. */
 export interface ManagedVolumeView {

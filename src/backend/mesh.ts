@@ -1,5 +1,5 @@
 /** The encrypted mesh between the nodes. The label `shoal.mesh` of the swarm switches it. */
-import type { MeshStatusJson, NodePathsJson } from "../mesh/model/status.ts";
+import type { MeshStatusJson, NodePathsJson } from "../features/mesh/model/status.ts";
 
 export interface MeshBackend {
   status(): Promise<MeshStatusJson>;

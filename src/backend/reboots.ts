@@ -1,5 +1,5 @@
 /** The reboots of nodes that the swarm manages. */
-import type { RebootJson, RebootStatusJson } from "../maintenance/model/status.ts";
+import type { RebootJson, RebootStatusJson } from "../features/maintenance/model/status.ts";
 
 export interface RebootBackend {
   status(): Promise<RebootStatusJson>;

@@ -1,6 +1,6 @@
 /** The attributes of an API request that access rules evaluate: its caller and its operation. */
 
-import type { User, UserCertificate } from "../access/model/user.ts";
+import type { User, UserCertificate } from "../features/access/model/user.ts";
 import type { InstantMs } from "../lib/clock.ts";
 
 /** A task's socket. `nodeId` comes from the node's certificate, and `taskId` is the node's claim. */

@@ -1,10 +1,10 @@
 /** The backend contract for services, their tasks and the placement of tasks. */
 
 import type { Duplex } from "node:stream";
+import type { ScalingJson } from "../features/scaling/model/status.ts";
 import type { RolloutOperation, Service, ServiceSpec } from "../model/service.ts";
 import type { ServiceHealth } from "../model/service-health.ts";
 import type { Task } from "../model/task.ts";
-import type { ScalingJson } from "../scaling/model/status.ts";
 import type { LogsQuery, TaskLogLine } from "./logs.ts";
 
 /** The location of a task's container in the swarm. */

@@ -1,14 +1,15 @@
 /** The backend contract for plans, deployments and revisions. */
-import type { NetworkSpec } from "../model/network.ts";
-import type { SecretSpec } from "../model/secret.ts";
-import type { ServiceSpec } from "../model/service.ts";
+
 import type {
   DeploymentJson,
   PlanJson,
   PromotionJson,
   RevisionJson,
   StackFileJson,
-} from "../stacks/model/stack-plan.ts";
+} from "../features/stacks/model/stack-plan.ts";
+import type { NetworkSpec } from "../model/network.ts";
+import type { SecretSpec } from "../model/secret.ts";
+import type { ServiceSpec } from "../model/service.ts";
 
 /** The objects that a stack file defines. Services refer to the others by name. */
 export interface StackDefinition {

@@ -1,7 +1,8 @@
 /** The backend contract for the backups of managed volumes. */
+
+import type { RelatedSnapshot } from "../features/volumes/model/backup-history.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
-import type { RelatedSnapshot } from "../volumes/model/backup-history.ts";
 import type { StartedTransfer } from "./managed-volumes.ts";
 
 /** Selects a repository and the node that accesses it. Null selects the default. */

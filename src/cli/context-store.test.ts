@@ -2,8 +2,8 @@ import { lstatSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { createContextArchive } from "../access/node/adapters/docker-context.ts";
-import { defaultSocketPath } from "../machine/ssh-destination.ts";
+import { createContextArchive } from "../features/access/node/adapters/docker-context.ts";
+import { defaultSocketPath } from "../tools/machine/ssh-destination.ts";
 import type { Cli } from "./cli.ts";
 import { writeContext } from "./context-store.ts";
 import { contextDirectory, readDockerContext } from "./docker-config.ts";

@@ -7,7 +7,7 @@ import {
   defaultSocketPath,
   parseSshDestination,
   type SshDestination,
-} from "../machine/ssh-destination.ts";
+} from "../tools/machine/ssh-destination.ts";
 import {
   type DockerContext,
   type Environment,

@@ -2,8 +2,8 @@
 
 import { join } from "node:path";
 import { Writable } from "node:stream";
-import type { EngineApi, EngineSummary, SwarmNode } from "../machine/engine-api.ts";
 import type { InfoJson, NodeJson, SwarmJson } from "../specs/engine-types.ts";
+import type { EngineApi, EngineSummary, SwarmNode } from "../tools/machine/engine-api.ts";
 import { EngineClient } from "./client.ts";
 import { resolveEndpoint } from "./host.ts";
 import { loadArchive, openFile } from "./image-archive.ts";

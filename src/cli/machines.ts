@@ -1,12 +1,12 @@
 /** Sets up the machine store and the drivers for one CLI invocation. */
 import { join } from "node:path";
 import { failure } from "../lib/errors.ts";
-import { NetnsDriver } from "../machine/netns/driver.ts";
-import { Machines } from "../machine/provision.ts";
-import { QemuDriver } from "../machine/qemu/driver.ts";
-import type { MachineRecord } from "../machine/record.ts";
-import { SshDriver } from "../machine/remote/driver.ts";
-import { MachineStore, storagePath } from "../machine/store.ts";
+import { NetnsDriver } from "../tools/machine/netns/driver.ts";
+import { Machines } from "../tools/machine/provision.ts";
+import { QemuDriver } from "../tools/machine/qemu/driver.ts";
+import type { MachineRecord } from "../tools/machine/record.ts";
+import { SshDriver } from "../tools/machine/remote/driver.ts";
+import { MachineStore, storagePath } from "../tools/machine/store.ts";
 import { type Cli, warn } from "./cli.ts";
 import type { Flags } from "./flag.ts";
 import { HttpEngineApi } from "./machine-api.ts";

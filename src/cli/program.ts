@@ -2,11 +2,11 @@
 
 import { existsSync } from "node:fs";
 import { type Command, CommanderError } from "commander";
-import { audit } from "../access/cli/audit.ts";
-import { quotaCommands } from "../access/cli/quota.ts";
-import { userCommands, whoami } from "../access/cli/user.ts";
+import { audit } from "../features/access/cli/audit.ts";
+import { quotaCommands } from "../features/access/cli/quota.ts";
+import { userCommands, whoami } from "../features/access/cli/user.ts";
+import { withLogSearch } from "../features/logs/cli/logs.ts";
 import { shoalVersion } from "../lib/version.ts";
-import { withLogSearch } from "../logs/cli/logs.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { type Cli, createOutputs, type Terminal } from "./cli.ts";
 import { EngineClient } from "./client.ts";
@@ -86,22 +86,22 @@ const secretGroup: LazyGroup = {
 const stackGroup: LazyGroup = {
   name: "stack",
   summary: "Manage Swarm stacks",
-  load: async () => (await import("../stacks/cli/stack.ts")).stackCommands,
+  load: async () => (await import("../features/stacks/cli/stack.ts")).stackCommands,
 };
 const volumeGroup: LazyGroup = {
   name: "volume",
   summary: "Manage the volumes that follow their tasks or are pinned to a node",
-  load: async () => (await import("../volumes/cli/volume.ts")).volumeCommands,
+  load: async () => (await import("../features/volumes/cli/volume.ts")).volumeCommands,
 };
 const alertGroup: LazyGroup = {
   name: "alert",
   summary: "Manage alerts, their receivers and silences",
-  load: async () => (await import("../alerts/cli/alert.ts")).alertCommands,
+  load: async () => (await import("../features/alerts/cli/alert.ts")).alertCommands,
 };
 const httpGroup: LazyGroup = {
   name: "http",
   summary: "Manage HTTP routes and their certificates",
-  load: async () => (await import("../http/cli/http.ts")).httpCommands,
+  load: async () => (await import("../features/http/cli/http.ts")).httpCommands,
 };
 /** `shoal import docker` shares its first word with the command that imports an image. */
 const importGroup: LazyGroup = {

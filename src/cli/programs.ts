@@ -1,7 +1,7 @@
 /** The programs that a netns machine runs. */
 
 import { findProgramPaths } from "../daemon/program-paths.ts";
-import type { NetnsPrograms } from "../machine/netns/driver.ts";
+import type { NetnsPrograms } from "../tools/machine/netns/driver.ts";
 
 /** Returns Shoal's own binaries, unless SHOAL_CORE or SHOALD overrides them. */
 export function netnsPrograms(env: Readonly<Record<string, string | undefined>>): NetnsPrograms {

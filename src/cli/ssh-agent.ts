@@ -8,7 +8,7 @@ import {
   explainSshFailure,
   remoteCommand,
   sshArguments,
-} from "../machine/ssh-destination.ts";
+} from "../tools/machine/ssh-destination.ts";
 import type { SshEndpoint } from "./host.ts";
 
 /** By default, sshd drops logins when ten are in progress. */

@@ -3,7 +3,7 @@
  * snapshot otherwise.
  */
 
-import { httpApiPath, type RouteList } from "../http/model/status.ts";
+import { httpApiPath, type RouteList } from "../features/http/model/status.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { NodeJson, ServiceHealthJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { type Cli, printLines } from "./cli.ts";

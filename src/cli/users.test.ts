@@ -6,8 +6,8 @@ import {
   type AccessFixture,
   aServiceBody,
   openAccessFixture,
-} from "../access/backend/testing/access-fixture.ts";
-import { stackLabel } from "../access/model/user.ts";
+} from "../features/access/backend/testing/access-fixture.ts";
+import { stackLabel } from "../features/access/model/user.ts";
 import { dockerMajorVersion } from "./testing/docker-command.ts";
 import { runCli } from "./testing/fixture-engine.ts";
 

@@ -3,10 +3,10 @@
  * a manager's cluster port, and the manager passes them to the server.
  */
 import type { Duplex } from "node:stream";
-import { getHttpSettings } from "../http/control/lookup.ts";
-import { type BuiltInTarget, builtInTargets } from "../http/model/settings.ts";
-import { BuiltInSockets } from "../http/node/built-in/adapters/built-in-sockets.ts";
-import { ManagerPicker } from "../http/node/built-in/manager-picker.ts";
+import { getHttpSettings } from "../features/http/control/lookup.ts";
+import { type BuiltInTarget, builtInTargets } from "../features/http/model/settings.ts";
+import { BuiltInSockets } from "../features/http/node/built-in/adapters/built-in-sockets.ts";
+import { ManagerPicker } from "../features/http/node/built-in/manager-picker.ts";
 import { acceptsTls, openBuiltInConnection } from "../io/cluster/client.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";

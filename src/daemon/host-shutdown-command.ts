@@ -4,9 +4,9 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { ProxyFiles } from "../http/node/adapters/proxy-files.ts";
-import { removeProxy } from "../http/node/adapters/remove-proxy.ts";
-import { stopTimeoutMs } from "../http/node/limits.ts";
+import { ProxyFiles } from "../features/http/node/adapters/proxy-files.ts";
+import { removeProxy } from "../features/http/node/adapters/remove-proxy.ts";
+import { stopTimeoutMs } from "../features/http/node/limits.ts";
 import { readChecked, writeCheckedUnsynced } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
 import { systemClock } from "../io/host/system-clock.ts";

@@ -14,7 +14,8 @@ import {
   type RoutedDashboard,
 } from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
-import { isServingEntry } from "../http/control/entry-nodes.ts";
+import { isServingEntry } from "../features/http/control/entry-nodes.ts";
+import { StackPlanner } from "../features/stacks/backend/stack-planner.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -22,7 +23,6 @@ import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { TaskUsageJson } from "../model/task-usage.ts";
-import { StackPlanner } from "../stacks/backend/stack-planner.ts";
 import { findBuiltInOrigin } from "./built-in-routes.ts";
 import type { Config } from "./config/config.ts";
 import { createNodeQueries, keepNodesSampling } from "./dashboard/node-queries.ts";

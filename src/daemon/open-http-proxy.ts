@@ -4,19 +4,23 @@ import { open } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { hostFacts } from "../engine/adapters/host/facts.ts";
-import { accessLogPath } from "../http/model/proxy.ts";
-import { Haproxy } from "../http/node/adapters/haproxy.ts";
-import { findProgram, hostHasIpv6, ProxyContainer } from "../http/node/adapters/proxy-container.ts";
-import { ProxyFiles } from "../http/node/adapters/proxy-files.ts";
-import { hostLan } from "../http/node/address/adapters/host-lan.ts";
-import { SharedAddress } from "../http/node/address/shared-address.ts";
+import { accessLogPath } from "../features/http/model/proxy.ts";
+import { Haproxy } from "../features/http/node/adapters/haproxy.ts";
+import {
+  findProgram,
+  hostHasIpv6,
+  ProxyContainer,
+} from "../features/http/node/adapters/proxy-container.ts";
+import { ProxyFiles } from "../features/http/node/adapters/proxy-files.ts";
+import { hostLan } from "../features/http/node/address/adapters/host-lan.ts";
+import { SharedAddress } from "../features/http/node/address/shared-address.ts";
 import {
   bytesPerConnection,
   connectionsMax,
   isolationPingMs,
   threadsMax,
-} from "../http/node/limits.ts";
-import { HttpProxy } from "../http/node/proxy.ts";
+} from "../features/http/node/limits.ts";
+import { HttpProxy } from "../features/http/node/proxy.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { HttpProxyStatus } from "../model/node.ts";

@@ -25,7 +25,7 @@ export function followWithIssuer(
 function runWhileLeader({ store, raft }: Manager, environment: IssuerEnvironment): () => void {
   let running: { readonly term: number; readonly abort: AbortController } | null = null;
   const start = async (term: number, signal: AbortSignal) => {
-    const { startIssuer } = await import("../http/issuer/issuer.ts");
+    const { startIssuer } = await import("../features/http/issuer/issuer.ts");
     const { proxies, clock, log } = environment;
     startIssuer({
       openTransport: () =>

@@ -2,10 +2,10 @@
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Engine } from "../engine/engine.ts";
+import { NodeLogs } from "../features/logs/node/node-logs.ts";
 import { openEngineConnection } from "../io/cluster/client.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
-import { NodeLogs } from "../logs/node/node-logs.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { type AssignedTask, clusterPaths } from "../wire/session.ts";
 import { readScarcerSpace } from "./adapters/disk-usage/measure.ts";

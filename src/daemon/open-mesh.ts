@@ -1,13 +1,13 @@
 /** Connects a node's part of the mesh to its core, its networks and its cluster listener. */
 
+import { openMeshHost } from "../features/mesh/node/adapters/host.ts";
+import { firstPathsMsMax, tickMs } from "../features/mesh/node/limits.ts";
+import { NodeMesh } from "../features/mesh/node/node-mesh.ts";
 import { type Clock, sleep } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
-import { openMeshHost } from "../mesh/node/adapters/host.ts";
-import { firstPathsMsMax, tickMs } from "../mesh/node/limits.ts";
-import { NodeMesh } from "../mesh/node/node-mesh.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import type { NativeCore } from "../wire/native-core.ts";

@@ -34,7 +34,7 @@ export function findProgramPaths(): ProgramPaths {
       "share/dashboard",
       "src/dashboard/page",
       "dist/src/dashboard/page",
-      "dist/src/stacks/files/deploy",
+      "dist/src/features/stacks/files/deploy",
       "node_modules/preact/dist",
       "node_modules/@xterm/xterm/lib",
       "node_modules/@xterm/xterm/css",

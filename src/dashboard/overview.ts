@@ -13,10 +13,11 @@ import {
   formatReason,
   formatTarget,
   formatTasks,
-} from "../http/model/format.ts";
-import type { RouteStatus } from "../http/model/status.ts";
+} from "../features/http/model/format.ts";
+import type { RouteStatus } from "../features/http/model/status.ts";
+import { readUpgradeRecord, upgradeConfigName } from "../features/maintenance/model/upgrade.ts";
+import { volumeCheckIntervalMs } from "../features/volumes/model/managed-volume.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
-import { readUpgradeRecord, upgradeConfigName } from "../maintenance/model/upgrade.ts";
 import { currentTraffic } from "../model/canary.ts";
 import { describedLevel } from "../model/feature-level.ts";
 import { isWildcard } from "../model/http-labels.ts";
@@ -31,7 +32,6 @@ import { healthStates, type ServiceHealth } from "../model/service-health.ts";
 import { formatSlot, type Task } from "../model/task.ts";
 import { errorWithNotice } from "../model/task-notice.ts";
 import { isTerminal } from "../model/task-state.ts";
-import { volumeCheckIntervalMs } from "../volumes/model/managed-volume.ts";
 import {
   type FileRow,
   type HealthRow,

@@ -1,20 +1,20 @@
 /** Parses the stack file that a user pastes or uploads in the dashboard. The page then plans its deployment. */
 
-import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
-import { parseLimitedJson } from "../lib/json-limits.ts";
-import { decodeYaml } from "../lib/yaml-text.ts";
-import type { ServiceSpecJson } from "../specs/engine-types.ts";
 import {
   type ComposeFileSystem,
   readProject,
   usesComposeFeatures,
-} from "../stacks/files/compose-project.ts";
-import { type DesiredStack, toDesiredStack } from "../stacks/files/desired-stack.ts";
-import { locateError } from "../stacks/files/error-location.ts";
-import { bodyLabelWarnings } from "../stacks/files/label-warnings.ts";
-import { createStack } from "../stacks/files/stack.ts";
-import { readStack } from "../stacks/files/stack-file.ts";
-import { isDict, type YamlNode } from "../stacks/files/yaml-node.ts";
+} from "../features/stacks/files/compose-project.ts";
+import { type DesiredStack, toDesiredStack } from "../features/stacks/files/desired-stack.ts";
+import { locateError } from "../features/stacks/files/error-location.ts";
+import { bodyLabelWarnings } from "../features/stacks/files/label-warnings.ts";
+import { createStack } from "../features/stacks/files/stack.ts";
+import { readStack } from "../features/stacks/files/stack-file.ts";
+import { isDict, type YamlNode } from "../features/stacks/files/yaml-node.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
+import { parseLimitedJson } from "../lib/json-limits.ts";
+import { decodeYaml } from "../lib/yaml-text.ts";
+import type { ServiceSpecJson } from "../specs/engine-types.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
 
 export interface StackSource {

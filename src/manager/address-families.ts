@@ -1,8 +1,8 @@
 /** Checks that the address families of a node fit its swarm. */
 
+import { isMeshRequested } from "../features/mesh/model/settings.ts";
 import { failure } from "../lib/errors.ts";
 import { type AddressFamily, getFamily } from "../lib/host-port.ts";
-import { isMeshRequested } from "../mesh/model/settings.ts";
 import type { ClusterSpec } from "../model/cluster.ts";
 import { featureLevels } from "../model/feature-level.ts";
 import type { Node } from "../model/node.ts";

@@ -1,5 +1,6 @@
 /** Admits nodes to the cluster and renews their certificates. */
 
+import { checkMeshJoin } from "../features/mesh/control/checks.ts";
 import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import {
@@ -12,7 +13,6 @@ import {
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
-import { checkMeshJoin } from "../mesh/control/checks.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { featureLevels } from "../model/feature-level.ts";
 import type { Node, NodeRole } from "../model/node.ts";

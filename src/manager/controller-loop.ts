@@ -3,7 +3,7 @@
  * their decisions are proposed in batches.
  */
 
-import { changesOnlyRoundTrip } from "../distance/control/changes.ts";
+import { changesOnlyRoundTrip } from "../features/distance/control/changes.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";

@@ -1,14 +1,14 @@
 /** The list of controllers. The leader and every rehearsal run it. */
 
-import { createAddressHolderController } from "../http/control/address-holder.ts";
-import { httpHostController } from "../http/control/hosts.ts";
+import { createAddressHolderController } from "../features/http/control/address-holder.ts";
+import { httpHostController } from "../features/http/control/hosts.ts";
+import { backupController } from "../features/volumes/control/backups/controller.ts";
+import { volumeController } from "../features/volumes/control/controller.ts";
+import { volumeDeclarationController } from "../features/volumes/control/declare.ts";
+import { createFallbackController } from "../features/volumes/control/fallback.ts";
+import { nodeListController } from "../features/volumes/control/node-lists.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { PeerId } from "../raft/types.ts";
-import { backupController } from "../volumes/control/backups/controller.ts";
-import { volumeController } from "../volumes/control/controller.ts";
-import { volumeDeclarationController } from "../volumes/control/declare.ts";
-import { createFallbackController } from "../volumes/control/fallback.ts";
-import { nodeListController } from "../volumes/control/node-lists.ts";
 import { allocatorController } from "./allocator/allocator.ts";
 import { httpProxyController } from "./allocator/http-proxies.ts";
 import { networkRemovalController } from "./allocator/network-removal.ts";

@@ -2,15 +2,15 @@
  * Warns about labels on swarm objects that have no effect, or that take effect only after the
  * managers are upgraded.
  */
-import { balanceWarnings } from "../distance/control/warnings.ts";
+import { balanceWarnings } from "../features/distance/control/warnings.ts";
+import { missingSecretWarnings } from "../features/volumes/control/protection-warnings.ts";
+import { exclusiveSharingWarnings } from "../features/volumes/control/writer-warnings.ts";
 import { usedLabels } from "../model/label-effects.ts";
 import { labelWarnings } from "../model/label-warnings.ts";
 import type { LabelTarget } from "../model/labels.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
-import { missingSecretWarnings } from "../volumes/control/protection-warnings.ts";
-import { exclusiveSharingWarnings } from "../volumes/control/writer-warnings.ts";
 import { managerBelowLevel } from "./common/feature-levels.ts";
 
 /** The maximum number of label warnings in `docker info`. */

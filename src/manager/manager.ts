@@ -3,12 +3,12 @@
  * sessions of all nodes.
  */
 
+import { abandonedUpgradeController } from "../features/maintenance/control/abandoned-upgrade.ts";
+import { createRebootController } from "../features/maintenance/control/controller.ts";
+import { meshController } from "../features/mesh/control/controller.ts";
 import { assert } from "../lib/assert.ts";
 import { after, wakeAligned } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
-import { abandonedUpgradeController } from "../maintenance/control/abandoned-upgrade.ts";
-import { createRebootController } from "../maintenance/control/controller.ts";
-import { meshController } from "../mesh/control/controller.ts";
 import type { Proposer, Store } from "../store/types.ts";
 import type { CertificateAuthority, Identity } from "../wire/authority.ts";
 import type { Channel } from "../wire/channel.ts";

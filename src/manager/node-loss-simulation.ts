@@ -1,6 +1,7 @@
 /** Predicts the effect of losing or draining nodes, from a rehearsal. */
 
 import type { LossForecast } from "../backend/nodes.ts";
+import { wakeService } from "../features/sleep/control/wake.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import { filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
@@ -8,7 +9,6 @@ import type { Node } from "../model/node.ts";
 import { isAsleep } from "../model/sleep.ts";
 import type { Task } from "../model/task.ts";
 import { isTerminal } from "../model/task-state.ts";
-import { wakeService } from "../sleep/control/wake.ts";
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
 import { isLive, serviceSlots } from "./common/slots.ts";

@@ -1,23 +1,26 @@
 // Runs the controllers for maintenance with the orchestrator, the scheduler and real rehearsals.
 import { expect, test } from "vitest";
-import { runToCompletion } from "../lib/steps.ts";
-import { abandonedUpgradeController } from "../maintenance/control/abandoned-upgrade.ts";
-import { createRebootController } from "../maintenance/control/controller.ts";
-import { findUpgrade, getRebootState } from "../maintenance/control/lookup.ts";
-import { findRebootOrder } from "../maintenance/control/orders.ts";
+import { abandonedUpgradeController } from "../features/maintenance/control/abandoned-upgrade.ts";
+import { createRebootController } from "../features/maintenance/control/controller.ts";
+import { findUpgrade, getRebootState } from "../features/maintenance/control/lookup.ts";
+import { findRebootOrder } from "../features/maintenance/control/orders.ts";
 import {
   abortReboot,
   beginReboot,
   describeReboots,
   planReboot,
   setRebootWindow,
-} from "../maintenance/control/requests.ts";
-import { findMaintenanceFailures, isUnderMaintenance } from "../maintenance/control/status.ts";
+} from "../features/maintenance/control/requests.ts";
+import {
+  findMaintenanceFailures,
+  isUnderMaintenance,
+} from "../features/maintenance/control/status.ts";
 import {
   toUpgradeLabels,
   type UpgradedNode,
   upgradeConfigName,
-} from "../maintenance/model/upgrade.ts";
+} from "../features/maintenance/model/upgrade.ts";
+import { runToCompletion } from "../lib/steps.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { BootStatus } from "../model/node.ts";
 import type { ServiceSpec } from "../model/service.ts";

@@ -1,8 +1,9 @@
 /** Gives the decisions on reboots the state of Raft, the task counts and the rehearsals. */
+
+import type { SwarmProbes } from "../features/maintenance/control/probes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import { filterInSteps, mapInSteps } from "../lib/steps.ts";
-import type { SwarmProbes } from "../maintenance/control/probes.ts";
 import { isJob } from "../model/service.ts";
 import { countTasksInSteps } from "./control/task-counts.ts";
 import { simulateNodeLoss } from "./node-loss-simulation.ts";

@@ -1,7 +1,8 @@
 /** Keeps a swarm within the size that its managers can replicate, and warns about what it outgrows. */
+
+import { withLargestCount } from "../features/scaling/model/count.ts";
 import { failure } from "../lib/errors.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
-import { withLargestCount } from "../scaling/model/count.ts";
 import type { View } from "../store/types.ts";
 import { ingressNetwork } from "./common/ingress.ts";
 

@@ -5,6 +5,7 @@
 
 import { isIP } from "node:net";
 import type { AdvertisedAddresses } from "../backend/swarm.ts";
+import { reachableAt } from "../features/mesh/model/addresses.ts";
 import { findSourceAddress, type HostInterface, listInterfaces } from "../io/host/info.ts";
 import {
   getFamily,
@@ -14,7 +15,6 @@ import {
   isUnspecifiedHost,
   joinAddress,
 } from "../lib/host-port.ts";
-import { reachableAt } from "../mesh/model/addresses.ts";
 import type { Node, NodeDescription } from "../model/node.ts";
 import { listOtherAddresses, onlyAddress, toStableAddress } from "./addresses.ts";
 import type { RequestedAddresses, SwarmState } from "./swarm-state.ts";

@@ -4,6 +4,7 @@
  */
 
 import type { AdvertisedAddresses, InitRequest } from "../backend/swarm.ts";
+import { isMeshRequested } from "../features/mesh/model/settings.ts";
 import { certificateAuthority, createNodeKey } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { type Clock, nsPerMs } from "../lib/clock.ts";
@@ -13,7 +14,6 @@ import type { Random } from "../lib/random.ts";
 import { requireFirstDataPath } from "../manager/address-families.ts";
 import { firstSubnet, validatePools, withIpv4Pool } from "../manager/control/pools.ts";
 import { createCluster } from "../manager/control/swarm.ts";
-import { isMeshRequested } from "../mesh/model/settings.ts";
 import { defaultClusterSpec, defaultDataPathPort, defaultSubnetSize } from "../model/defaults.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";

@@ -4,11 +4,12 @@
  */
 
 import { getHeapStatistics } from "node:v8";
-import { listDeliveryFailures } from "../alerts/control/receivers.ts";
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
-import { distantManagerWarnings } from "../distance/control/warnings.ts";
-import { listHttpWarnings } from "../http/control/warnings.ts";
+import { listDeliveryFailures } from "../features/alerts/control/receivers.ts";
+import { distantManagerWarnings } from "../features/distance/control/warnings.ts";
+import { listHttpWarnings } from "../features/http/control/warnings.ts";
+import { meshWarnings } from "../features/mesh/control/progress.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
 import { type FindImage, ImageNameServer } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
@@ -32,7 +33,6 @@ import { raftDiskWarnings } from "../manager/raft-disk/messages.ts";
 import { raftTickWarnings } from "../manager/raft-tick-warnings.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { sizeWarnings } from "../manager/swarm-size.ts";
-import { meshWarnings } from "../mesh/control/progress.ts";
 import { thisHost } from "./advertised-addresses.ts";
 import { createClusterHandlers } from "./cluster-handlers.ts";
 import {

@@ -1,7 +1,8 @@
 /** A manager's metrics for the backups of volumes. */
+
+import { hasFailedCheck, type VolumeBackup } from "../features/volumes/model/volume-backup.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { View } from "../store/types.ts";
-import { hasFailedCheck, type VolumeBackup } from "../volumes/model/volume-backup.ts";
 import { type Family, family, writeLabels } from "./text.ts";
 
 export function backupFamilies(view: View, now: InstantMs): readonly Family[] {

@@ -1,5 +1,9 @@
 /** The metrics of an entry node's HTTP proxy, and a manager's metrics for certificates. */
-import { latencyBoundsMs, type RouteTraffic, statusClasses } from "../http/model/traffic.ts";
+import {
+  latencyBoundsMs,
+  type RouteTraffic,
+  statusClasses,
+} from "../features/http/model/traffic.ts";
 import { mapInSteps, type Steps } from "../lib/steps.ts";
 import type { HttpProxyStatus } from "../model/node.ts";
 import type { View } from "../store/types.ts";

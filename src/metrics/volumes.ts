@@ -1,8 +1,9 @@
 /** A manager's metrics for the transfers and standby copies of volumes. */
+
+import { activationOf, type ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { View } from "../store/types.ts";
-import { activationOf, type ManagedVolume } from "../volumes/model/managed-volume.ts";
 import { type Family, family, writeLabels } from "./text.ts";
 
 export function volumeFamilies(view: View, now: InstantMs): readonly Family[] {

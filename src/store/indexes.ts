@@ -1,8 +1,9 @@
 /** The indexes of each table, and which of them are unique. */
 
-import { getStack } from "../access/model/user.ts";
-import { listRestorableHosts } from "../http/model/restorable-hosts.ts";
-import { listHttpSecrets } from "../http/model/secrets.ts";
+import { getStack } from "../features/access/model/user.ts";
+import { listRestorableHosts } from "../features/http/model/restorable-hosts.ts";
+import { listHttpSecrets } from "../features/http/model/secrets.ts";
+import { involvedNodeIds, type ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
@@ -20,7 +21,6 @@ import { slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import { localVolumes } from "../model/task-volumes.ts";
 import { writtenSources, writtenVolumeNames } from "../model/volume-writers.ts";
-import { involvedNodeIds, type ManagedVolume } from "../volumes/model/managed-volume.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export const indexedContainerDigits = 2;

@@ -1,13 +1,16 @@
 /** The public types of the replicated store: rows, actions, changes and views. */
 
-import type { Quota } from "../access/model/quota.ts";
-import type { User } from "../access/model/user.ts";
-import type { Alert, Receiver, Silence } from "../alerts/model/alert.ts";
-import type { HttpHost } from "../http/model/host.ts";
-import type { HttpState } from "../http/model/settings.ts";
+import type { Quota } from "../features/access/model/quota.ts";
+import type { User } from "../features/access/model/user.ts";
+import type { Alert, Receiver, Silence } from "../features/alerts/model/alert.ts";
+import type { HttpHost } from "../features/http/model/host.ts";
+import type { HttpState } from "../features/http/model/settings.ts";
+import type { RebootState } from "../features/maintenance/model/reboots.ts";
+import type { ServiceRevision, StackRevision } from "../features/stacks/model/revision.ts";
+import type { ManagedVolume } from "../features/volumes/model/managed-volume.ts";
+import type { NodeVolumes } from "../features/volumes/model/node-volumes.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Steps } from "../lib/steps.ts";
-import type { RebootState } from "../maintenance/model/reboots.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
@@ -16,9 +19,6 @@ import type { RegistryLogin } from "../model/registry-login.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
-import type { ServiceRevision, StackRevision } from "../stacks/model/revision.ts";
-import type { ManagedVolume } from "../volumes/model/managed-volume.ts";
-import type { NodeVolumes } from "../volumes/model/node-volumes.ts";
 
 /** The tables of the cluster. Each one has a definition in definitions.ts. */
 export interface Tables {

@@ -1,7 +1,7 @@
 /** What the leader and the HTTP proxy of an entry node tell each other. */
-import type { PasswordEntry } from "../http/model/passwords.ts";
-import type { BuiltInTarget, HttpSettings } from "../http/model/settings.ts";
-import type { RouteTraffic } from "../http/model/traffic.ts";
+import type { PasswordEntry } from "../features/http/model/passwords.ts";
+import type { BuiltInTarget, HttpSettings } from "../features/http/model/settings.ts";
+import type { RouteTraffic } from "../features/http/model/traffic.ts";
 
 export interface ProxySettings
   extends Pick<HttpSettings, "httpPort" | "httpsPort" | "trustedProxies" | "usesProxyProtocol"> {

@@ -1,6 +1,6 @@
 /** The messages about archived logs: their settings, their search and their copies. */
-import type { LogInventory, LogSelector } from "../logs/model/selector.ts";
-import type { LineBatch, LoggedTask } from "../logs/model/task-log.ts";
+import type { LogInventory, LogSelector } from "../features/logs/model/selector.ts";
+import type { LineBatch, LoggedTask } from "../features/logs/model/task-log.ts";
 import { shoalLabels } from "../model/labels.ts";
 
 /** What the leader tells each node. */

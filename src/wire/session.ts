@@ -1,5 +1,6 @@
 /** The protocol between a node's agent and a manager, over one mutual-TLS WebSocket at /session. */
 
+import type { PolicyLabels } from "../features/policy/model/network-policy.ts";
 import type { AddressFamily } from "../lib/host-port.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
@@ -8,7 +9,6 @@ import type { PublishedPort } from "../model/port.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/task.ts";
-import type { PolicyLabels } from "../policy/model/network-policy.ts";
 import type { HttpAssignment, TrafficSample } from "./http.ts";
 import type { LogAssignment } from "./logs.ts";
 import type { MeshAssignment, MeshToAgent, MeshToManager } from "./mesh.ts";

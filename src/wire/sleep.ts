@@ -1,5 +1,5 @@
 /** What the leader, the nodes and their cores tell each other about services that can sleep. */
-import type { PolicyLabels } from "../policy/model/network-policy.ts";
+import type { PolicyLabels } from "../features/policy/model/network-policy.ts";
 import type { TrafficCount } from "./scaling.ts";
 
 /** A node holds the new connections to such a service unless it is awake and has a serving task. */

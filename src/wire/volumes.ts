@@ -3,16 +3,16 @@
  * assignments, and the node reports the result of each. Both are idempotent.
  */
 
-import type { InstantMs } from "../lib/clock.ts";
-import type { Labels } from "../model/stored.ts";
-import type { ContainerSpec } from "../model/task.ts";
-import type { CopyHistory, KeptFrom } from "../model/volume.ts";
 import type {
   ManagedVolumeState,
   Transfer,
   TransferProgress,
-} from "../volumes/model/managed-volume.ts";
-import type { VolumeList } from "../volumes/model/node-volumes.ts";
+} from "../features/volumes/model/managed-volume.ts";
+import type { VolumeList } from "../features/volumes/model/node-volumes.ts";
+import type { InstantMs } from "../lib/clock.ts";
+import type { Labels } from "../model/stored.ts";
+import type { ContainerSpec } from "../model/task.ts";
+import type { CopyHistory, KeptFrom } from "../model/volume.ts";
 import type { AssignedBackup, AssignedRestore, BackupReport } from "./backups.ts";
 
 interface NamedVolume {

@@ -1,15 +1,15 @@
 /** What a node's agent needs from its daemon. */
 
+import type { AgentMesh } from "../features/mesh/node/node-mesh.ts";
+import type { LoadSources } from "../features/scaling/node/reporter.ts";
+import type { SleepHost } from "../features/sleep/node/sleep-agent.ts";
+import type { VolumeHost } from "../features/volumes/node/volume-host.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
-import type { AgentMesh } from "../mesh/node/node-mesh.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
-import type { LoadSources } from "../scaling/node/reporter.ts";
-import type { SleepHost } from "../sleep/node/sleep-agent.ts";
-import type { VolumeHost } from "../volumes/node/volume-host.ts";
 import type { HttpAssignment, TrafficSample } from "../wire/http.ts";
 import type { LogAssignment } from "../wire/logs.ts";
 import type { RebootOrder, ToAgent } from "../wire/session.ts";

@@ -3,6 +3,9 @@
  * running while no manager is reachable.
  */
 
+import { ScaleReporter } from "../features/scaling/node/reporter.ts";
+import { SleepAgent } from "../features/sleep/node/sleep-agent.ts";
+import { VolumeReconciler } from "../features/volumes/node/reconciler.ts";
 import { after } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { Semaphore } from "../lib/semaphore.ts";
@@ -13,9 +16,6 @@ import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import type { NetworkAssignment } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
-import { ScaleReporter } from "../scaling/node/reporter.ts";
-import { SleepAgent } from "../sleep/node/sleep-agent.ts";
-import { VolumeReconciler } from "../volumes/node/reconciler.ts";
 import { defaultLogAssignment } from "../wire/logs.ts";
 import {
   type AssignedTask,

@@ -1,10 +1,10 @@
 /** Runs tasks as containers of this node's engine. */
 
-import { getStack } from "../access/model/user.ts";
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
+import { getStack } from "../features/access/model/user.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic, sleep } from "../lib/clock.ts";
 import { listAssignedDevices } from "../model/device-reservations.ts";

@@ -2,7 +2,7 @@
  * Sends the agent's heartbeats on one connection to a manager, and uses the replies to assess that
  * connection.
  */
-import { type RoundTripMeter, replyTimeMs } from "../distance/model/round-trip.ts";
+import { type RoundTripMeter, replyTimeMs } from "../features/distance/model/round-trip.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { normalDelayMs, type TimeoutMultiplier } from "../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../lib/timeouts.ts";

@@ -1,5 +1,5 @@
 /** Decides whether a task listens where the HTTP proxies, or the clients that have woken it, will connect. */
-import { holdMsMax } from "../sleep/model/limits.ts";
+import { holdMsMax } from "../features/sleep/model/limits.ts";
 import { otherPortsMsMax } from "./limits.ts";
 
 /** A listening socket. `host` is its address as the kernel prints it in /proc/PID/net/tcp. */

@@ -2,7 +2,7 @@
  * The agent's session with the leader. The agent can connect through any manager, and reconnects
  * whenever the session is lost.
  */
-import { RoundTripMeter, replyTimeMs } from "../distance/model/round-trip.ts";
+import { RoundTripMeter, replyTimeMs } from "../features/distance/model/round-trip.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";

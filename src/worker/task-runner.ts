@@ -5,6 +5,7 @@
 
 import { leaseExpiredError } from "../engine/containers/exit.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
+import type { VolumeReconciler } from "../features/volumes/node/reconciler.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, nsPerMs } from "../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
@@ -17,7 +18,6 @@ import { readReadinessProbe } from "../model/probes.ts";
 import { notReadyPrefix, type TaskStatus, taskName, unknownExitSuffix } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
-import type { VolumeReconciler } from "../volumes/node/reconciler.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";

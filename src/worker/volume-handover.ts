@@ -1,6 +1,6 @@
 /** Prevents a task from starting on a volume that a stopping task is still using. */
 
-import { getStack } from "../access/model/user.ts";
+import { getStack } from "../features/access/model/user.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import { writtenVolumeNames } from "../model/volume-writers.ts";

@@ -8,8 +8,8 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { connect } from "node:tls";
-import { forEachConcurrently } from "../../../src/machine/cluster.ts";
-import type { Machines } from "../../../src/machine/provision.ts";
+import { forEachConcurrently } from "../../../src/tools/machine/cluster.ts";
+import type { Machines } from "../../../src/tools/machine/provision.ts";
 import type { Swarm } from "../../lib/swarm.ts";
 import { storage as sharedStorage } from "../../lib/virtual-machines.ts";
 

@@ -1,7 +1,7 @@
 /** Converts nodes to and from Docker's JSON. */
 
 import type { ManagerStatus } from "../../backend/nodes.ts";
-import { extraTimeoutMs } from "../../distance/model/round-trip.ts";
+import { extraTimeoutMs } from "../../features/distance/model/round-trip.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";

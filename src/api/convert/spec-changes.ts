@@ -1,7 +1,8 @@
 /** Lists the fields in which two service specs differ, with the Engine API's field names. */
+
+import type { FieldChangeJson } from "../../features/stacks/model/stack-plan.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import type { FieldChangeJson } from "../../stacks/model/stack-plan.ts";
 import { writeServiceSpec } from "./service-spec.ts";
 
 const hiddenValue = "(hidden)";

@@ -1,7 +1,7 @@
 /** Routes for the registry logins that the swarm stores. No response contains a password. */
 
-import { stackLabel } from "../../access/model/user.ts";
 import type { RegistryBackend } from "../../backend/registry.ts";
+import { stackLabel } from "../../features/access/model/user.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";

@@ -4,10 +4,10 @@
  */
 
 import type { Backend } from "../../backend/backend.ts";
+import type { LoggedTask } from "../../features/logs/model/task-log.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
-import type { LoggedTask } from "../../logs/model/task-log.ts";
 import type { Network } from "../../model/network.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { taskStates } from "../../model/task-state.ts";

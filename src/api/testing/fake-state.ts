@@ -3,9 +3,9 @@
 import type { TaskLogLine } from "../../backend/logs.ts";
 import type { LocalNetwork } from "../../backend/networks.ts";
 import type { LocalSwarm } from "../../backend/system.ts";
-import type { RouteStatus } from "../../http/model/status.ts";
+import type { RouteStatus } from "../../features/http/model/status.ts";
+import type { NodePathsJson } from "../../features/mesh/model/status.ts";
 import type { InstantMs } from "../../lib/clock.ts";
-import type { NodePathsJson } from "../../mesh/model/status.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";

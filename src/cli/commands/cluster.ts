@@ -3,17 +3,21 @@ import { statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { decodeYaml } from "../../lib/yaml-text.ts";
-import { parseBehindList } from "../../machine/behind.ts";
+import { parseBehindList } from "../../tools/machine/behind.ts";
 import {
   type ClusterRequest,
   createCluster,
   forEachMember,
   listClusters,
   removeCluster,
-} from "../../machine/cluster.ts";
-import { readClusterPlan, toClusterRequest } from "../../machine/cluster-file.ts";
-import { cleanUpUpgrade, clusterStatus, upgradeCluster } from "../../machine/cluster-upgrade.ts";
-import { AlreadyInState, PreCreateFailure } from "../../machine/provision.ts";
+} from "../../tools/machine/cluster.ts";
+import { readClusterPlan, toClusterRequest } from "../../tools/machine/cluster-file.ts";
+import {
+  cleanUpUpgrade,
+  clusterStatus,
+  upgradeCluster,
+} from "../../tools/machine/cluster-upgrade.ts";
+import { AlreadyInState, PreCreateFailure } from "../../tools/machine/provision.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
 import { confirmAction } from "../confirm.ts";
@@ -120,7 +124,7 @@ async function requestFromFile(
     );
   }
   const text = decodeYaml(readUserFile(file), file);
-  const { readLocatedYaml } = await import("../../stacks/files/adapters/located-yaml.ts");
+  const { readLocatedYaml } = await import("../../features/stacks/files/adapters/located-yaml.ts");
   return toClusterRequest(
     readClusterPlan(readLocatedYaml(text, file), file),
     dirname(resolve(file)),

@@ -1,8 +1,8 @@
 /** `shoal node drain` takes a node out of service and waits until its tasks and volumes have left. */
 
+import type { ManagedVolumeJson } from "../../features/volumes/model/volume-types.ts";
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, TaskJson } from "../../specs/engine-types.ts";
-import type { ManagedVolumeJson } from "../../volumes/model/volume-types.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";

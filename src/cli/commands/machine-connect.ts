@@ -3,11 +3,11 @@
  * machine.
  */
 import { failure } from "../../lib/errors.ts";
-import { envText, shellName, unsetText } from "../../machine/env.ts";
-import type { Machines } from "../../machine/provision.ts";
-import { requireProvisioned } from "../../machine/provision.ts";
-import type { MachineRecord } from "../../machine/record.ts";
-import { shellQuote } from "../../machine/shell-quote.ts";
+import { envText, shellName, unsetText } from "../../tools/machine/env.ts";
+import type { Machines } from "../../tools/machine/provision.ts";
+import { requireProvisioned } from "../../tools/machine/provision.ts";
+import type { MachineRecord } from "../../tools/machine/record.ts";
+import { shellQuote } from "../../tools/machine/shell-quote.ts";
 import { printLine } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";

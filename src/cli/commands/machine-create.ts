@@ -2,8 +2,8 @@
 
 import { failure } from "../../lib/errors.ts";
 import { joinAddress, splitAddress } from "../../lib/host-port.ts";
-import { hasRouter, parseBehind, swarmPort } from "../../machine/behind.ts";
-import { PreCreateFailure } from "../../machine/provision.ts";
+import { hasRouter, parseBehind, swarmPort } from "../../tools/machine/behind.ts";
+import { PreCreateFailure } from "../../tools/machine/provision.ts";
 import {
   type Behind,
   type CreateStep,
@@ -13,7 +13,7 @@ import {
   parseSize,
   type SwarmPlan,
   stepMessages,
-} from "../../machine/record.ts";
+} from "../../tools/machine/record.ts";
 import { type Cli, warn } from "../cli.ts";
 import { CommandError, type CommandSpec } from "../command.ts";
 import type { FlagSpec, Flags } from "../flag.ts";

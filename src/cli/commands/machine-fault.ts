@@ -3,7 +3,7 @@
  * them.
  */
 import { failure } from "../../lib/errors.ts";
-import { faultText, parseFault } from "../../machine/faults/fault.ts";
+import { faultText, parseFault } from "../../tools/machine/faults/fault.ts";
 import { printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { openMachines as open } from "../machines.ts";

@@ -4,7 +4,7 @@
 import { homedir } from "node:os";
 import { resolve } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import type { HostAccess } from "../../machine/record.ts";
+import type { HostAccess } from "../../tools/machine/record.ts";
 import type { Cli } from "../cli.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { driverName } from "../machines.ts";

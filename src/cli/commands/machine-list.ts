@@ -1,7 +1,7 @@
 /** The `shoal machine ls` command. */
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { listTimeoutMs } from "../../machine/limits.ts";
-import type { MachineView } from "../../machine/provision.ts";
+import { listTimeoutMs } from "../../tools/machine/limits.ts";
+import type { MachineView } from "../../tools/machine/provision.ts";
 import type { Cli } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { openMachines as open } from "../machines.ts";

@@ -1,7 +1,7 @@
 /** The flags of `shoal machine create` for virtual machines that boot a stock operating system. */
 import { readFileSync } from "node:fs";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { parseStockSystem, type StockGuest, stockSystems } from "../../machine/record.ts";
+import { parseStockSystem, type StockGuest, stockSystems } from "../../tools/machine/record.ts";
 import type { Cli } from "../cli.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { driverName } from "../machines.ts";

@@ -6,17 +6,21 @@
 import { join, resolve } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { shoalVersion } from "../../lib/version.ts";
-import { findIpv6Address, findPublicAddress } from "../../machine/behind.ts";
-import { forEachConcurrently } from "../../machine/cluster.ts";
-import { copyDelta } from "../../machine/delta.ts";
-import { concurrentStartsMax } from "../../machine/limits.ts";
-import { mountDirectory, unmountDirectory } from "../../machine/mount.ts";
-import { hostHasIpv6, netnsFile, switchName } from "../../machine/netns/network.ts";
-import { AlreadyInState, type Machines, requireProvisioned } from "../../machine/provision.ts";
-import { getEngineLabels, isProvisioned } from "../../machine/record.ts";
-import { removeClientCertificates } from "../../machine/remote/certificates.ts";
-import { parseCopyLocation, scp } from "../../machine/scp.ts";
-import { ssh } from "../../machine/ssh.ts";
+import { findIpv6Address, findPublicAddress } from "../../tools/machine/behind.ts";
+import { forEachConcurrently } from "../../tools/machine/cluster.ts";
+import { copyDelta } from "../../tools/machine/delta.ts";
+import { concurrentStartsMax } from "../../tools/machine/limits.ts";
+import { mountDirectory, unmountDirectory } from "../../tools/machine/mount.ts";
+import { hostHasIpv6, netnsFile, switchName } from "../../tools/machine/netns/network.ts";
+import {
+  AlreadyInState,
+  type Machines,
+  requireProvisioned,
+} from "../../tools/machine/provision.ts";
+import { getEngineLabels, isProvisioned } from "../../tools/machine/record.ts";
+import { removeClientCertificates } from "../../tools/machine/remote/certificates.ts";
+import { parseCopyLocation, scp } from "../../tools/machine/scp.ts";
+import { ssh } from "../../tools/machine/ssh.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { inspectFormatFlag } from "../common-flags.ts";

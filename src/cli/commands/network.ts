@@ -1,7 +1,7 @@
 /** The `shoal network` commands: create, doctor, ls, inspect, reach and rm. */
 
+import { reach } from "../../features/policy/cli/network-reach.ts";
 import { failure } from "../../lib/errors.ts";
-import { reach } from "../../policy/cli/network-reach.ts";
 import type { NetworkCheckJson, NetworkJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { printLine } from "../cli.ts";

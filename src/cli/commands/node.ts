@@ -1,8 +1,8 @@
 /** The `shoal node` commands: ls, ps, inspect, update, drain, fence, reboot, promote, demote and rm. */
 
+import { createRebootCommand } from "../../features/maintenance/cli/commands.ts";
+import { nodePaths } from "../../features/mesh/cli/paths.ts";
 import { failure } from "../../lib/errors.ts";
-import { createRebootCommand } from "../../maintenance/cli/commands.ts";
-import { nodePaths } from "../../mesh/cli/paths.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { type Cli, printLine } from "../cli.ts";

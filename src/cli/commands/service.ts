@@ -3,11 +3,16 @@
  * explain.
  */
 
+import { scalingText } from "../../features/scaling/cli/explain.ts";
+import { describeFixedCount } from "../../features/scaling/model/count.ts";
+import type { ScalingJson } from "../../features/scaling/model/status.ts";
+import { wake } from "../../features/sleep/cli/wake.ts";
+import {
+  parseRevisionFlag,
+  restoreServiceRevision,
+  serviceHistory,
+} from "../../features/stacks/cli/revisions.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { scalingText } from "../../scaling/cli/explain.ts";
-import { describeFixedCount } from "../../scaling/model/count.ts";
-import type { ScalingJson } from "../../scaling/model/status.ts";
-import { wake } from "../../sleep/cli/wake.ts";
 import type {
   ExplanationJson,
   NetworkJson,
@@ -17,11 +22,6 @@ import type {
   TaskJson,
 } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
-import {
-  parseRevisionFlag,
-  restoreServiceRevision,
-  serviceHistory,
-} from "../../stacks/cli/revisions.ts";
 import { type Cli, printLine, printLines, terminalWidth, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";

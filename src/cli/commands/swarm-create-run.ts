@@ -2,24 +2,24 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findProgramPaths } from "../../daemon/program-paths.ts";
-import { applyPlan } from "../../install/apply.ts";
-import { type CheckedPlan, checkServers, type Installation } from "../../install/check.ts";
-import { openPackageSource, type PackageSource } from "../../install/packages.ts";
-import type { Remark } from "../../install/plan.ts";
-import { cleanUpScript } from "../../install/scripts.ts";
+import { failure } from "../../lib/errors.ts";
+import { applyPlan } from "../../tools/install/apply.ts";
+import { type CheckedPlan, checkServers, type Installation } from "../../tools/install/check.ts";
+import { openPackageSource, type PackageSource } from "../../tools/install/packages.ts";
+import type { Remark } from "../../tools/install/plan.ts";
+import { cleanUpScript } from "../../tools/install/scripts.ts";
 import {
   closeLogin,
   createRunner,
   type Login,
   loginOptions,
   type Server,
-} from "../../install/server.ts";
-import { failure } from "../../lib/errors.ts";
+} from "../../tools/install/server.ts";
 import {
   defaultSocketPath,
   formatSshUrl,
   parseSshDestination,
-} from "../../machine/ssh-destination.ts";
+} from "../../tools/machine/ssh-destination.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { EngineClient } from "../client.ts";
 import type { CommandContext } from "../command.ts";

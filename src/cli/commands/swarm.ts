@@ -5,23 +5,23 @@ import {
   httpSettingFlags,
   readHttpSettingFlags,
   updateHttpSettings,
-} from "../../http/cli/settings-flags.ts";
-import { errorMessage, failure } from "../../lib/errors.ts";
-import { formatGoDuration } from "../../lib/format-duration.ts";
-import { logSettingFlags, withLogSettings } from "../../logs/cli/settings-flags.ts";
+} from "../../features/http/cli/settings-flags.ts";
+import { logSettingFlags, withLogSettings } from "../../features/logs/cli/settings-flags.ts";
 import {
   readRebootWindow,
   rebootWindowFlag,
   updateRebootWindow,
   upgradeCommand,
-} from "../../maintenance/cli/commands.ts";
+} from "../../features/maintenance/cli/commands.ts";
 import {
   meshInitFlag,
   meshUpdateFlag,
   readMeshFlag,
   waitForMesh,
   withMeshLabel,
-} from "../../mesh/cli/switch.ts";
+} from "../../features/mesh/cli/switch.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
+import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";

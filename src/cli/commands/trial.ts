@@ -1,8 +1,8 @@
 /** The flag `--dry-run` of `shoal service create` and `shoal service update`. */
 
+import { bodyLabelWarnings } from "../../features/stacks/files/label-warnings.ts";
+import type { PlanJson } from "../../features/stacks/model/stack-plan.ts";
 import type { PlacementPreviewJson, ServiceJson } from "../../specs/engine-types.ts";
-import { bodyLabelWarnings } from "../../stacks/files/label-warnings.ts";
-import type { PlanJson } from "../../stacks/model/stack-plan.ts";
 import { type Cli, warn } from "../cli.ts";
 import type { FlagSpec } from "../flag.ts";
 import { formatPlan } from "../output/plan.ts";

@@ -1,7 +1,7 @@
 /** Formats the output of `shoal info` with the same order and labels as `docker info`. */
 
+import { isMeshRequested } from "../../features/mesh/model/settings.ts";
 import { shoalVersion } from "../../lib/version.ts";
-import { isMeshRequested } from "../../mesh/model/settings.ts";
 import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
 import { escapeLine, escapeValues } from "./escape.ts";
 import { bytesSize, humanDuration } from "./units.ts";

@@ -4,7 +4,7 @@ import type {
   PlanJson,
   PlannedTaskJson,
   ServicePlanJson,
-} from "../../stacks/model/stack-plan.ts";
+} from "../../features/stacks/model/stack-plan.ts";
 import { escapeLine } from "./escape.ts";
 
 /** The maximum number of tasks that are listed for one service. JSON output has all of them. */

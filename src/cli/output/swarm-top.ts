@@ -5,8 +5,8 @@ import {
   formatRate,
   formatState,
   formatValidity,
-} from "../../http/model/format.ts";
-import type { RouteStatus } from "../../http/model/status.ts";
+} from "../../features/http/model/format.ts";
+import type { RouteStatus } from "../../features/http/model/status.ts";
 import type {
   NodeJson,
   ServiceHealthJson,

@@ -1,21 +1,33 @@
 /** The swarm section of the backend. Reads use this manager's store, and writes go through Raft. */
 
-import { createQuotaBackend, createUserBackend } from "../../access/backend/users.ts";
-import type { UserListener } from "../../access/node/user-listener.ts";
-import { createAlertBackend, type NodeAlerts } from "../../alerts/backend/alerts.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus, NodeBackend } from "../../backend/nodes.ts";
 import type { TaskBackend } from "../../backend/services.ts";
 import type { SwarmBackend } from "../../backend/swarm.ts";
-import type { NodeLogReader } from "../../http/backend/access-logs.ts";
-import { createHttpBackend } from "../../http/backend/http.ts";
+import { createQuotaBackend, createUserBackend } from "../../features/access/backend/users.ts";
+import type { UserListener } from "../../features/access/node/user-listener.ts";
+import { createAlertBackend, type NodeAlerts } from "../../features/alerts/backend/alerts.ts";
+import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
+import { createHttpBackend } from "../../features/http/backend/http.ts";
+import type { ArchiveConnector } from "../../features/logs/backend/archives.ts";
+import { createLogBackend } from "../../features/logs/backend/logs.ts";
+import type { ShownTasks } from "../../features/logs/backend/service-logs.ts";
+import { createRebootBackend } from "../../features/maintenance/backend/reboots.ts";
+import { createMeshBackend } from "../../features/mesh/backend/mesh.ts";
+import { checkMeshEnd, checkPromotion } from "../../features/mesh/backend/reachability.ts";
+import { createStackBackend } from "../../features/stacks/backend/stacks.ts";
+import { createManagedVolumeBackend } from "../../features/volumes/backend/managed-volumes.ts";
+import {
+  createVolumeBackupBackend,
+  type SnapshotLister,
+} from "../../features/volumes/backend/volume-backups.ts";
+import {
+  createVolumeDataBackend,
+  type VolumeRequester,
+} from "../../features/volumes/backend/volume-data.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps } from "../../lib/steps.ts";
-import type { ArchiveConnector } from "../../logs/backend/archives.ts";
-import { createLogBackend } from "../../logs/backend/logs.ts";
-import type { ShownTasks } from "../../logs/backend/service-logs.ts";
-import { createRebootBackend } from "../../maintenance/backend/reboots.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
 import { isDirty } from "../../manager/common/dirty.ts";
 import { lookUp, requireCluster } from "../../manager/common/lookup.ts";
@@ -25,20 +37,8 @@ import { updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { createMeshBackend } from "../../mesh/backend/mesh.ts";
-import { checkMeshEnd, checkPromotion } from "../../mesh/backend/reachability.ts";
 import { taskName } from "../../model/task.ts";
-import { createStackBackend } from "../../stacks/backend/stacks.ts";
 import type { View } from "../../store/types.ts";
-import { createManagedVolumeBackend } from "../../volumes/backend/managed-volumes.ts";
-import {
-  createVolumeBackupBackend,
-  type SnapshotLister,
-} from "../../volumes/backend/volume-backups.ts";
-import {
-  createVolumeDataBackend,
-  type VolumeRequester,
-} from "../../volumes/backend/volume-data.ts";
 import type { LocalNetworks } from "../common/local-networks.ts";
 import { createStoreAccess, type RequestHooks } from "../common/store-access.ts";
 import { simulateLoss } from "./forecast.ts";

@@ -5,17 +5,17 @@
 
 import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
 import { parseTimestampNs } from "../../engine/rfc3339.ts";
-import { readLogs } from "../../io/cluster/client.ts";
-import { after, type Clock } from "../../lib/clock.ts";
-import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
-import { createConnector, hasArchive, listNodes } from "../../logs/backend/archives.ts";
+import { createConnector, hasArchive, listNodes } from "../../features/logs/backend/archives.ts";
 import {
   incompleteLogError,
   interleave,
   readArchivedLines,
   ShownTasks,
   usesArchives,
-} from "../../logs/backend/service-logs.ts";
+} from "../../features/logs/backend/service-logs.ts";
+import { readLogs } from "../../io/cluster/client.ts";
+import { after, type Clock } from "../../lib/clock.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";

@@ -1,6 +1,10 @@
 /** Asks every node to test its connectivity to the other nodes, and diagnoses the results. */
 
 import type { NetworkFinding } from "../../backend/networks.ts";
+import { withMeshFindings, withNatAdvice } from "../../features/mesh/backend/doctor.ts";
+import { queryPaths } from "../../features/mesh/backend/mesh.ts";
+import { reachableAt } from "../../features/mesh/model/addresses.ts";
+import { listedPathsMax, type NodePathsJson } from "../../features/mesh/model/status.ts";
 import { requestNetworkCheck } from "../../io/cluster/client.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
@@ -8,10 +12,6 @@ import { ingressNetwork } from "../../manager/common/ingress.ts";
 import { dataPathAddress } from "../../manager/dispatcher/assignments-peers.ts";
 import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { withMeshFindings, withNatAdvice } from "../../mesh/backend/doctor.ts";
-import { queryPaths } from "../../mesh/backend/mesh.ts";
-import { reachableAt } from "../../mesh/model/addresses.ts";
-import { listedPathsMax, type NodePathsJson } from "../../mesh/model/status.ts";
 import { sendsInMesh } from "../../model/mesh.ts";
 import type { Node } from "../../model/node.ts";
 import { type CheckedNode, diagnose } from "../../overlay-net/plan/doctor.ts";

@@ -4,6 +4,7 @@
  */
 
 import type { LocalNetwork, NetworkBackend } from "../../backend/networks.ts";
+import { explainReach } from "../../features/policy/control/reach.ts";
 import { type Clock, sleep } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -16,7 +17,6 @@ import { labelWarnings } from "../../model/label-warnings.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { optionWarnings } from "../../overlay-net/plan/plan-local.ts";
-import { explainReach } from "../../policy/control/reach.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { LocalNetworks } from "../common/local-networks.ts";
 import { diagnoseNetworks } from "./network-doctor.ts";

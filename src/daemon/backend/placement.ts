@@ -4,6 +4,7 @@
  */
 
 import type { PlacementBackend, RebalanceView } from "../../backend/services.ts";
+import { checkWrite } from "../../features/stacks/control/rehearsal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -15,7 +16,6 @@ import { predictMoves } from "../../manager/rehearsal/rebalance-preview.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import type { Service } from "../../model/service.ts";
 import type { PlannedMove } from "../../scheduler/rebalance.ts";
-import { checkWrite } from "../../stacks/control/rehearsal.ts";
 import type { View } from "../../store/types.ts";
 import type { LocalNetworks } from "../common/local-networks.ts";
 import { predict } from "../common/predictions.ts";

@@ -4,13 +4,13 @@ import {
   type AccessFixture,
   marker,
   openAccessFixture,
-} from "../../access/backend/testing/access-fixture.ts";
+} from "../../features/access/backend/testing/access-fixture.ts";
+import type { Transfer } from "../../features/volumes/model/managed-volume.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { selectLoginsForNode } from "../../manager/control/registry-logins.ts";
 import type { Task } from "../../model/task.ts";
 import { aStatus } from "../../model/testing/rows.ts";
 import { updateRow } from "../../store/actions.ts";
-import type { Transfer } from "../../volumes/model/managed-volume.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
 
 const path = "/shoal/v1/registry-logins";

@@ -1,6 +1,15 @@
 /** The backend operations for services, based on this manager's store. */
 
 import type { ServiceBackend, TaskExplanation } from "../../backend/services.ts";
+import { policyWarnings } from "../../features/policy/control/refused-clients.ts";
+import { readScaling } from "../../features/scaling/backend/calculation.ts";
+import { ignoredCountWarnings } from "../../features/scaling/model/count.ts";
+import { requestWake } from "../../features/sleep/control/wake.ts";
+import {
+  labelChangeWarnings,
+  missingSecretWarnings,
+} from "../../features/volumes/control/protection-warnings.ts";
+import { writerWarnings } from "../../features/volumes/control/writer-warnings.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -29,17 +38,8 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { sleepWarnings } from "../../model/sleep-conflicts.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { policyWarnings } from "../../policy/control/refused-clients.ts";
-import { readScaling } from "../../scaling/backend/calculation.ts";
-import { ignoredCountWarnings } from "../../scaling/model/count.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
-import { requestWake } from "../../sleep/control/wake.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import {
-  labelChangeWarnings,
-  missingSecretWarnings,
-} from "../../volumes/control/protection-warnings.ts";
-import { writerWarnings } from "../../volumes/control/writer-warnings.ts";
 import {
   type LocalNetworks,
   refuseLocalNetworks,

@@ -1,9 +1,14 @@
 /** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
 
-import { enforceQuotas } from "../../access/control/quotas.ts";
-import { withAccessRecords } from "../../access/control/service-records.ts";
-import type { UserSpec } from "../../access/model/user.ts";
 import type { OnCommit, RowChange } from "../../backend/access.ts";
+import { enforceQuotas } from "../../features/access/control/quotas.ts";
+import { withAccessRecords } from "../../features/access/control/service-records.ts";
+import type { UserSpec } from "../../features/access/model/user.ts";
+import {
+  recordRevisions,
+  removeEmptyStackHistory,
+} from "../../features/stacks/control/service-revisions.ts";
+import type { RevisionSource } from "../../features/stacks/model/revision.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
@@ -12,11 +17,6 @@ import { commit } from "../../manager/control/commit.ts";
 import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import {
-  recordRevisions,
-  removeEmptyStackHistory,
-} from "../../stacks/control/service-revisions.ts";
-import type { RevisionSource } from "../../stacks/model/revision.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
 import type { ActionGroup, Committed, View } from "../../store/types.ts";
 

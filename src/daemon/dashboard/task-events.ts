@@ -1,7 +1,7 @@
 /** Reads the retained events of this node's task containers. */
 
-import { isLimitedEvent } from "../../access/model/limited-views.ts";
 import type { SystemBackend, TaskEventJson } from "../../backend/system.ts";
+import { isLimitedEvent } from "../../features/access/model/limited-views.ts";
 
 /** Other attributes are omitted, because they include all labels of the container. */
 const keptAttributes = ["name", "exitCode", "signal", "image", "com.docker.swarm.service.id"];

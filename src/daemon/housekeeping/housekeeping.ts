@@ -1,12 +1,12 @@
 /** Connects garbage collection to the node's stores, its tasks and its swarm. */
 
 import { join } from "node:path";
+import type { Sweeper } from "../../features/logs/node/sweeper.ts";
 import { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
 import type { TaskImages } from "../../image/format/task-images.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import type { Sweeper } from "../../logs/node/sweeper.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";

@@ -1,6 +1,6 @@
 /** Lists, creates and ends the silences, which keep alerts from being sent. */
 import { type ComponentChild, h } from "preact";
-import type { AlertJson, SilenceJson, SilenceRequest } from "../../alerts/model/status.ts";
+import type { AlertJson, SilenceJson, SilenceRequest } from "../../features/alerts/model/status.ts";
 import { alertIntervalMs, alertsPath } from "./alerts.ts";
 import type { Proposal, Propose } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";

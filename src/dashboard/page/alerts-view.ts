@@ -1,6 +1,6 @@
 /** The page with the open and recent alerts, the silences and the receivers. */
 import { type ComponentChild, h } from "preact";
-import type { AlertJson, AlertList, ReceiverJson } from "../../alerts/model/status.ts";
+import type { AlertJson, AlertList, ReceiverJson } from "../../features/alerts/model/status.ts";
 import { adviceText } from "./advice.ts";
 import { silenceForm, silencesSection } from "./alert-silences.ts";
 import {

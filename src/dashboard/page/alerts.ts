@@ -1,6 +1,6 @@
 /** Keeps the list of alerts current, and renders alerts for the first page and the alerts page. */
 import { type ComponentChild, h } from "preact";
-import type { AlertJson, AlertList } from "../../alerts/model/status.ts";
+import type { AlertJson, AlertList } from "../../features/alerts/model/status.ts";
 import { apiRequest } from "./engine.ts";
 import { errorText, formatAge, plural } from "./format.ts";
 import { linkWithQuery } from "./forms.ts";

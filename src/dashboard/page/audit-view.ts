@@ -1,6 +1,6 @@
 /** The audit log of all managers, newest first. Its filters are in the URL. */
 import { type ComponentChild, h } from "preact";
-import type { AuditEntry, AuditPage } from "../../access/model/audit.ts";
+import type { AuditEntry, AuditPage } from "../../features/access/model/audit.ts";
 import { apiRequest } from "./engine.ts";
 import { field, linkWithQuery, QueryForm } from "./forms.ts";
 import { loader, reloadPolledData } from "./loader.ts";

@@ -1,6 +1,6 @@
 /** The revisions of a stack or a service, newest first. */
 import { type ComponentChild, h } from "preact";
-import type { RevisionJson } from "../../stacks/model/stack-plan.ts";
+import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { formatAge, withoutDigest } from "./format.ts";
 import { table } from "./table.ts";
 

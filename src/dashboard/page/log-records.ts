@@ -1,5 +1,5 @@
 /** Parses the response of a log search, and keeps its newest lines within a limit. */
-import type { LogLineRecord, LogRecord } from "../../logs/model/search.ts";
+import type { LogLineRecord, LogRecord } from "../../features/logs/model/search.ts";
 import { stripEscapes } from "./log-lines.ts";
 
 export const keptLinesMax = 1_000;

@@ -1,6 +1,6 @@
 /** Searches the logs of the swarm, a stack or a service. The search is in the URL. */
 import { Component, type ComponentChild, createRef, h } from "preact";
-import type { LogSearchParameters } from "../../logs/model/search.ts";
+import type { LogSearchParameters } from "../../features/logs/model/search.ts";
 import { requireSuccess } from "./engine.ts";
 import {
   compareNames,

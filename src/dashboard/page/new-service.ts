@@ -1,6 +1,6 @@
 /** The form for creating a service. Its preview shows the equivalent Docker command. */
 import { Component, type ComponentChild, createRef, h } from "preact";
-import type { PlanJson } from "../../stacks/model/stack-plan.ts";
+import type { PlanJson } from "../../features/stacks/model/stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
 import { plural } from "./format.ts";

@@ -1,6 +1,6 @@
 /** Renders the upgrade in progress and the reboots of nodes, which only admins may read. */
 import { type ComponentChild, h } from "preact";
-import type { RebootStatusJson } from "../../maintenance/model/status.ts";
+import type { RebootStatusJson } from "../../features/maintenance/model/status.ts";
 import { apiRequest } from "./engine.ts";
 import { formatAge } from "./format.ts";
 import { hasRole } from "./identity.ts";

@@ -1,6 +1,6 @@
 /** Renders the paths between the nodes in the mesh, as `shoal node paths` lists them. */
 import { type ComponentChild, h } from "preact";
-import type { NodePathsJson, PathJson } from "../../mesh/model/status.ts";
+import type { NodePathsJson, PathJson } from "../../features/mesh/model/status.ts";
 import { apiRequest } from "./engine.ts";
 import { compareNames, formatSize } from "./format.ts";
 import { loader } from "./loader.ts";

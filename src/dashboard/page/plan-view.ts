@@ -6,7 +6,7 @@ import type {
   PlanJson,
   PlannedTaskJson,
   ServicePlanJson,
-} from "../../stacks/model/stack-plan.ts";
+} from "../../features/stacks/model/stack-plan.ts";
 import { formatBytes, plural } from "./format.ts";
 
 /** The maximum number of tasks that are listed for one service. */

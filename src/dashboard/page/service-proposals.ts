@@ -1,8 +1,8 @@
 /** The changes that the dashboard can make to a service. The manager's planner provides the previews. */
 import { h } from "preact";
+import type { PlanJson } from "../../features/stacks/model/stack-plan.ts";
 import type { RolloutOperation } from "../../model/service.ts";
 import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
-import type { PlanJson } from "../../stacks/model/stack-plan.ts";
 import type { PreparedChange, Proposal } from "./dialog.ts";
 import { ApiError, apiRequest, getService } from "./engine.ts";
 import { plural } from "./format.ts";

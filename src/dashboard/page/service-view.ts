@@ -1,6 +1,6 @@
 /** The service page, which shows the verdict, the controls and one section with details. */
 import { type ComponentChild, h } from "preact";
-import type { RevisionJson } from "../../stacks/model/stack-plan.ts";
+import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { apiRequest } from "./engine.ts";
 import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";

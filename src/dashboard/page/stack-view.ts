@@ -1,7 +1,7 @@
 /** The list of stacks, and a stack's page with its services, file and history. */
 
 import { type ComponentChild, h } from "preact";
-import type { RevisionJson, StackFileJson } from "../../stacks/model/stack-plan.ts";
+import type { RevisionJson, StackFileJson } from "../../features/stacks/model/stack-plan.ts";
 import type { Propose } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
 import { byName, compareNames, formatAge } from "./format.ts";

@@ -1,6 +1,6 @@
 /** The changes that the dashboard can make to a managed volume. Its page shows their progress. */
 import { h } from "preact";
-import type { ManagedVolumeJson, SnapshotJson } from "../../volumes/model/volume-types.ts";
+import type { ManagedVolumeJson, SnapshotJson } from "../../features/volumes/model/volume-types.ts";
 import type { Proposal } from "./dialog.ts";
 import { ApiError, apiRequest } from "./engine.ts";
 import { formatAge, formatSize } from "./format.ts";

@@ -4,7 +4,7 @@ import type {
   ManagedVolumeJson,
   SnapshotJson,
   VolumeBackupJson,
-} from "../../volumes/model/volume-types.ts";
+} from "../../features/volumes/model/volume-types.ts";
 import type { Propose } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
 import { byName, formatAge, formatSize, formatTimeLeft } from "./format.ts";

@@ -6,6 +6,7 @@ import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState, type FakeState, ids } from "../../api/testing/fake-state.ts";
 import type { ServerBackend } from "../../backend/backend.ts";
 import { findProgramPaths } from "../../daemon/program-paths.ts";
+import { stackConverters } from "../../features/stacks/backend/stack-converters.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -19,7 +20,6 @@ import {
   aTask,
   aTaskSpec,
 } from "../../model/testing/rows.ts";
-import { stackConverters } from "../../stacks/backend/stack-converters.ts";
 import { type Dashboard, openDashboard } from "../server.ts";
 import { parseStackRequest } from "../stack-plan.ts";
 import { type FakeSignInStore, fakeSignInStore } from "./sign-in-store.ts";

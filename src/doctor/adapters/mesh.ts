@@ -2,8 +2,8 @@
 
 import { existsSync } from "node:fs";
 import { networkInterfaces } from "node:os";
+import { meshDevicePrefix } from "../../features/mesh/model/addresses.ts";
 import { readText, toolOutput } from "../../io/host/read.ts";
-import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
 import type { MeshFacts } from "../types.ts";
 
 export async function readMesh(

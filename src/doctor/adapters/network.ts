@@ -1,9 +1,9 @@
 /** Reads the routes, interfaces and name servers of this network namespace. */
 
 import { parseResolvConf } from "../../engine/containers/etc-files.ts";
+import { meshDevicePrefix } from "../../features/mesh/model/addresses.ts";
 import { forwardsIpv4, littleEndianAddress } from "../../io/host/info.ts";
 import { readTable, readText, toolOutput } from "../../io/host/read.ts";
-import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
 import { uplinkPrefix } from "../../overlay-net/plan/plan.ts";
 import { deviceGroup } from "../forwarding.ts";
 import type { NetworkFacts } from "../types.ts";

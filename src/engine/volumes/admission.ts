@@ -1,10 +1,11 @@
 /** Decides whether a starting container may mount its volumes: who owns them, and who else writes to them. */
+
+import { findOwnerConflict } from "../../features/volumes/model/volume-owner.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import type { Volume } from "../../model/volume.ts";
 import { declaredWriters } from "../../model/volume-declarations.ts";
 import { hasOneWriter, readOnlyAdvice } from "../../model/volume-writers.ts";
-import { findOwnerConflict } from "../../volumes/model/volume-owner.ts";
 
 export type StartingContainer = Pick<Container, "id" | "host" | "mounts" | "volumeUse">;
 

@@ -3,7 +3,7 @@
  * uses it, and is kept until it is removed.
  */
 import { randomBytes } from "node:crypto";
-import { getStack } from "../../access/model/user.ts";
+import { getStack } from "../../features/access/model/user.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";

@@ -14,10 +14,10 @@ import {
   type SecureContext,
 } from "node:tls";
 import { WebSocket } from "ws";
+import { isMeshAddress } from "../../features/mesh/model/addresses.ts";
+import type { BackupSnapshot } from "../../features/volumes/model/backup-snapshot.ts";
 import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { joinAddress } from "../../lib/host-port.ts";
-import { isMeshAddress } from "../../mesh/model/addresses.ts";
-import type { BackupSnapshot } from "../../volumes/model/backup-snapshot.ts";
 import type { Identity } from "../../wire/authority.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";

@@ -3,7 +3,7 @@
  * to the pending state.
  */
 
-import { findHttpNetwork, hasRoutedServices } from "../../http/control/lookup.ts";
+import { findHttpNetwork, hasRoutedServices } from "../../features/http/control/lookup.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { needsEndpointAllocation, publishesIngress } from "../../model/endpoint.ts";
 import { isRouted } from "../../model/http-routes.ts";

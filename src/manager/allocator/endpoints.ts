@@ -2,7 +2,7 @@
  * Allocates a service's endpoint, which consists of its published ports and a virtual IP on each
  * network.
  */
-import { findHttpNetwork } from "../../http/control/lookup.ts";
+import { findHttpNetwork } from "../../features/http/control/lookup.ts";
 import { formatIpv4 } from "../../lib/ipv4.ts";
 import {
   needsHttpAddress,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { findHttpNetwork, findProxyTask } from "../../http/control/lookup.ts";
-import { RouteFixture, routedSpec } from "../../http/control/testing/route-fixture.ts";
+import { findHttpNetwork, findProxyTask } from "../../features/http/control/lookup.ts";
+import { RouteFixture, routedSpec } from "../../features/http/control/testing/route-fixture.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Task } from "../../model/task.ts";
 import { aNetwork } from "../../model/testing/rows.ts";

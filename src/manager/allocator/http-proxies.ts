@@ -2,14 +2,14 @@
  * Creates the network between the HTTP proxies and the tasks, and reserves an address on it for the
  * proxy of each entry node. A node runs its proxy while it has that reservation.
  */
-import { findObstacle, listSelectedNodes } from "../../http/control/entry-nodes.ts";
+import { findObstacle, listSelectedNodes } from "../../features/http/control/entry-nodes.ts";
 import {
   findHttpNetwork,
   findProxyTask,
   hasRoutedServices,
   isProxyNeeded,
   isProxyTask,
-} from "../../http/control/lookup.ts";
+} from "../../features/http/control/lookup.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { formatCidr, lastAddress, parseCidr } from "../../lib/ipv4.ts";

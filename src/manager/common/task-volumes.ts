@@ -1,10 +1,10 @@
 /** Finds the managed volumes of a task, and whether they hold it on its node or make it stop. */
 
+import { isClosed, type ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import type { Task, VolumeBinding } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
-import { isClosed, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 
 const noVolumes: readonly ManagedVolume[] = [];
 

@@ -2,7 +2,7 @@
  * Attaches standalone containers to cluster networks. Each attachment is a task that has no service
  * and runs nothing.
  */
-import { isProxyTask } from "../../http/control/lookup.ts";
+import { isProxyTask } from "../../features/http/control/lookup.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";

@@ -1,10 +1,11 @@
 /** Fences a node: an operator declares that it is off, so its exclusive tasks may be replaced. */
+
+import { needsFencing } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { needsFencing } from "../../volumes/control/writers.ts";
 import { markStopped, mayBeRunning } from "../common/exclusive.ts";
 import { lookUp } from "../common/lookup.ts";
 

@@ -1,7 +1,7 @@
 /** Finds the nodes that can serve an image when its registry cannot, or from nearby. */
 
-import { compareZones, getZone } from "../../distance/model/zones.ts";
-import { reachableAt } from "../../mesh/model/addresses.ts";
+import { compareZones, getZone } from "../../features/distance/model/zones.ts";
+import { reachableAt } from "../../features/mesh/model/addresses.ts";
 import { listImages } from "../../model/image-mounts.ts";
 import type { Node } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";

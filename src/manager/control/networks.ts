@@ -1,6 +1,7 @@
 /** Creates networks with their VNI and subnet, and removes unused networks. */
 
-import { checkHttpNetwork, checkNetworkRemoval } from "../../http/control/checks.ts";
+import { checkHttpNetwork, checkNetworkRemoval } from "../../features/http/control/checks.ts";
+import { checkNetworkPolicy } from "../../features/policy/control/checks.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
@@ -15,7 +16,6 @@ import {
 } from "../../model/overlay-mtu.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { validateNetworkSpec } from "../../model/validate.ts";
-import { checkNetworkPolicy } from "../../policy/control/checks.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { isAttached } from "../allocator/network-removal.ts";

@@ -1,6 +1,6 @@
 /** Stores registry logins, and selects the ones that a node may receive. */
 
-import { getStack } from "../../access/model/user.ts";
+import { getStack } from "../../features/access/model/user.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { listImagePulls } from "../../model/image-mounts.ts";

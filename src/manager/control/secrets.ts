@@ -1,7 +1,7 @@
 /** Creates, updates and removes secrets and configs. */
 
-import { listSecretReceivers } from "../../alerts/control/receivers.ts";
-import { checkSecretRenewal, listSecretUsers } from "../../http/control/checks.ts";
+import { listSecretReceivers } from "../../features/alerts/control/receivers.ts";
+import { checkSecretRenewal, listSecretUsers } from "../../features/http/control/checks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";

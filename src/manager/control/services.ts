@@ -3,7 +3,10 @@
  * actions to commit.
  */
 
-import { checkServiceRoutes } from "../../http/control/checks.ts";
+import { checkServiceRoutes } from "../../features/http/control/checks.ts";
+import { checkServicePolicy } from "../../features/policy/control/checks.ts";
+import { keepDecidedCount } from "../../features/scaling/model/count.ts";
+import { checkVolumeDeclarations } from "../../features/volumes/control/volumes.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -22,11 +25,8 @@ import {
 } from "../../model/service.ts";
 import type { NetworkAttachmentSpec } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
-import { checkServicePolicy } from "../../policy/control/checks.ts";
-import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { checkVolumeDeclarations } from "../../volumes/control/volumes.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { lookUp } from "../common/lookup.ts";

@@ -2,10 +2,10 @@
  * Creates and updates the cluster row, rotates its tokens, and creates the rows of joining nodes.
  */
 
+import { checkMeshSwitch } from "../../features/mesh/control/checks.ts";
+import { isMeshRequested } from "../../features/mesh/model/settings.ts";
 import { present } from "../../lib/assert.ts";
 import type { Random } from "../../lib/random.ts";
-import { checkMeshSwitch } from "../../mesh/control/checks.ts";
-import { isMeshRequested } from "../../mesh/model/settings.ts";
 import type { Cluster, ClusterSpec } from "../../model/cluster.ts";
 import type { Network } from "../../model/network.ts";
 import type { Availability, Node, NodeRole } from "../../model/node.ts";

@@ -1,8 +1,10 @@
 /** Builds the network peers and service endpoints that are sent to nodes. */
 
-import { getStack } from "../../access/model/user.ts";
-import { getZone, prefersNearest } from "../../distance/model/zones.ts";
-import { findHttpNetwork, isProxyTask } from "../../http/control/lookup.ts";
+import { getStack } from "../../features/access/model/user.ts";
+import { getZone, prefersNearest } from "../../features/distance/model/zones.ts";
+import { findHttpNetwork, isProxyTask } from "../../features/http/control/lookup.ts";
+import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
+import { toScalingFields } from "../../features/sleep/control/endpoint.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
@@ -16,8 +18,6 @@ import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
-import { readPolicyLabels } from "../../policy/model/network-policy.ts";
-import { toScalingFields } from "../../sleep/control/endpoint.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { getTaskLabels } from "../common/lookup.ts";

@@ -2,7 +2,9 @@
  * Determines which nodes a row change affects, and which parts of their assignments become stale.
  */
 
-import { getZone, prefersNearest } from "../../distance/model/zones.ts";
+import { getZone, prefersNearest } from "../../features/distance/model/zones.ts";
+import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
+import { toScalingFields } from "../../features/sleep/control/endpoint.ts";
 import { canaryShare } from "../../model/canary.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
@@ -10,8 +12,6 @@ import { readScalePolicy } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { readPolicyLabels } from "../../policy/model/network-policy.ts";
-import { toScalingFields } from "../../sleep/control/endpoint.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { isJsonEqual, isSameNetwork } from "./assignments.ts";

@@ -1,10 +1,10 @@
 /** Computes a node's assignments, and the diff from what was last sent to it. */
 
+import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
 import type { Network } from "../../model/network.ts";
 import { readScalePolicy } from "../../model/scale-policy.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { readPolicyLabels } from "../../policy/model/network-policy.ts";
 import type { View } from "../../store/types.ts";
 import type { AssignedTask, AssignmentSet, ServiceEndpoint } from "../../wire/session.ts";
 import { ingressNetwork } from "../common/ingress.ts";

@@ -3,21 +3,21 @@
  * assignments and stores status reports.
  */
 
-import type { RecentTraffic } from "../../http/model/traffic.ts";
+import type { RecentTraffic } from "../../features/http/model/traffic.ts";
+import { findRebootOrder } from "../../features/maintenance/control/orders.ts";
+import { createEnforcingNodeFinder } from "../../features/policy/control/tasks.ts";
+import type { Calculation } from "../../features/scaling/model/status.ts";
+import type { Sleeper } from "../../features/sleep/control/sleeper.ts";
+import type { Wakefulness } from "../../features/sleep/model/status.ts";
 import { assert } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { Timeouts } from "../../lib/timeouts.ts";
-import { findRebootOrder } from "../../maintenance/control/orders.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { createEnforcingNodeFinder } from "../../policy/control/tasks.ts";
-import type { Calculation } from "../../scaling/model/status.ts";
-import type { Sleeper } from "../../sleep/control/sleeper.ts";
-import type { Wakefulness } from "../../sleep/model/status.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import type { MeshReport } from "../../wire/mesh.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";

@@ -2,7 +2,7 @@
  * Decides when a node with a session has been silent for too long. Time during which the leader or
  * a relay was stalled does not count.
  */
-import { extraTimeoutMs } from "../../distance/model/round-trip.ts";
+import { extraTimeoutMs } from "../../features/distance/model/round-trip.ts";
 
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { clampTimeoutMultiplier, TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { findHost } from "../../http/control/lookup.ts";
+import { findHost } from "../../features/http/control/lookup.ts";
 import {
   aCertificate,
   passwordLine,
   RouteFixture,
   routedSpec,
-} from "../../http/control/testing/route-fixture.ts";
-import type { HttpHost } from "../../http/model/host.ts";
+} from "../../features/http/control/testing/route-fixture.ts";
+import type { HttpHost } from "../../features/http/model/host.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { HttpAssignment } from "../../wire/http.ts";
 import { removeNetwork } from "../control/networks.ts";

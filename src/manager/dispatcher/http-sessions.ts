@@ -1,7 +1,11 @@
 /** Sends the routes and certificates to the entry nodes. */
-import { isServingEntry } from "../../http/control/entry-nodes.ts";
-import { findHttpNetwork, findProxyTask, isProxyTask } from "../../http/control/lookup.ts";
-import { toProxyHost, toProxyService, toProxySettings } from "../../http/control/routes.ts";
+import { isServingEntry } from "../../features/http/control/entry-nodes.ts";
+import { findHttpNetwork, findProxyTask, isProxyTask } from "../../features/http/control/lookup.ts";
+import {
+  toProxyHost,
+  toProxyService,
+  toProxySettings,
+} from "../../features/http/control/routes.ts";
 import { readRouting } from "../../model/http-routes.ts";
 import type { Change, View } from "../../store/types.ts";
 import type { ProxyHost, ProxyService } from "../../wire/http.ts";

@@ -1,7 +1,7 @@
 // Follows the proxies' reports through the dispatcher to the orchestrator's decision on canaries.
 import { expect, test } from "vitest";
-import { RouteFixture, routedSpec } from "../../http/control/testing/route-fixture.ts";
-import { countResponses, noTraffic } from "../../http/model/traffic.ts";
+import { RouteFixture, routedSpec } from "../../features/http/control/testing/route-fixture.ts";
+import { countResponses, noTraffic } from "../../features/http/model/traffic.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { TrafficSample } from "../../wire/http.ts";
 import { controlRollout } from "../control/rollouts.ts";

@@ -4,8 +4,8 @@ import {
   type CanaryTally,
   emptyTally,
   judgeCanaries,
-} from "../../http/control/canary-traffic.ts";
-import { findProxyTask } from "../../http/control/lookup.ts";
+} from "../../features/http/control/canary-traffic.ts";
+import { findProxyTask } from "../../features/http/control/lookup.ts";
 import {
   accumulate,
   countErrors,
@@ -13,7 +13,7 @@ import {
   noTraffic,
   type RecentTraffic,
   type RouteTraffic,
-} from "../../http/model/traffic.ts";
+} from "../../features/http/model/traffic.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { currentTraffic, readCanaryPolicy } from "../../model/canary.ts";
 import type { Service } from "../../model/service.ts";

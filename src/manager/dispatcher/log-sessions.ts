@@ -1,5 +1,5 @@
 /** Sends each node the settings of its log archive and the partner that holds its copy. */
-import { hasLogCopies, planLogAssignments } from "../../logs/control/assignments.ts";
+import { hasLogCopies, planLogAssignments } from "../../features/logs/control/assignments.ts";
 import type { Change, View } from "../../store/types.ts";
 import { defaultLogAssignment, type LogAssignment } from "../../wire/logs.ts";
 import { isDeepEqual } from "../common/dirty.ts";

@@ -1,7 +1,7 @@
 import { pack } from "msgpackr";
 import { expect, test } from "vitest";
-import { meshController } from "../../mesh/control/controller.ts";
-import { meshAddress } from "../../mesh/model/addresses.ts";
+import { meshController } from "../../features/mesh/control/controller.ts";
+import { meshAddress } from "../../features/mesh/model/addresses.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { requireCluster } from "../common/lookup.ts";
 import { type Pair, setUp } from "../testing/dispatcher-fixture.ts";

@@ -1,8 +1,8 @@
 /** Sends each node the peers of the mesh, and asks nodes for their paths. Paths are never stored. */
 
+import { nameOf } from "../../features/mesh/control/progress.ts";
+import { isMeshReport, isSeenList } from "../../features/mesh/control/validate.ts";
 import { after, type Clock } from "../../lib/clock.ts";
-import { nameOf } from "../../mesh/control/progress.ts";
-import { isMeshReport, isSeenList } from "../../mesh/control/validate.ts";
 import type { MeshPhase } from "../../model/mesh.ts";
 import { conditionsOf } from "../../model/node-conditions.ts";
 import type { Change, View } from "../../store/types.ts";

@@ -1,10 +1,10 @@
 /** Validates the agents' reports and converts them to row changes. */
 
-import { isRoundTrip } from "../../distance/model/round-trip.ts";
+import { isRoundTrip } from "../../features/distance/model/round-trip.ts";
+import { isMeshStatus } from "../../features/mesh/control/validate.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
-import { isMeshStatus } from "../../mesh/control/validate.ts";
 import { nodeDevicesMax } from "../../model/device-reservations.ts";
 import type { ConditionEffect, NodeDescription } from "../../model/node.ts";
 import { otherAddressesMax } from "../../model/node.ts";

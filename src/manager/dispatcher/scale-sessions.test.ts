@@ -1,18 +1,18 @@
 // Follows the nodes' reports through the dispatcher to the tasks that the orchestrator creates.
 import { expect, test, vi } from "vitest";
-import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
-import { Findings } from "../../alerts/detection/trouble.ts";
 import { toSwarmEvent } from "../../daemon/backend/swarm-events.ts";
-import { RouteFixture, routedSpec } from "../../http/control/testing/route-fixture.ts";
+import { findServiceTroubles } from "../../features/alerts/detection/service-troubles.ts";
+import { Findings } from "../../features/alerts/detection/trouble.ts";
+import { RouteFixture, routedSpec } from "../../features/http/control/testing/route-fixture.ts";
+import { scalingText } from "../../features/scaling/cli/explain.ts";
+import { describeScaling } from "../../features/scaling/control/describe.ts";
+import { evaluateTarget } from "../../features/scaling/control/metrics.ts";
+import { ScaleSamples } from "../../features/scaling/control/samples.ts";
+import { getReplicas, withReplicas } from "../../features/scaling/model/count.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import { aNetwork } from "../../model/testing/rows.ts";
-import { scalingText } from "../../scaling/cli/explain.ts";
-import { describeScaling } from "../../scaling/control/describe.ts";
-import { evaluateTarget } from "../../scaling/control/metrics.ts";
-import { ScaleSamples } from "../../scaling/control/samples.ts";
-import { getReplicas, withReplicas } from "../../scaling/model/count.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { QueueReading } from "../../wire/scaling.ts";
 import { startLeader } from "../testing/route-leader.ts";

@@ -2,15 +2,20 @@
  * Receives the load that the nodes report, and runs the autoscalers. It has no timer while no
  * service needs one.
  */
+
+import {
+  Autoscaler,
+  findActivePolicy,
+  storeDecision,
+} from "../../features/scaling/control/autoscaler.ts";
+import type { Round } from "../../features/scaling/control/metrics.ts";
+import { ScaleSamples } from "../../features/scaling/control/samples.ts";
+import { getReplicas } from "../../features/scaling/model/count.ts";
+import { replicasPerSliceMax, reportIntervalMs } from "../../features/scaling/model/limits.ts";
+import type { Calculation } from "../../features/scaling/model/status.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Service } from "../../model/service.ts";
-import { Autoscaler, findActivePolicy, storeDecision } from "../../scaling/control/autoscaler.ts";
-import type { Round } from "../../scaling/control/metrics.ts";
-import { ScaleSamples } from "../../scaling/control/samples.ts";
-import { getReplicas } from "../../scaling/model/count.ts";
-import { replicasPerSliceMax, reportIntervalMs } from "../../scaling/model/limits.ts";
-import type { Calculation } from "../../scaling/model/status.ts";
 import type { Change, Store, View } from "../../store/types.ts";
 import type { ScalingToManager } from "../../wire/scaling.ts";
 import type { RowWriter } from "./row-writer.ts";

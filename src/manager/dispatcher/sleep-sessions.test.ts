@@ -2,15 +2,15 @@
 
 import { expect, test } from "vitest";
 import { writeService } from "../../api/convert/service.ts";
-import { RouteFixture, routedSpec } from "../../http/control/testing/route-fixture.ts";
+import { RouteFixture, routedSpec } from "../../features/http/control/testing/route-fixture.ts";
+import { requestWake } from "../../features/sleep/control/wake.ts";
+import { computeProgress } from "../../features/stacks/cli/progress.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import { readSleep } from "../../model/sleep.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import { aDescription, aMount } from "../../model/testing/rows.ts";
-import { requestWake } from "../../sleep/control/wake.ts";
 import type { ServiceJson } from "../../specs/engine-types.ts";
-import { computeProgress } from "../../stacks/cli/progress.ts";
 import type { SleepAnswer } from "../../wire/sleep.ts";
 import { assessService } from "../health/service-health.ts";
 import { simulateNodeLoss } from "../node-loss-simulation.ts";

@@ -1,8 +1,9 @@
 /** Connects sleep and wake to the dispatcher's sessions and to the load that they report. */
+
+import type { ScaleSamples } from "../../features/scaling/control/samples.ts";
+import { Sleeper } from "../../features/sleep/control/sleeper.ts";
 import { type Clock, monotonic } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import type { ScaleSamples } from "../../scaling/control/samples.ts";
-import { Sleeper } from "../../sleep/control/sleeper.ts";
 import type { Store } from "../../store/types.ts";
 import type { RowWriter } from "./row-writer.ts";
 

@@ -3,8 +3,8 @@
  * node is not marked down until the grace period ends or its host stops responding.
  */
 
+import { reachableAt } from "../../features/mesh/model/addresses.ts";
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
-import { reachableAt } from "../../mesh/model/addresses.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 
 /** How long the tasks of a stopped daemon stay in service. */

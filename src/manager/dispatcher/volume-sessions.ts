@@ -1,17 +1,18 @@
 /** Sends the nodes their volume assignments, and stores their reports. */
+
+import { volumeAssignments } from "../../features/volumes/control/assignments.ts";
+import { storeLocation } from "../../features/volumes/control/locate.ts";
+import { storeVolumeList } from "../../features/volumes/control/node-lists.ts";
+import { registerVolume } from "../../features/volumes/control/register.ts";
+import { storeReport } from "../../features/volumes/control/reports.ts";
+import { involvedNodeIds, isInDoubt } from "../../features/volumes/model/managed-volume.ts";
+import type { VolumeList } from "../../features/volumes/model/node-volumes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Service } from "../../model/service.ts";
 import { isVolumeName } from "../../model/volume.ts";
 import type { Action, Change, Store, View } from "../../store/types.ts";
-import { volumeAssignments } from "../../volumes/control/assignments.ts";
-import { storeLocation } from "../../volumes/control/locate.ts";
-import { storeVolumeList } from "../../volumes/control/node-lists.ts";
-import { registerVolume } from "../../volumes/control/register.ts";
-import { storeReport } from "../../volumes/control/reports.ts";
-import { involvedNodeIds, isInDoubt } from "../../volumes/model/managed-volume.ts";
-import type { VolumeList } from "../../volumes/model/node-volumes.ts";
 import type { VolumeProbe, VolumeReport } from "../../wire/volumes.ts";
 import { managersHaveLevel } from "../common/feature-levels.ts";
 import type { RowWriter } from "./row-writer.ts";

@@ -1,26 +1,29 @@
 /** Runs each command that `shoal service explain` advises, in the state that it explains. */
 import { describe, expect, test } from "vitest";
-import { runToCompletion } from "../../lib/steps.ts";
-import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
-import type { Labels } from "../../model/stored.ts";
-import { updateRow } from "../../store/actions.ts";
-import type { ActionGroup } from "../../store/types.ts";
-import { withSchedule } from "../../volumes/control/backups/controller.ts";
-import { chooseRestoreNode, startRestore } from "../../volumes/control/backups/requests.ts";
+import { withSchedule } from "../../features/volumes/control/backups/controller.ts";
+import {
+  chooseRestoreNode,
+  startRestore,
+} from "../../features/volumes/control/backups/requests.ts";
 import {
   constrained,
   createCluster,
   follow,
   spec,
-} from "../../volumes/control/testing/volume-cluster.ts";
-import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
+} from "../../features/volumes/control/testing/volume-cluster.ts";
+import { testVolumeMount } from "../../features/volumes/control/testing/volume-fixture.ts";
 import {
   adoptVolume,
   forgetVolume,
   moveVolume,
   promoteStandby,
-} from "../../volumes/control/volumes.ts";
-import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+} from "../../features/volumes/control/volumes.ts";
+import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
+import { runToCompletion } from "../../lib/steps.ts";
+import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { ActionGroup } from "../../store/types.ts";
 import { controlRollout } from "../control/rollouts.ts";
 import { updateService } from "../control/services.ts";
 import { assessService } from "./service-health.ts";

@@ -1,4 +1,12 @@
 /** Advises what to do about a service that waits for a node with a condition. */
+
+import { nodeName, serviceVolumes } from "../../features/volumes/control/lookup.ts";
+import {
+  chooseTarget,
+  findGroup,
+  findVolumeUsers,
+  sourceProblem,
+} from "../../features/volumes/control/targets.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import {
   conditionsOf,
@@ -9,13 +17,6 @@ import {
 import type { Service } from "../../model/service.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
-import { nodeName, serviceVolumes } from "../../volumes/control/lookup.ts";
-import {
-  chooseTarget,
-  findGroup,
-  findVolumeUsers,
-  sourceProblem,
-} from "../../volumes/control/targets.ts";
 import { findVolume, taskVolumes } from "../common/task-volumes.ts";
 import type { TaskSurvey } from "./task-survey.ts";
 

@@ -1,5 +1,12 @@
 /** Decides the verdict on a service from its rows. */
 
+import {
+  findRefusedProxy,
+  formatNames,
+  surveyOwnStack,
+} from "../../features/policy/control/refused-clients.ts";
+import { hasAllowFrom } from "../../features/policy/model/network-policy.ts";
+import { describeAbsentData } from "../../features/sleep/control/absent-data.ts";
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
@@ -10,13 +17,6 @@ import type { ServiceHealth } from "../../model/service-health.ts";
 import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
-import {
-  findRefusedProxy,
-  formatNames,
-  surveyOwnStack,
-} from "../../policy/control/refused-clients.ts";
-import { hasAllowFrom } from "../../policy/model/network-policy.ts";
-import { describeAbsentData } from "../../sleep/control/absent-data.ts";
 import type { View } from "../../store/types.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
 import { adviseOnCondition, conditionAdvice } from "./condition-advice.ts";

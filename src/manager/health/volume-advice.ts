@@ -1,17 +1,18 @@
 /** Explains the wait of a task for a managed volume. */
-import type { InstantMs } from "../../lib/clock.ts";
-import type { ServiceHealth } from "../../model/service-health.ts";
-import type { Task } from "../../model/task.ts";
-import type { View } from "../../store/types.ts";
-import { withVolumeLocation } from "../../volumes/control/placement.ts";
-import { unavailableReason } from "../../volumes/control/status.ts";
+
+import { withVolumeLocation } from "../../features/volumes/control/placement.ts";
+import { unavailableReason } from "../../features/volumes/control/status.ts";
 import {
   chooseTarget,
   findGroup,
   findVolumeUsers,
   sourceProblem,
-} from "../../volumes/control/targets.ts";
-import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+} from "../../features/volumes/control/targets.ts";
+import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import type { ServiceHealth } from "../../model/service-health.ts";
+import type { Task } from "../../model/task.ts";
+import type { View } from "../../store/types.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
 
 /** Returns the parts of a verdict that the volumes of a waiting task make more specific. */

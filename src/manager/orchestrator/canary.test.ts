@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { testVolumeMount } from "../../features/volumes/control/testing/volume-fixture.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { currentLevel } from "../../model/feature-level.ts";
@@ -8,7 +9,6 @@ import { imageLabel } from "../../model/spec-comparison.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
-import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { controlRollout } from "../control/rollouts.ts";
 import { rollBackService, updateService } from "../control/services.ts";
 import { leavingMsMax } from "../dispatcher/limits.ts";

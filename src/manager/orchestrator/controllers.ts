@@ -1,5 +1,5 @@
 /** The orchestrator's controllers, in the order in which a pass runs them. */
-import { sleepingDependencyController } from "../../sleep/control/dependencies.ts";
+import { sleepingDependencyController } from "../../features/sleep/control/dependencies.ts";
 import type { Controller } from "../common/controller.ts";
 import { enforcerController } from "./enforcer.ts";
 import { globalController } from "./global.ts";

@@ -3,6 +3,8 @@
  * reservations.
  */
 
+import { awaitsVolumeMove } from "../../features/volumes/control/lookup.ts";
+import { needsFencing } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isDeviceResource } from "../../model/device-reservations.ts";
 import { includesResources, subtractResources } from "../../model/generic-resources.ts";
@@ -12,8 +14,6 @@ import { compareAge, isSuspended, type Task, type TaskStatus } from "../../model
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { awaitsVolumeMove } from "../../volumes/control/lookup.ts";
-import { needsFencing } from "../../volumes/control/writers.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { type Controller, type Decision, noChange } from "../common/controller.ts";
 import { isLive } from "../common/slots.ts";

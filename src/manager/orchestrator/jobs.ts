@@ -3,6 +3,7 @@
  * job completes once (swarmkit manager/orchestrator/jobs).
  */
 
+import { saveDataLocations } from "../../features/volumes/control/data-location.ts";
 import { type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, filterInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
@@ -11,7 +12,6 @@ import { slotKey, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
-import { saveDataLocations } from "../../volumes/control/data-location.ts";
 import { type Controller, inSteps, noChange } from "../common/controller.ts";
 import { createsPerDecisionMax } from "../common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";

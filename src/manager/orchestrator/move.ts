@@ -2,6 +2,8 @@
  * Moves a running task to another node. The replacement starts before the old task stops, so the
  * service never has fewer tasks.
  */
+
+import { slotHasOneWriter } from "../../features/volumes/control/writers.ts";
 import { after } from "../../lib/clock.ts";
 import { isShuttingDown } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
@@ -9,7 +11,6 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
-import { slotHasOneWriter } from "../../volumes/control/writers.ts";
 import { progressDeadlineMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { nodeLossReason, type Slot } from "../common/slots.ts";

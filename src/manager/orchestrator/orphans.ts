@@ -2,13 +2,14 @@
  * Marks tasks as orphaned if their node was removed or has been down for a long time, because no
  * status will be reported for them.
  */
+
+import { needsFencing } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
-import { needsFencing } from "../../volumes/control/writers.ts";
 import { type Controller, type Decision, noChange, startInSteps } from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
 import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";

@@ -3,13 +3,13 @@
  * one up-to-date task.
  */
 
+import { saveDataLocations } from "../../features/volumes/control/data-location.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { readCanaryPolicy } from "../../model/canary.ts";
 import { isAsleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
-import { saveDataLocations } from "../../volumes/control/data-location.ts";
 import { type Controller, inSteps, noChange } from "../common/controller.ts";
 import { isDirty } from "../common/dirty.ts";
 import { createsPerDecision } from "../common/limits.ts";

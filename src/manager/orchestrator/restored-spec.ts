@@ -1,8 +1,8 @@
 /** Decides what an automatic rollback or an abort of canaries restores. */
 
+import { keepDecidedCount } from "../../features/scaling/model/count.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
-import { keepDecidedCount } from "../../scaling/model/count.ts";
 import type { View } from "../../store/types.ts";
 import { isDeepEqual } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";

@@ -1,5 +1,6 @@
 /** Determines which services must be reconciled after a change. */
 
+import { isClosed, type ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import { isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { isSticky } from "../../model/placement-labels.ts";
@@ -7,7 +8,6 @@ import type { ServiceMode } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
-import { isClosed, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { dependentServiceIds } from "../common/dependencies.ts";
 import { isDeepEqual } from "../common/dirty.ts";
 import { nodeLossReason } from "../common/slots.ts";

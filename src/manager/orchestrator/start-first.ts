@@ -1,4 +1,8 @@
 /** Checks whether a new task can run alongside the old one, as a start-first update requires. */
+
+import { dataLocation } from "../../features/volumes/control/data-location.ts";
+import { findVolumeNodeId } from "../../features/volumes/control/lookup.ts";
+import { slotHasOneWriter } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
 import { portKey } from "../../model/port.ts";
@@ -9,9 +13,6 @@ import { findRejectingFilter } from "../../scheduler/filters.ts";
 import { buildNodeView } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
-import { dataLocation } from "../../volumes/control/data-location.ts";
-import { findVolumeNodeId } from "../../volumes/control/lookup.ts";
-import { slotHasOneWriter } from "../../volumes/control/writers.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { isDirty } from "../common/dirty.ts";
 import { isLive, type Slot } from "../common/slots.ts";

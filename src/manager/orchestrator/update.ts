@@ -3,8 +3,9 @@
  * and the update's next state (swarmkit manager/orchestrator/update).
  */
 
-import { findMissingRight } from "../../access/control/automatic-rollback.ts";
-import { findQuotaExcess } from "../../access/control/quotas.ts";
+import { findMissingRight } from "../../features/access/control/automatic-rollback.ts";
+import { findQuotaExcess } from "../../features/access/control/quotas.ts";
+import { awaitsVolumeMove } from "../../features/volumes/control/lookup.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
@@ -23,7 +24,6 @@ import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import { awaitsVolumeMove } from "../../volumes/control/lookup.ts";
 import { blockedSlotPollMs, progressDeadlineMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";

@@ -1,16 +1,16 @@
 /** Explains where a task is running or what it is waiting for, for `shoal service explain`. */
 
+import { withCurrentPolicy } from "../../features/policy/control/tasks.ts";
+import { volumeNotice } from "../../features/volumes/control/status.ts";
+import { sharedWriterNotices } from "../../features/volumes/control/writer-warnings.ts";
+import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { withCurrentPolicy } from "../../policy/control/tasks.ts";
 import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
-import { volumeNotice } from "../../volumes/control/status.ts";
-import { sharedWriterNotices } from "../../volumes/control/writer-warnings.ts";
-import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { dependencyWaitReason } from "../common/dependencies.ts";
 import { nodeViewsWithout } from "../common/node-views.ts";
 import { buildSlot } from "../common/slots.ts";

@@ -3,7 +3,17 @@
  * rows.
  */
 
-import { openQuotaGate } from "../../access/control/quota-gate.ts";
+import { openQuotaGate } from "../../features/access/control/quota-gate.ts";
+import { withCurrentPolicy } from "../../features/policy/control/tasks.ts";
+import { hasAllowFrom } from "../../features/policy/model/network-policy.ts";
+import { dataLocation } from "../../features/volumes/control/data-location.ts";
+import {
+  bindVolumes,
+  planVolumePlacement,
+  toBindings,
+  withVolumeLocation,
+} from "../../features/volumes/control/placement.ts";
+import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
@@ -11,20 +21,10 @@ import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import { compareAge, isSuspended, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
-import { withCurrentPolicy } from "../../policy/control/tasks.ts";
-import { hasAllowFrom } from "../../policy/model/network-policy.ts";
 import { isActive, occupiesNode } from "../../scheduler/node-view.ts";
 import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
-import { dataLocation } from "../../volumes/control/data-location.ts";
-import {
-  bindVolumes,
-  planVolumePlacement,
-  toBindings,
-  withVolumeLocation,
-} from "../../volumes/control/placement.ts";
-import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { type Controller, inSteps } from "../common/controller.ts";
 import { nodeViewsInSteps } from "../common/node-views.ts";
 import { isLive } from "../common/slots.ts";

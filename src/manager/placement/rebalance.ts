@@ -3,6 +3,7 @@
  * stops only after its replacement is running.
  */
 
+import { withCurrentPolicy } from "../../features/policy/control/tasks.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
@@ -10,7 +11,6 @@ import { isExclusive } from "../../model/exclusive.ts";
 import { isSticky, parseAffinityRules, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
-import { withCurrentPolicy } from "../../policy/control/tasks.ts";
 import { failureWindowMs } from "../../scheduler/node-view.ts";
 import { type PlannedMove, planMoves } from "../../scheduler/rebalance.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";

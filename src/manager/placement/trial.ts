@@ -1,6 +1,6 @@
 /** Predicts where the tasks of a new service would be placed, from a rehearsal. */
 
-import type { UserSpec } from "../../access/model/user.ts";
+import type { UserSpec } from "../../features/access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";

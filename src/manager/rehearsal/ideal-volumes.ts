@@ -1,11 +1,14 @@
 /** The nodes' work on managed volumes in a rehearsal. Every creation, copy and switch succeeds. */
 
+import { ownAssignments } from "../../features/volumes/control/assignments.ts";
+import { storeLocation } from "../../features/volumes/control/locate.ts";
+import { findListedCopies } from "../../features/volumes/control/node-lists.ts";
+import { storeReport } from "../../features/volumes/control/reports.ts";
+import {
+  involvedNodeIds,
+  type ManagedVolume,
+} from "../../features/volumes/model/managed-volume.ts";
 import type { Action, Store, View } from "../../store/types.ts";
-import { ownAssignments } from "../../volumes/control/assignments.ts";
-import { storeLocation } from "../../volumes/control/locate.ts";
-import { findListedCopies } from "../../volumes/control/node-lists.ts";
-import { storeReport } from "../../volumes/control/reports.ts";
-import { involvedNodeIds, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import type { AssignmentReport, VolumeAssignment, VolumeProbe } from "../../wire/volumes.ts";
 import type { SimulatedLoop } from "./simulated-loop.ts";
 

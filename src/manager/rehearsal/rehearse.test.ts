@@ -1,8 +1,8 @@
 // Checks the limits of a rehearsal and its assumptions. sim/predictions compares it with real managers.
 import { expect, test } from "vitest";
+import { StackFixture } from "../../features/stacks/backend/testing/stack-fixture.ts";
+import type { PlanJson } from "../../features/stacks/model/stack-plan.ts";
 import { runToCompletion } from "../../lib/steps.ts";
-import { StackFixture } from "../../stacks/backend/testing/stack-fixture.ts";
-import type { PlanJson } from "../../stacks/model/stack-plan.ts";
 import { insertRow } from "../../store/actions.ts";
 import { requestRebalance } from "../placement/rebalance.ts";
 import { createTestRandom } from "../testing/random.ts";

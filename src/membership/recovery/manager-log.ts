@@ -2,6 +2,8 @@
  * Reads the Raft log of a stopped manager into a store, and creates a new log for a single-manager
  * cluster.
  */
+
+import { doubtLocations } from "../../features/volumes/control/locate.ts";
 import { createNodeKey } from "../../io/cluster/certificates.ts";
 import { createManagerAuthority } from "../../io/cluster/external-authority.ts";
 import type { LogCipher } from "../../io/raft-log/cipher.ts";
@@ -21,7 +23,6 @@ import { loadSnapshot } from "../../manager/raft-node.ts";
 import type { ClusterSpec } from "../../model/cluster.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Store } from "../../store/types.ts";
-import { doubtLocations } from "../../volumes/control/locate.ts";
 import { decodeBody, encodeStore } from "../../wire/codec.ts";
 import { requireLogFiles } from "../open-manager.ts";
 import type { SwarmFiles, SwarmState } from "../swarm-state.ts";

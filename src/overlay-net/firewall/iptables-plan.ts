@@ -3,7 +3,7 @@
  * iptables-nft stores those as native expressions, so they survive `nft list ruleset` and `nft -f`.
  */
 
-import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
+import { meshDevicePrefix } from "../../features/mesh/model/addresses.ts";
 
 export const userChain = "DOCKER-USER";
 export const forwardChain = "SHOAL-FORWARD";

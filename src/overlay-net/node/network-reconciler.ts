@@ -3,11 +3,11 @@
  * containers need. Only one pass runs at a time.
  */
 
+import { PolicyReconciler } from "../../features/policy/node/policy-reconciler.ts";
+import { HoldReconciler } from "../../features/sleep/node/hold-reconciler.ts";
 import { after, type Clock, sleep, waitAtMost } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import { PolicyReconciler } from "../../policy/node/policy-reconciler.ts";
-import { HoldReconciler } from "../../sleep/node/hold-reconciler.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";

@@ -1,5 +1,5 @@
 /** A VolumeHost for agents that are never assigned a managed volume. */
-import type { VolumeHost } from "../../volumes/node/volume-host.ts";
+import type { VolumeHost } from "../../features/volumes/node/volume-host.ts";
 
 const refuse = () => Promise.reject(new Error("this node has no managed volumes"));
 

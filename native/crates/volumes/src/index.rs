@@ -19,7 +19,7 @@ use std::mem::take;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// These names are also listed in src/volumes/node/adapters/copy-store.ts.
+/// These names are also listed in src/features/volumes/node/adapters/copy-store.ts.
 const INDEX: &str = "index";
 const NEXT_INDEX: &str = "index.next";
 /// A file is hashed again if its blocks are this many powers of two too small for the volume.

@@ -4,6 +4,7 @@
  */
 import { chmod, lstat, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { completeKeptCopy } from "../../../features/volumes/model/kept-copy.ts";
 import { readJson } from "../../../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../../../io/files/checked-json.ts";
 import { isDiskFull } from "../../../io/files/disk-full.ts";
@@ -15,7 +16,6 @@ import * as userPaths from "../../../io/user-paths/user-paths.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { isVolumeName, type Volume } from "../../../model/volume.ts";
-import { completeKeptCopy } from "../../../volumes/model/kept-copy.ts";
 import type { VolumeStore } from "../../volumes/volume-store.ts";
 import { fillVolume, imageMountName } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";

@@ -4,11 +4,11 @@
  */
 
 import type { ServerResponse } from "node:http";
+import { isMeshAddress } from "../../../features/mesh/model/addresses.ts";
 import { waitForDrain } from "../../../io/cluster/drained.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { bracketHost, getHost } from "../../../lib/host-port.ts";
-import { isMeshAddress } from "../../../mesh/model/addresses.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { type Digest, isDigest } from "../../format/content-store.ts";
 import type { ImageContents, ImageStore } from "../../format/image-store.ts";

@@ -1,0 +1,143 @@
+/** Authenticates users, and creates the backend that serves one caller's request. */
+
+import type { AccessBackend, OnCommit, TaskContainer } from "../../../backend/access.ts";
+import type { Backend } from "../../../backend/backend.ts";
+import type { Principal, UserCredential } from "../../../backend/requests.ts";
+import type { RequestHooks } from "../../../daemon/common/store-access.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { getTaskLabels, lookUp } from "../../../manager/common/lookup.ts";
+import { findVolume } from "../../../manager/common/task-volumes.ts";
+import { findTaskByContainer } from "../../../manager/control/task-containers.ts";
+import type { SwarmNode } from "../../../membership/swarm-node.ts";
+import { taskName } from "../../../model/task.ts";
+import { checkRow } from "../../../store/actions.ts";
+import type { View } from "../../../store/types.ts";
+import { getVolumeStack } from "../../volumes/control/lookup.ts";
+import { authenticate } from "../control/authenticate.ts";
+import { checkActions, checkTaskAccess } from "../control/check.ts";
+import { restrictView } from "../control/visibility.ts";
+import { discoveryUser, getStack, notFoundError, type User, type UserSpec } from "../model/user.ts";
+import { createNodeDiscovery, createSwarmDiscovery } from "./discovery-backend.ts";
+import { PrincipalWatcher } from "./principal-watcher.ts";
+import { restrictBackend } from "./restricted-backend.ts";
+
+export interface AccessOptions {
+  readonly swarm: Pick<SwarmNode, "manager" | "managerOrNull" | "onManager">;
+  readonly clock: Clock;
+  /** Returns the backend whose reads and writes of rows pass through `hooks`. */
+  readonly createBackend: (hooks: RequestHooks) => Backend;
+}
+
+export class AccessControl implements AccessBackend<Backend> {
+  readonly #options: AccessOptions;
+  readonly #watcher: PrincipalWatcher;
+  /** A change to a user replaces the row, so a cached backend never has outdated rights. */
+  readonly #readOnlyBackends = new WeakMap<User, Backend>();
+  #swarmDiscovery: Backend | null = null;
+  #nodeDiscovery: Backend | null = null;
+
+  constructor(options: AccessOptions) {
+    this.#options = options;
+    this.#watcher = new PrincipalWatcher(options.swarm, options.clock);
+  }
+
+  async authenticate(credential: UserCredential): Promise<Principal> {
+    // A client without a user's certificate must not cause any traffic between managers.
+    if (credential.kind !== "untrusted") await this.#options.swarm.manager().raft.linearize();
+    return authenticate(this.#view(), credential, this.#options.clock.now());
+  }
+
+  watch(principal: Principal, onChange: () => void): () => void {
+    return this.#watcher.watch(principal, onChange);
+  }
+
+  scope(principal: Principal | null, onCommit: OnCommit | null): Backend {
+    if (principal === null) return this.#options.createBackend({ ...(onCommit && { onCommit }) });
+    if (principal.user === discoveryUser) {
+      this.#swarmDiscovery ??= createSwarmDiscovery(this.#createReadOnlyBackend());
+      return this.#swarmDiscovery;
+    }
+    if (onCommit !== null) return this.#createUserBackend(principal, onCommit);
+    const backend =
+      this.#readOnlyBackends.get(principal.user) ?? this.#createUserBackend(principal, null);
+    this.#readOnlyBackends.set(principal.user, backend);
+    return backend;
+  }
+
+  scopeLocalDiscovery(): Backend {
+    this.#nodeDiscovery ??= createNodeDiscovery(this.#createReadOnlyBackend());
+    return this.#nodeDiscovery;
+  }
+
+  findTaskContainer(user: UserSpec, reference: string, isInteractive: boolean): TaskContainer {
+    const view = this.#view();
+    const task = findTaskByContainer(restrictView(view, user), reference);
+    if (task === null) {
+      const exists = this.describe("container", reference) !== null;
+      throw notFoundError(user, `No such container: ${reference}`, exists);
+    }
+    if (isInteractive) checkTaskAccess(user, view, task);
+    const { containerId, state } = task.status;
+    if (containerId === null) {
+      throw failure("conflict", `task ${taskName(task)} has no container: ${state}`);
+    }
+    const stack = getStack(getTaskLabels(view, task)) ?? "";
+    return { containerId, taskName: taskName(task), stack };
+  }
+
+  describe(kind: string, reference: string): { name: string; stack: string } | null {
+    const view = this.#options.swarm.managerOrNull()?.store.view();
+    if (view === undefined || reference === "") return null;
+    if (kind === "stack") return { name: reference, stack: reference };
+    if (kind === "volume") {
+      const volume = findVolume(view, reference);
+      return volume ? { name: volume.name, stack: getVolumeStack(view, volume) ?? "" } : null;
+    }
+    try {
+      if (kind === "service" || kind === "network" || kind === "secret" || kind === "config") {
+        const { name, labels } = lookUp(view, `${kind}s`, reference).spec;
+        return { name, stack: getStack(labels) ?? "" };
+      }
+      if (kind !== "task" && kind !== "container") return null;
+      const task =
+        kind === "task" ? lookUp(view, "tasks", reference) : findTaskByContainer(view, reference);
+      return task && { name: taskName(task), stack: getStack(getTaskLabels(view, task)) ?? "" };
+    } catch {
+      // The reference is unknown or ambiguous.
+      return null;
+    }
+  }
+
+  #createReadOnlyBackend(): Backend {
+    return this.#options.createBackend({
+      isSynchronized: true,
+      review() {
+        throw failure("internal", "a read-only request attempted a change");
+      },
+    });
+  }
+
+  #createUserBackend({ user, credential }: Principal, onCommit: OnCommit | null): Backend {
+    const { clock, createBackend } = this.#options;
+    const isAdmin = user.spec.role === "admin";
+    const backend = createBackend({
+      user: user.spec,
+      isSynchronized: true,
+      ...(onCommit && { onCommit }),
+      ...(!isAdmin && { restrict: (view: View) => restrictView(view, user.spec) }),
+      review(view, group) {
+        if (onCommit === null) throw failure("internal", "a read-only request attempted a change");
+        // The commit fails if the user's rights change before it is applied.
+        const current = authenticate(view, credential, clock.now()).user;
+        if (current.spec.role !== "admin") checkActions(current.spec, view, group);
+        return [checkRow("users", current)];
+      },
+    });
+    return isAdmin ? backend : restrictBackend(backend, user.spec, () => this.#view());
+  }
+
+  #view(): View {
+    return this.#options.swarm.manager().store.view();
+  }
+}

@@ -1,0 +1,127 @@
+/** The backend operations for users and quotas. */
+
+import { isIP } from "node:net";
+import type { QuotaBackend, UserBackend } from "../../../backend/access.ts";
+import type { SwarmAccess } from "../../../daemon/common/store-access.ts";
+import { failure } from "../../../lib/errors.ts";
+import { joinAddress } from "../../../lib/host-port.ts";
+import { hasDelegation, listDelegates } from "../control/delegation.ts";
+import { computeStackUsage, listQuotaWarnings, removeQuota, setQuota } from "../control/quotas.ts";
+import {
+  describeAuthority,
+  finishRotation,
+  requireUserAuthority,
+  startRotation,
+} from "../control/user-authority.ts";
+import {
+  addCertificate,
+  createUser,
+  findUser,
+  removeUser,
+  revokeCertificates,
+  updateUser,
+} from "../control/users.ts";
+import { certificateLifetimeMsMax, listTrustedAuthorities } from "../model/user.ts";
+import { createContextArchive } from "../node/adapters/docker-context.ts";
+import { createUserAuthority, issueClientCertificate } from "../node/adapters/user-certificates.ts";
+import type { UserListener } from "../node/user-listener.ts";
+
+const hostNamePattern = /^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,251}[a-zA-Z0-9])?$/;
+
+export function createUserBackend(
+  { clock, random, view, change }: SwarmAccess,
+  listener: Pick<UserListener, "requireAddress">,
+): UserBackend {
+  return {
+    list: async () => [...(await view()).table("users").all()],
+    get: async (name) => findUser(await view(), name),
+    async create(spec) {
+      const authority = { ...(await createUserAuthority(clock.now())), hosts: [] };
+      return (await change(spec.name, (rows) => createUser(rows, spec, authority, random))).id;
+    },
+    async update(name, version, spec) {
+      await change(name, (rows) => ({ group: updateUser(rows, name, version, spec, clock.now()) }));
+    },
+    async remove(name) {
+      await change(name, (rows) => ({ group: removeUser(rows, name) }));
+    },
+    async issueCertificate(name, { lifetimeMs, csrPem, host }) {
+      if (!(lifetimeMs > 0 && lifetimeMs <= certificateLifetimeMsMax)) {
+        throw failure("invalid", "a certificate's lifetime must be positive and at most 90 days");
+      }
+      if (
+        host !== null &&
+        !hostNamePattern.test(host) &&
+        (isIP(host) === 0 || host.includes("%"))
+      ) {
+        throw failure(
+          "invalid",
+          `invalid host ${JSON.stringify(host)}: expected a DNS name or an IP address`,
+        );
+      }
+      const current = await view();
+      const user = findUser(current, name);
+      const authority = requireUserAuthority(current);
+      const own = await listener.requireAddress();
+      const now = clock.now();
+      const issued = await issueClientCertificate(
+        authority.next ?? authority,
+        user.spec.name,
+        csrPem,
+        now,
+        lifetimeMs,
+      );
+      const { certificatePem, keyPem, ...certificate } = issued;
+      const { serial, expiresAt } = certificate;
+      await change(name, (rows) => ({
+        group: addCertificate(rows, user.id, certificate, host, now),
+      }));
+      // Wait until the server certificate contains the new host.
+      if (host !== null) await listener.requireAddress();
+      const address = joinAddress(host ?? own.host, own.port);
+      const contextArchive = await createContextArchive(user.spec.name, address, {
+        "ca.pem": listTrustedAuthorities(authority)
+          .map((trusted) => trusted.certificatePem)
+          .join(""),
+        "cert.pem": certificatePem,
+        ...(keyPem !== null && { "key.pem": keyPem }),
+      });
+      return { address, contextArchive, serial, expiresAt };
+    },
+    revoke: (name, serial) =>
+      change(name, (rows) => revokeCertificates(rows, name, serial, random, clock.now())),
+    async listServices(name) {
+      const rows = await view();
+      const user = findUser(rows, name);
+      return listDelegates(rows, user).map((service) => ({
+        name: service.spec.name,
+        hasRights: hasDelegation(service, user),
+      }));
+    },
+    inspectAuthority: async () => describeAuthority(await view(), clock.now()),
+    async startRotation() {
+      const { generation = 0 } = requireUserAuthority(await view());
+      const next = await createUserAuthority(clock.now(), generation + 1);
+      await change("default", (rows) => ({ group: startRotation(rows, next) }));
+    },
+    finishRotation: async (isForced) =>
+      (await change("default", (rows) => finishRotation(rows, isForced, clock.now()))).revoked,
+  };
+}
+
+export function createQuotaBackend({ random, view, change }: SwarmAccess): QuotaBackend {
+  return {
+    async list() {
+      const rows = await view();
+      const quotas = [...rows.table("quotas").all()];
+      return quotas.map((quota) => ({ quota, usage: computeStackUsage(rows, quota.stack) }));
+    },
+    async set(stack, limits) {
+      await change(stack, (rows) => ({ group: setQuota(rows, stack, limits, random) }));
+      return listQuotaWarnings(await view(), stack);
+    },
+    async remove(stack) {
+      await change(stack, (rows) => ({ group: removeQuota(rows, stack) }));
+    },
+  };
+}

@@ -1,0 +1,128 @@
+/** Removes the names of other stacks' objects from the messages that a user receives. */
+import { readBackupPolicy } from "../../../model/backup-policy.ts";
+import type { EngineEvent } from "../../../model/event.ts";
+import type { Task } from "../../../model/task.ts";
+import type { View } from "../../../store/types.ts";
+import { findSecretProblem } from "../../volumes/control/backups/status.ts";
+import { volumeNotice } from "../../volumes/control/status.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import type { UserSpec } from "../model/user.ts";
+import { isVisible } from "./visibility.ts";
+
+const hiddenName = "(another stack's)";
+export const hiddenVolumeError = "the details of this error require the role admin";
+/** Matches "by service 'web' (ID)", "by task ID" and "of network backend". */
+const singleReference = /\b(by|of) (service|network|task) '?([\w.-]+)'?(?: \(\w+\))?/g;
+/** Matches the lists of services that use a secret or that wait for each other. */
+const serviceList = /(the following services?|wait for each other): ([\w.,> -]+)/g;
+const preemptor = /made room for ([\w-]+)[\w.]*/g;
+const victims = /(?<=evicting )[\w.,\- ]+(?= to make room)/g;
+
+export function redactText(text: string, user: UserSpec, view: View): string {
+  const isHidden = (table: "services" | "networks" | "tasks", reference: string): boolean => {
+    const rows = view.table(table);
+    const [named] = table === "tasks" ? [] : view.table(table).by("name", reference.toLowerCase());
+    const row = rows.get(reference) ?? named;
+    if (row !== undefined) return !isVisible(user, view, table, row);
+    // A removed network is not in the index of names, but still holds its subnet.
+    return table === "networks" && /subnet/.test(text);
+  };
+  return text
+    .replace(singleReference, (match, word: string, noun: "service", reference: string) =>
+      isHidden(`${noun}s`, reference) ? `${word} a ${noun} of another stack` : match,
+    )
+    .replace(
+      serviceList,
+      (_match, start: string, names: string) =>
+        `${start}: ${names.replace(/\w[\w.-]*/g, (name) => (isHidden("services", name) ? hiddenName : name))}`,
+    )
+    .replace(victims, (names) =>
+      names.replace(/([\w-]+)[\w.]*/g, (task, service: string) =>
+        isHidden("services", service) ? hiddenName : task,
+      ),
+    )
+    .replace(preemptor, "made room for another task");
+}
+
+/** Returns the task without the names of other services in its status. */
+export function redactTask(task: Task, user: UserSpec, view: View): Task {
+  const { madeRoomFor, status } = task;
+  const error = status.error === null ? null : redactText(status.error, user, view);
+  if (madeRoomFor === undefined && error === status.error) return task;
+  return {
+    ...task,
+    status: { ...status, error },
+    ...(madeRoomFor !== undefined && { madeRoomFor: { ...madeRoomFor, name: "another task" } }),
+  };
+}
+
+/**
+ * Hides the errors of the volumes' backups, restores and other transfers in a text. They can quote
+ * the backup secret, such as the location of the repository.
+ */
+export function hideVolumeErrors(
+  text: string,
+  volumes: readonly ManagedVolume[],
+  view: View,
+): string {
+  const errors = volumes.flatMap(({ backup, failures, labels }) => {
+    const policy = readBackupPolicy(labels);
+    return [
+      policy && findSecretProblem(view, policy.secretName),
+      backup?.failure?.reason,
+      backup?.maintenance.error,
+      backup?.last?.warning,
+      backup?.verification?.error,
+      ...failures.map(({ reason }) => reason),
+    ];
+  });
+  // `shoal service explain` may show only some clauses of an error.
+  return errors
+    .flatMap((error) => (error ? [error, ...error.split("; ")] : []))
+    .filter((error) => error !== "")
+    .sort((a, b) => b.length - a.length)
+    .reduce((rest, error) => rest.replaceAll(error, hiddenVolumeError), text);
+}
+
+/** The error of a transfer or a backup can name paths and repositories. */
+export function redactVolumeEvent(event: EngineEvent): EngineEvent {
+  if (event.type !== "volume" || event.attributes["error"] === undefined) return event;
+  return { ...event, attributes: { ...event.attributes, error: hiddenVolumeError } };
+}
+
+/** Returns the volume and its notice for a user. `view` must contain all rows. */
+export function redactVolume(
+  volume: ManagedVolume,
+  user: UserSpec,
+  view: View,
+): { readonly volume: ManagedVolume; readonly notice: string | null } {
+  const { backup, failures } = volume;
+  const { verification, abortedVerification: aborted } = backup ?? {};
+  // In the user's own view, the backup secret would appear to be missing.
+  const notice = volumeNotice(volume, view);
+  return {
+    notice: notice && redactText(hideVolumeErrors(notice, [volume], view), user, view),
+    volume: {
+      ...volume,
+      failures: failures.map((entry) => ({ ...entry, reason: hiddenVolumeError })),
+      ...(backup && {
+        backup: {
+          ...backup,
+          last: backup.last && {
+            ...backup.last,
+            warning: backup.last.warning && hiddenVolumeError,
+          },
+          failure: backup.failure && { ...backup.failure, reason: hiddenVolumeError },
+          ...(verification && {
+            verification: { ...verification, error: verification.error && hiddenVolumeError },
+          }),
+          ...(aborted && { abortedVerification: { ...aborted, reason: hiddenVolumeError } }),
+          maintenance: {
+            ...backup.maintenance,
+            error: backup.maintenance.error && hiddenVolumeError,
+          },
+        },
+      }),
+    },
+  };
+}

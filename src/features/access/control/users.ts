@@ -1,0 +1,175 @@
+/** Creates, updates and removes users, and records and revokes their certificates. */
+import type { Revocation } from "../../../backend/access.ts";
+import type { InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { Random } from "../../../lib/random.ts";
+import {
+  managerBelowLevel,
+  managersHaveLevel,
+  requireLevel,
+} from "../../../manager/common/feature-levels.ts";
+import { requireCluster } from "../../../manager/common/lookup.ts";
+import type { UserAuthority } from "../../../model/cluster.ts";
+import { featureLevels } from "../../../model/feature-level.ts";
+import { checkRow, insertRow, removeRow, updateRow } from "../../../store/actions.ts";
+import type { ActionGroup, View } from "../../../store/types.ts";
+import {
+  type User,
+  type UserCertificate,
+  type UserSpec,
+  userCertificatesMax,
+  userListEntriesMax,
+  validateUserSpec,
+} from "../model/user.ts";
+import { hasDelegation, listDelegates } from "./delegation.ts";
+
+/** The audit log uses these names for callers that are not users. */
+const reservedNames: readonly string[] = ["root", "anonymous"];
+
+/** Returns the user with this name or full ID. An ID prefix could be mistaken for a short name. */
+export function findUser(view: View, reference: string): User {
+  const [named] = view.table("users").by("name", reference);
+  const user = named ?? view.table("users").get(reference);
+  if (user === undefined) throw failure("not-found", `user ${reference} not found`);
+  return user;
+}
+
+/** Returns the actions that create a user. The first user also stores `newAuthority`. */
+export function createUser(
+  view: View,
+  spec: UserSpec,
+  newAuthority: UserAuthority,
+  random: Random,
+): { readonly id: string; readonly group: ActionGroup } {
+  validateUserSpec(spec);
+  requireLevel(view, featureLevels.accessControl, "users");
+  if (reservedNames.includes(spec.name)) {
+    throw failure("invalid", `the user name ${spec.name} is reserved; choose another name`);
+  }
+  for (const _other of view.table("users").by("name", spec.name)) {
+    throw failure(
+      "conflict",
+      `user ${spec.name} already exists; change its rights with "shoal user update"`,
+    );
+  }
+  const id = random.id();
+  const cluster = requireCluster(view);
+  const authorityActions =
+    cluster.userAuthority === undefined
+      ? [updateRow("clusters", cluster, { userAuthority: newAuthority })]
+      : [];
+  // A manager of an earlier release would write services without the record of this ID.
+  const delegation = managersHaveLevel(view, featureLevels.teams) && { delegationId: random.id() };
+  const row = { id, spec, certificates: [], ...delegation };
+  return { id, group: [insertRow("users", row), ...authorityActions] };
+}
+
+export function updateUser(
+  view: View,
+  reference: string,
+  version: number,
+  spec: UserSpec,
+  now: InstantMs,
+): ActionGroup {
+  const user = findUser(view, reference);
+  if (user.meta.version !== version) throw failure("out-of-sequence", "update out of sequence");
+  validateUserSpec(spec);
+  if (spec.name !== user.spec.name) throw failure("invalid", "renaming users is not supported");
+  const addedStacks = spec.stacks.flatMap((name) =>
+    user.spec.stacks.includes(name)
+      ? (user.addedStacks?.find((added) => added.name === name) ?? [])
+      : { name, addedAt: now },
+  );
+  return [updateRow("users", user, { spec, addedStacks })];
+}
+
+export function removeUser(view: View, reference: string): ActionGroup {
+  return [removeRow("users", findUser(view, reference))];
+}
+
+/**
+ * Returns the actions that make a certificate valid. `host`, if not null, is added to the names in
+ * the managers' server certificates.
+ */
+export function addCertificate(
+  view: View,
+  userId: string,
+  certificate: UserCertificate,
+  host: string | null,
+  now: InstantMs,
+): ActionGroup {
+  const user = findUser(view, userId);
+  const unexpired = user.certificates.filter(({ expiresAt }) => expiresAt > now);
+  if (unexpired.length >= userCertificatesMax) {
+    throw failure(
+      "failed-precondition",
+      `user ${user.spec.name} already has ${userCertificatesMax} certificates; revoke some with \`shoal user revoke\``,
+    );
+  }
+  const group = [updateRow("users", user, { certificates: [...unexpired, certificate] })];
+  const cluster = requireCluster(view);
+  const { userAuthority } = cluster;
+  const signer = userAuthority?.next ?? userAuthority;
+  if ((signer?.generation ?? 0) !== (certificate.generation ?? 0)) {
+    throw failure(
+      "conflict",
+      "the certificate authority for users was rotated while the certificate was issued; try again",
+    );
+  }
+  if (host === null || userAuthority === undefined || userAuthority.hosts.includes(host)) {
+    return [...group, checkRow("clusters", cluster)];
+  }
+  if (userAuthority.hosts.length >= userListEntriesMax) {
+    throw failure(
+      "failed-precondition",
+      `the managers' certificates already contain ${userListEntriesMax} host names; use one of them`,
+    );
+  }
+  const hosts = [...userAuthority.hosts, host];
+  return [...group, updateRow("clusters", cluster, { userAuthority: { ...userAuthority, hosts } })];
+}
+
+/**
+ * Revokes one certificate, or all of the user's certificates if `serial` is null. If no valid
+ * certificate remains, the tasks that act as the user lose their rights too.
+ */
+export function revokeCertificates(
+  view: View,
+  reference: string,
+  serial: string | null,
+  random: Random,
+  now: InstantMs,
+): Revocation & { readonly group: ActionGroup } {
+  const user = findUser(view, reference);
+  const wanted = serial?.toLowerCase().replaceAll(":", "") ?? null;
+  const revoked = user.certificates.filter((entry) => wanted === null || entry.serial === wanted);
+  if (serial !== null && revoked.length === 0) {
+    throw failure(
+      "not-found",
+      `user ${user.spec.name} has no certificate with the serial number ${serial}`,
+    );
+  }
+  const certificates = user.certificates.filter((entry) => !revoked.includes(entry));
+  const isComplete = certificates.every(({ expiresAt }) => expiresAt <= now);
+  const changes = { certificates, ...(isComplete && { delegationId: random.id() }) };
+  return {
+    serials: revoked.map((entry) => entry.serial),
+    warnings: describeDelegates(view, user, isComplete),
+    group: [updateRow("users", user, changes)],
+  };
+}
+
+/** Says what a revocation means for each service whose tasks act as the user. */
+function describeDelegates(view: View, user: User, isComplete: boolean): readonly string[] {
+  const userName = user.spec.name;
+  const outdated = managerBelowLevel(view, featureLevels.teams)?.description?.hostname;
+  const services = listDelegates(view, user).filter((service) => hasDelegation(service, user));
+  return services.map(({ spec: { name } }) => {
+    if (!isComplete) {
+      return `service ${name} keeps the rights of user ${userName}, who has another valid certificate; to end them, run \`shoal user revoke ${userName}\``;
+    }
+    return outdated === undefined
+      ? `service ${name} has lost the rights of user ${userName}; if you trust it, restore them with \`docker service update --force ${name}\``
+      : `service ${name} keeps the rights of user ${userName} on manager ${outdated}, which runs an earlier release; to end them, run \`docker service update --label-rm shoal.api ${name}\``;
+  });
+}

@@ -1,0 +1,104 @@
+/** The `shoal alert` commands. */
+import { type Cli, printLine, warn } from "../../../cli/cli.ts";
+import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
+import { listFormatFlag, quietFlag } from "../../../cli/common-flags.ts";
+import { type ListLayout, renderList } from "../../../cli/output/list.ts";
+import { shortId, timeAgo } from "../../../cli/output/units.ts";
+import { failure } from "../../../lib/errors.ts";
+import { type AlertJson, type AlertList, alertsApiPath } from "../model/status.ts";
+import { receiverCommands } from "./receivers.ts";
+import { silenceCommands } from "./silences.ts";
+
+async function fetchAlerts(cli: Cli, includesResolved: boolean): Promise<readonly AlertJson[]> {
+  const query = { all: includesResolved ? "1" : null };
+  const { Alerts, Warnings } = await cli.engine().json<AlertList>("GET", alertsApiPath, { query });
+  for (const warning of Warnings) warn(cli, `WARNING: ${warning}`);
+  return Alerts;
+}
+
+const describeState = ({ State, SilencedUntil }: AlertJson) =>
+  SilencedUntil === "" ? State : `${State} (silenced)`;
+
+const createLayout = (nowMs: number, isHistory: boolean): ListLayout<AlertJson> => ({
+  columns: {
+    ID: { header: "ID", value: ({ ID }) => shortId(ID) },
+    Rule: { header: "RULE", value: ({ Rule }) => Rule },
+    Severity: { header: "SEVERITY", value: ({ Severity }) => Severity },
+    State: { header: "STATE", value: describeState },
+    Started: { header: "STARTED", value: ({ StartedAt }) => timeAgo(StartedAt, nowMs) },
+    Subject: { header: "SUBJECT", value: ({ Subject }) => Subject.Name || Subject.Kind },
+    Summary: { header: "SUMMARY", value: ({ Summary }) => Summary },
+    Cause: { header: "CAUSE", value: ({ Cause }) => Cause },
+    Advice: { header: "ADVICE", value: ({ Advice }) => Advice },
+  },
+  // The summary of a resolved alert describes its end, so only the rule says what happened.
+  table: ["ID", "Severity", "State", "Started", ...(isHistory ? ["Rule"] : []), "Summary"],
+  quiet: "ID",
+});
+
+const ls: CommandSpec = {
+  name: "ls",
+  aliases: ["list"],
+  usage: "[OPTIONS]",
+  summary: "List the open alerts",
+  arguments: [0, 0],
+  flags: [
+    { name: "all", short: "a", kind: "bool", help: "Also show the recently resolved alerts" },
+    listFormatFlag,
+    quietFlag("Only display IDs"),
+  ],
+  run: async ({ cli, flags }) => {
+    const alerts = await fetchAlerts(cli, flags.isEnabled("all"));
+    const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
+    cli.out.write(renderList(createLayout(cli.now(), flags.isEnabled("all")), alerts, format));
+    return 0;
+  },
+};
+
+const explain: CommandSpec = {
+  name: "explain",
+  usage: "[ALERT|NAME]",
+  summary: "Show the cause of alerts and the next step",
+  arguments: [0, 1],
+  run: async ({ cli, args: [reference] }) => {
+    const all = await fetchAlerts(cli, reference !== undefined);
+    const named = all.filter(({ Subject, Services }) =>
+      [Subject.Name, Subject.Stack, ...Services].includes(reference ?? ""),
+    );
+    const matches =
+      named.length > 0 ? named : all.filter(({ ID }) => ID.startsWith(reference ?? ""));
+    const alerts = reference ? matches : all;
+    if (alerts.length === 0 && reference !== undefined) {
+      const advice = '"shoal alert ls --all" lists the alerts';
+      throw failure("not-found", `no alert has the ID or the subject ${reference}; ${advice}`);
+    }
+    if (alerts.length === 0) printLine(cli, "No alert is open.");
+    for (const [index, alert] of alerts.entries()) {
+      if (index > 0) printLine(cli, "");
+      for (const line of describeAlert(alert)) printLine(cli, line);
+    }
+    return 0;
+  },
+};
+
+function describeAlert(alert: AlertJson): readonly string[] {
+  const fields = {
+    ID: shortId(alert.ID),
+    State: `${alert.State}, ${alert.Severity} (${alert.Rule})`,
+    Started: alert.StartedAt,
+    Ended: alert.EndedAt,
+    Silenced: alert.SilencedUntil && `until ${alert.SilencedUntil}`,
+    Cause: alert.Cause,
+    Services: alert.Services.join(", "),
+    Next: alert.Advice,
+  };
+  const lines = Object.entries(fields).filter(([, value]) => value !== "");
+  return [alert.Summary, ...lines.map(([name, value]) => `  ${`${name}:`.padEnd(10)}${value}`)];
+}
+
+export const alertCommands: GroupSpec["commands"] = [
+  ls,
+  explain,
+  ...receiverCommands,
+  ...silenceCommands,
+].sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -1,0 +1,151 @@
+/** Creates, removes and describes receivers. */
+
+import { abbreviate } from "../../../lib/abbreviate.ts";
+import { errorMessage, failure } from "../../../lib/errors.ts";
+import { lookUp } from "../../../manager/common/lookup.ts";
+import { checkRow, insertRow, removeRow } from "../../../store/actions.ts";
+import type { ActionGroup, View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
+import { parseReceiverUrl } from "../model/address.ts";
+import { formatTime, type Receiver, type ReceiverSpec } from "../model/alert.ts";
+import { receiverListMax, receiversMax, urlLengthMax } from "../model/limits.ts";
+import { defaultTitle, type ReceiverJson, receiverFormats } from "../model/status.ts";
+import { toLine } from "../model/text.ts";
+
+const titleLengthMax = 64;
+const namePattern = /^[A-Za-z0-9][\w.-]{0,62}$/;
+const stackPattern = /^[A-Za-z0-9][\w.-]{0,62}\*?$/;
+const mailPattern = /^[\w.!#$%&'*+/=?^`{|}~-]{1,64}@[A-Za-z0-9][A-Za-z0-9.-]{0,252}$/;
+
+const quote = (text: string) => JSON.stringify(abbreviate(text, 80));
+
+/** Returns the URL, or throws ShoalError with the reason. A secret is read again for each message. */
+export function resolveUrl(view: View, { url, secretName, format }: ReceiverSpec): URL {
+  if (secretName === "") return parseReceiverUrl(url, format);
+  const [secret] = view.table("secrets").by("name", secretName.toLowerCase());
+  if (secret === undefined) {
+    throw failure(
+      "not-found",
+      `secret ${abbreviate(secretName)} does not exist; create it with "docker secret create ${abbreviate(secretName)} FILE"`,
+    );
+  }
+  // The stack's deployers could replace its content, and so direct the managers' requests.
+  if (getStack(secret.spec.labels) !== undefined || secret.spec.templating !== null) {
+    throw failure("invalid", `secret ${secretName} must not be a template or belong to a stack`);
+  }
+  const bytes = Buffer.from(secret.spec.data.slice(0, 4 * urlLengthMax), "base64");
+  const isUtf16 = bytes[0] === 0xff && bytes[1] === 0xfe;
+  try {
+    return parseReceiverUrl(bytes.toString(isUtf16 ? "utf16le" : "utf8"), format);
+  } catch (error) {
+    throw failure("invalid", `reading secret ${secretName}: ${errorMessage(error)}`);
+  }
+}
+
+function findSpecProblem(spec: ReceiverSpec): string | null {
+  const { name, format, stacks, minSeverity, title, from, to } = spec;
+  if (!namePattern.test(name)) {
+    return "a name has up to 63 letters, digits, dots, dashes and underscores, and starts with a letter or digit";
+  }
+  if (!receiverFormats.includes(format)) {
+    return `the format ${quote(format)} is not one of ${receiverFormats.join(", ")}`;
+  }
+  if (!["warning", "critical"].includes(minSeverity)) {
+    return `the severity ${quote(minSeverity)} is neither warning nor critical`;
+  }
+  if ((spec.url === "") === (spec.secretName === "")) return "specify either --secret or --url";
+  if (spec.secretName.includes("://"))
+    return "--secret takes the name of a secret; give a URL with --url";
+  if (Math.max(stacks.length, to.length) > receiverListMax) {
+    return `it can have at most ${receiverListMax} stacks and ${receiverListMax} mail addresses`;
+  }
+  const badStack = stacks.find((stack) => !stackPattern.test(stack));
+  if (badStack !== undefined) return `${quote(badStack)} is not the name of a stack`;
+  if (title === "" || title.length > titleLengthMax || toLine(title) !== title) {
+    return `the title must be one line of 1 to ${titleLengthMax} characters`;
+  }
+  const isFiltered = stacks.length > 0 || minSeverity !== "warning" || title !== defaultTitle;
+  if (format === "heartbeat" && isFiltered) {
+    return "a heartbeat carries no alerts, so --stack, --min and --title do not apply";
+  }
+  if (format !== "mail") {
+    return from === "" && to.length === 0 ? null : "--from and --to need --format mail";
+  }
+  if (from === "" || to.length === 0) return "the format mail needs --from and --to";
+  const badAddress = [from, ...to].find((address) => !mailPattern.test(address));
+  return badAddress === undefined
+    ? null
+    : `${quote(badAddress)} is not a mail address of the form ops@example.com`;
+}
+
+export function createReceiver(
+  view: View,
+  { id, spec, signingKey }: Pick<Receiver, "id" | "spec" | "signingKey">,
+): { readonly group: ActionGroup; readonly warnings: readonly string[] } {
+  const attempt = `adding the receiver ${quote(spec.name)}`;
+  const problem = findSpecProblem(spec);
+  if (problem !== null) throw failure("invalid", `${attempt}: ${problem}`);
+  const receivers = view.table("alertReceivers");
+  for (const _other of receivers.by("name", spec.name.toLowerCase())) {
+    throw failure(
+      "conflict",
+      `${attempt}: it already exists; to change it, first run "shoal alert rm ${spec.name}"`,
+    );
+  }
+  if (receivers.size >= receiversMax) {
+    throw failure("failed-precondition", `${attempt}: a swarm has at most ${receiversMax}`);
+  }
+  try {
+    resolveUrl(view, spec);
+  } catch (error) {
+    throw failure("invalid", `${attempt}: ${errorMessage(error)}`);
+  }
+  const secrets = [...view.table("secrets").by("name", spec.secretName.toLowerCase())];
+  const row = { id, spec, signingKey, pending: null, deliveredAt: null, failure: null };
+  const isUnknown = (stack: string) =>
+    !stack.endsWith("*") && view.table("services").by("stack", stack).next().done === true;
+  return {
+    group: [insertRow("alertReceivers", row), ...secrets.map((one) => checkRow("secrets", one))],
+    warnings: spec.stacks.filter(isUnknown).map((stack) => `the stack ${stack} does not exist yet`),
+  };
+}
+
+export function removeReceiver(view: View, reference: string): { readonly group: ActionGroup } {
+  return { group: [removeRow("alertReceivers", lookUp(view, "alertReceivers", reference))] };
+}
+
+/** Returns the names of the receivers that read their URL from the secret. */
+export function listSecretReceivers(view: View, secretName: string): readonly string[] {
+  return [...view.table("alertReceivers").all()]
+    .filter(({ spec }) => spec.secretName.toLowerCase() === secretName.toLowerCase())
+    .map(({ spec }) => spec.name);
+}
+
+export function describeReceiver(view: View, receiver: Receiver): ReceiverJson {
+  const { spec, deliveredAt } = receiver;
+  let [host, error] = ["", receiver.failure?.error ?? ""];
+  try {
+    host = resolveUrl(view, spec).host;
+  } catch (cause) {
+    error = errorMessage(cause);
+  }
+  return {
+    Name: spec.name,
+    Format: spec.format,
+    Host: host,
+    Stacks: spec.stacks,
+    MinSeverity: spec.minSeverity,
+    DeliveredAt: formatTime(deliveredAt),
+    Error: error,
+    FailingSince: formatTime(receiver.failure?.since ?? null),
+  };
+}
+
+/** Returns one sentence for each receiver whose last delivery has failed. */
+export function listDeliveryFailures(view: View): readonly string[] {
+  return [...view.table("alertReceivers").all()].flatMap(({ spec: { name }, failure: last }) =>
+    last === null
+      ? []
+      : `The receiver ${name} has been failing since ${formatTime(last.since).slice(0, 19)}Z: ${last.error}. Correct the cause, and run "shoal alert test ${name}".`,
+  );
+}

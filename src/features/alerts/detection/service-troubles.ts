@@ -1,0 +1,166 @@
+/** Derives the troubles of a service from its verdict. */
+
+import type { InstantMs } from "../../../lib/clock.ts";
+import type { Steps } from "../../../lib/steps.ts";
+import { groupBySlot, type Slot } from "../../../manager/common/slots.ts";
+import { taskVolumes } from "../../../manager/common/task-volumes.ts";
+import { assessService } from "../../../manager/health/service-health.ts";
+import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { isBlocked, waitsForBlockedNode } from "../../../model/node-conditions.ts";
+import { isJob, type Service } from "../../../model/service.ts";
+import type { HealthState, ServiceHealth } from "../../../model/service-health.ts";
+import { isTerminal } from "../../../model/task-state.ts";
+import type { View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
+import { upgradeJobLabel } from "../../maintenance/model/upgrade.ts";
+import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
+import { serviceVolumes } from "../../volumes/control/lookup.ts";
+import { isClosed } from "../../volumes/model/managed-volume.ts";
+import type { Subject } from "../model/alert.ts";
+import type { RuleName } from "../model/rules.ts";
+import { findNodeCause } from "./node-troubles.ts";
+import { listTaskValues, scrub } from "./scrub.ts";
+import type { Findings, NodeCause } from "./trouble.ts";
+import { listBackupValues } from "./volume-troubles.ts";
+
+/** A completed rollback counts as trouble for this long, so that a new leader also sees it. */
+const rollbackNoticeMs = 2 * 60_000;
+
+const rulesByState: { readonly [S in HealthState]?: RuleName } = {
+  held: "SwarmUpdateHeld",
+  overdue: "SwarmJobSkipsRuns",
+  unreachable: "SwarmServiceUnreachable",
+  "update-failed": "SwarmUpdatePaused",
+  "crash-loop": "SwarmServiceCrashLoop",
+  "given-up": "SwarmServiceGivenUp",
+  failed: "SwarmServiceGivenUp",
+  waiting: "SwarmServiceShort",
+  "not-ready": "SwarmServiceShort",
+};
+/** The states that the absence of a node can explain. */
+const nodeStates: readonly HealthState[] = [
+  "waiting",
+  "restarting",
+  "starting",
+  "updating",
+  "given-up",
+  "failed",
+];
+
+/** An upgrade reports the failures of its own jobs. */
+export function isExempt({ spec: { labels } }: Service): boolean {
+  return readLabel(shoalLabels.alert, labels) === false || Object.hasOwn(labels, upgradeJobLabel);
+}
+
+export function* findServiceTroubles(
+  findings: Findings,
+  service: Service,
+  view: View,
+  now: InstantMs,
+): Steps {
+  if (isExempt(service)) return;
+  const { id, spec, specVersion } = service;
+  const key = `service/${id}`;
+  const health = yield* assessService(service, view, now);
+  const failure = findRollbackCause(service, now);
+  const rules = selectRules(service, health);
+  // Only its end shows whether a run or an update has corrected the trouble.
+  if (health.state === "running" || health.state === "updating") findings.undecided.add(key);
+  const missingMetric = (findActivePolicy(service) && service.scaling?.missingMetric) ?? null;
+  if (rules.length === 0 && failure === null && missingMetric === null) return;
+  const subject: Subject = {
+    kind: "service",
+    id,
+    name: spec.name,
+    stack: getStack(spec.labels) ?? "",
+  };
+  const hide = (text: string) => scrub(text, listValues(service, view));
+  if (missingMetric !== null) {
+    const describe = () => ({ cause: `the metric ${missingMetric} is missing` });
+    findings.add(key, [{ rule: "SwarmScaleMetricMissing", subject, specVersion, describe }]);
+  }
+  if (failure !== null) {
+    const describe = () => ({ cause: hide(failure) });
+    findings.add(key, [{ rule: "SwarmUpdateRolledBack", subject, specVersion, describe }]);
+  }
+  const describe = () => {
+    const summary = health.summary.replace(/, next try in \d+ s/, "");
+    return {
+      summary: health.state === "failed" ? `Job ${spec.name} has failed` : null,
+      cause: health.error ? `${hide(health.error)} (${summary})` : summary,
+      advice: health.advice,
+    };
+  };
+  const cause = nodeStates.includes(health.state) ? yield* findCause(service, view) : null;
+  const troubles = rules.map((rule) => ({ rule, subject, specVersion, describe }));
+  findings.add(key, troubles, cause);
+}
+
+function selectRules({ spec }: Service, { state, running, wanted }: ServiceHealth): RuleName[] {
+  const rules = new Set(rulesByState[state] ? [rulesByState[state]] : []);
+  if (isJob(spec) || running >= wanted) return [...rules];
+  // A rolling update is expected to stop some tasks.
+  if (state !== "updating") rules.add("SwarmServiceShort");
+  return running === 0 ? [...rules, "SwarmServiceDown"] : [...rules];
+}
+
+function findRollbackCause({ updateStatus: status }: Service, now: InstantMs): string | null {
+  if (status?.failure === undefined || status.state === "rollback_paused") return null;
+  const ageMs = Math.abs(now - (status.completedAt ?? now));
+  return status.state.startsWith("rollback") && ageMs < rollbackNoticeMs ? status.failure : null;
+}
+
+/** Returns a cause only if every slot without a running task has one. */
+function* findCause(service: Service, view: View): Steps<NodeCause> {
+  const slots = yield* groupBySlot(view.table("tasks").by("service", service.id));
+  let found: NodeCause = null;
+  for (const slot of slots.values()) {
+    yield;
+    if (!isLacking(slot, service, view)) continue;
+    const cause = findSlotCause(slot, view);
+    if (cause === null) return null;
+    if (found === null || found === "planned") found = cause;
+  }
+  return found;
+}
+
+function isLacking({ live, newest, number }: Slot, service: Service, view: View): boolean {
+  if (newest === null || newest.jobIteration !== service.job?.iteration) return false;
+  if (live.length === 0) return number > 0 && newest.status.state !== "complete";
+  return !live.some(
+    ({ status, nodeId }) =>
+      status.state === "running" &&
+      status.isUnready !== true &&
+      view.table("nodes").get(nodeId ?? "")?.state !== "down",
+  );
+}
+
+function findSlotCause({ tasks, live, suspended }: Slot, view: View): NodeCause {
+  const volumes = live.flatMap((task) => taskVolumes(task, view));
+  // A transfer or a backup has its own time limit and its own alerts.
+  if (volumes.some(isClosed)) return "planned";
+  const isWaitingForCondition = live.some(waitsForBlockedNode);
+  const last = suspended.at(-1) ?? tasks.findLast(({ nodeId }) => nodeId != null);
+  // A task that failed while its node was up is the service's own trouble.
+  const hasFailed = last !== undefined && isTerminal(last.status.state) && !!last.status.error;
+  for (const nodeId of [
+    ...volumes.map((volume) => volume.nodeId),
+    hasFailed ? null : last?.nodeId,
+  ]) {
+    const node = view.table("nodes").get(nodeId ?? "");
+    if (node?.state === "ready" && isBlocked(node) && !isWaitingForCondition) continue;
+    const cause = findNodeCause(node, view);
+    if (cause !== null) return cause;
+  }
+  return null;
+}
+
+function listValues(service: Service, view: View): readonly string[] {
+  const { spec, previousSpec } = service;
+  return [
+    ...[spec, previousSpec].flatMap((one) => (one ? listTaskValues(one.task, view) : [])),
+    ...serviceVolumes(service, view)
+      .slice(0, 10)
+      .flatMap(({ labels }) => listBackupValues(labels, view)),
+  ];
+}

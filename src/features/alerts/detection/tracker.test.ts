@@ -1,0 +1,343 @@
+/** Applies the rules to rows, and lets time pass. sim/alerts.sim.ts covers whole swarms. */
+import { expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { createTestRandom } from "../../../manager/testing/random.ts";
+import { currentLevel } from "../../../model/feature-level.ts";
+import type { Node, NodeCondition } from "../../../model/node.ts";
+import {
+  aCluster,
+  aDescription,
+  aNode,
+  aService,
+  aServiceSpec,
+  aStatus,
+  aTask,
+  aTaskSpec,
+  instant,
+} from "../../../model/testing/rows.ts";
+import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
+import { createStore } from "../../../store/store.ts";
+import type { Action, ActionGroup, TableName, Tables } from "../../../store/types.ts";
+import type { HttpHost } from "../../http/model/host.ts";
+import { toUpgradeLabels, upgradeConfigName } from "../../maintenance/model/upgrade.ts";
+import { type ManagedVolume, newManagedVolume } from "../../volumes/model/managed-volume.ts";
+import type { VolumeBackup } from "../../volumes/model/volume-backup.ts";
+import { listNews, queueMessage, recordDelivery } from "../control/messages.ts";
+import type { MessageEntry } from "../model/alert.ts";
+import { aReceiverSpec } from "../model/testing/rows.ts";
+import { findTroubles } from "./find-troubles.ts";
+import { AlertTracker } from "./tracker.ts";
+
+const dayMinutes = 24 * 60;
+const dayMs = dayMinutes * 60_000;
+const withConditions = (...conditions: NodeCondition[]) => ({
+  description: aDescription({ hostname: "w1", featureLevel: currentLevel, conditions }),
+});
+
+class Swarm {
+  readonly store = createStore();
+  readonly sent: MessageEntry[] = [];
+  now = instant(100 * dayMs);
+  writeCount = 0;
+  isReceiverUp = true;
+  readonly #random = createTestRandom();
+  readonly #tracker = new AlertTracker(this.#random);
+  #elapsedMs = 0;
+
+  constructor() {
+    const receiver = { id: "r", spec: aReceiverSpec(), signingKey: "", pending: null };
+    this.commit(
+      insertRow("clusters", aCluster()),
+      insertRow("nodes", aNode("w1", { state: "ready", ...withConditions() })),
+      insertRow("alertReceivers", { ...receiver, deliveredAt: null, failure: null }),
+    );
+  }
+
+  commit(...group: Action[]): void {
+    const body = { proposalId: "", at: this.now, groups: [group as ActionGroup] };
+    expect(this.store.apply(this.store.view().index + 1, body).results).toEqual([{ ok: true }]);
+  }
+  set<T extends TableName>(table: T, id: string, changes: Partial<Tables[T]>): void {
+    this.commit(updateRow(table, this.store.view().table(table).get(id) as Tables[T], changes));
+  }
+  get headlines(): readonly string[] {
+    return this.sent.map(
+      ({ State, Rule, IsReminder }) => `${IsReminder ? "still" : State} ${Rule}`,
+    );
+  }
+
+  pass(minutes: number, stepMs = 10_000): void {
+    for (let count = 0; count < (minutes * 60_000) / stepMs; count++) {
+      this.now = instant(this.now + stepMs);
+      this.#elapsedMs += stepMs;
+      const [view, moment] = [this.store.view(), { now: this.now, elapsedMs: this.#elapsedMs }];
+      const findings = runToCompletion(
+        findTroubles(view, { lostPeers: new Set(), voterCount: 1 }, this.now),
+      );
+      const actions = runToCompletion(this.#tracker.reconcile(view, findings, moment));
+      this.writeCount += actions.length;
+      if (actions.length > 0) this.commit(...actions);
+      if (this.isReceiverUp) this.#deliver();
+    }
+  }
+
+  #deliver(): void {
+    const getReceiver = () =>
+      this.store.view().table("alertReceivers").get("r") as Tables["alertReceivers"];
+    const news = runToCompletion(listNews(getReceiver(), this.store.view(), this.now));
+    if (news.length === 0) return;
+    this.commit(
+      ...queueMessage(getReceiver(), news, this.store.view(), this.#random.id(), this.now),
+    );
+    const { pending } = getReceiver();
+    this.sent.push(...(pending?.entries ?? []));
+    if (pending) this.commit(...recordDelivery(getReceiver(), pending, null, this.now));
+  }
+}
+
+test("a disk that fills up is sent again when it blocks the node, and is not resolved by a crash", () => {
+  const swarm = new Swarm();
+  swarm.set(
+    "nodes",
+    "w1",
+    withConditions({ kind: "disk-low", effect: "warn", message: "1 GB free" }),
+  );
+  swarm.pass(3);
+  swarm.set(
+    "nodes",
+    "w1",
+    withConditions({ kind: "disk-full", effect: "block", message: "0 B free" }),
+  );
+  swarm.pass(3);
+  swarm.set("nodes", "w1", { state: "down" });
+  swarm.pass(10);
+  expect(swarm.headlines).toEqual([
+    "firing SwarmNodeCondition",
+    "firing SwarmNodeBlocked",
+    "firing SwarmNodeDown",
+  ]);
+  expect(swarm.sent[1]).toMatchObject({
+    ID: swarm.sent[0]?.ID,
+    Cause: "disk-full: 0 B free",
+    Advice: expect.stringContaining("shoal node df"),
+  });
+});
+
+test("an open alert is repeated once a day, and writes nothing in between", () => {
+  const swarm = new Swarm();
+  swarm.set("nodes", "w1", { state: "down" });
+  swarm.pass(2.5 * dayMinutes, 600_000);
+  expect(swarm.headlines).toEqual([
+    "firing SwarmNodeDown",
+    "still SwarmNodeDown",
+    "still SwarmNodeDown",
+  ]);
+  expect(swarm.writeCount).toBe(1);
+  swarm.set("nodes", "w1", { state: "ready" });
+  swarm.pass(8 * dayMinutes, 3_600_000);
+  expect([swarm.headlines.at(-1), swarm.store.view().table("alerts").size]).toEqual([
+    "resolved SwarmNodeDown",
+    0,
+  ]);
+});
+
+test("a trouble that comes and goes every few seconds writes nothing more", () => {
+  const swarm = new Swarm();
+  swarm.set("nodes", "w1", { state: "down" });
+  swarm.pass(2);
+  for (let round = 0; round < 100; round++) {
+    swarm.set("nodes", "w1", { state: round % 2 === 0 ? "ready" : "down" });
+    swarm.pass(0.1, 2_000);
+  }
+  expect([swarm.writeCount, swarm.sent.length]).toEqual([1, 1]);
+});
+
+test.for([3_600_000, -3_600_000])(
+  "a clock that jumps by %d ms opens no alert early, and keeps none open",
+  (jumpMs) => {
+    const swarm = new Swarm();
+    swarm.set("nodes", "w1", { state: "down" });
+    swarm.pass(0.5);
+    swarm.now = instant(swarm.now + jumpMs);
+    swarm.pass(0.5);
+    expect(swarm.sent).toEqual([]);
+    swarm.pass(1);
+    swarm.set("nodes", "w1", { state: "ready" });
+    swarm.pass(1);
+    swarm.now = instant(swarm.now + jumpMs);
+    swarm.pass(5);
+    expect(swarm.headlines).toEqual(["firing SwarmNodeDown", "resolved SwarmNodeDown"]);
+  },
+);
+
+test.for<[string, Partial<Node>, number]>([
+  ["is shut down", { hostShutdown: true }, 1],
+  ["is drained", { spec: { ...aNode("w1").spec, availability: "drain" } }, 0],
+  ["has left", { silence: { elapsedMs: 0, isMassOutage: false, hasLeft: true } }, 0],
+])("a worker that %s is not reported for 10 minutes", ([, changes, count]) => {
+  const swarm = new Swarm();
+  swarm.set("nodes", "w1", { state: "down", ...changes });
+  swarm.pass(10);
+  expect(swarm.sent).toEqual([]);
+  swarm.pass(1);
+  expect(swarm.sent).toHaveLength(count);
+});
+
+test("the alert about a stopped upgrade ends soon after its abort", () => {
+  const swarm = new Swarm();
+  const node = { id: "w1", hostname: "w1", shortfalls: {}, isDone: false };
+  const labels = toUpgradeLabels({
+    version: "9.0.0",
+    runId: null,
+    heartbeat: 1,
+    node,
+    failure: "full",
+  });
+  const spec = { name: upgradeConfigName, labels, templating: null, data: "" };
+  swarm.commit(insertRow("configs", { id: "c", spec }));
+  swarm.pass(1);
+  swarm.commit(
+    removeRow("configs", swarm.store.view().table("configs").get("c") as Tables["configs"]),
+  );
+  swarm.pass(0.5);
+  expect(swarm.headlines).toEqual([
+    "firing SwarmMaintenanceStopped",
+    "resolved SwarmMaintenanceStopped",
+  ]);
+});
+
+test("an alert that is sent after its trouble has stopped says so, and advises no repair", () => {
+  const swarm = new Swarm();
+  swarm.isReceiverUp = false;
+  swarm.set("nodes", "w1", { state: "down" });
+  swarm.pass(2);
+  swarm.set("nodes", "w1", { state: "ready" });
+  swarm.pass(1);
+  swarm.isReceiverUp = true;
+  swarm.pass(1);
+  expect(swarm.sent).toMatchObject([
+    { State: "firing", Advice: expect.stringMatching(/^The trouble has stopped for now/) },
+  ]);
+});
+
+test("a receiver that was down hears of the trouble that came and went", () => {
+  const swarm = new Swarm();
+  swarm.isReceiverUp = false;
+  swarm.set("nodes", "w1", { state: "down" });
+  swarm.pass(2);
+  swarm.set("nodes", "w1", { state: "ready" });
+  swarm.pass(10);
+  swarm.isReceiverUp = true;
+  swarm.pass(1);
+  expect(swarm.headlines).toEqual(["resolved SwarmNodeDown"]);
+});
+
+test("an error is one line, without the values of variables and secrets", () => {
+  const swarm = new Swarm();
+  const file = { id: "x", name: "x", file: { name: "x", uid: "0", gid: "0", mode: 0o444 } };
+  const container = {
+    ...aTaskSpec().container,
+    env: ["TOKEN=hunter22", "PORT=8080"],
+    secrets: [file],
+  };
+  const task = aTaskSpec({ container });
+  const error = "probe of :8080 says\r\nBcc: hunter22 s3cret-line \u202e postgres://app:pw@db";
+  swarm.commit(
+    insertRow("secrets", {
+      id: "x",
+      spec: { name: "x", labels: {}, templating: null, data: btoa("KEY='s3cret-line'\n") },
+    }),
+    insertRow("services", aService("s", { spec: aServiceSpec("web", { task }) })),
+    insertRow(
+      "tasks",
+      aTask("t", { serviceId: "s", spec: task, status: aStatus({ state: "pending", error }) }),
+    ),
+  );
+  swarm.pass(6);
+  expect(swarm.sent).toMatchObject([
+    {
+      Cause: expect.stringMatching(
+        /^probe of :8080 says Bcc: \[hidden\] \[hidden\] +postgres:\/\/\[hidden\]@db \(/,
+      ),
+    },
+  ]);
+});
+
+const backup: VolumeBackup = {
+  schedule: "@daily",
+  scheduledAt: instant(0),
+  dueAt: null,
+  overdueAt: null,
+  requestId: null,
+  job: null,
+  last: null,
+  failure: null,
+  maintenance: { at: instant(0), hasRun: false, error: null },
+};
+const failed = (reason: string) => ({
+  backup: { ...backup, failure: { jobId: "j", reason, at: instant(0), count: 1, retryAt: null } },
+});
+
+test.for<[Partial<ManagedVolume>, string | null, RegExp?]>([
+  [{}, null],
+  [failed("it was canceled"), null],
+  [failed("/srv/repository is locked"), "VolumeBackupFails", /failed: \[hidden\] is locked$/],
+  [{ backup: { ...backup, overdueAt: instant(1) } }, "VolumeBackupOverdue"],
+  [
+    { backup: { ...backup, maintenance: { at: instant(1), hasRun: true, error: "damaged" } } },
+    "VolumeBackupCheckFailed",
+    /damaged/,
+  ],
+  [{ state: "missing", problem: "it is gone" }, "VolumeLost", /shoal volume adopt data/],
+  [{ nodeId: "removed" }, "VolumeLost", /removed from the swarm/],
+  [{ labels: { "shoal.volume.standby": "1m" } }, "VolumeStandbyStale"],
+  [
+    {
+      failures: [1, 2, 3].map(() => ({
+        transferId: "t",
+        nodeId: "w1",
+        reason: "no room",
+        at: instant(100 * dayMs),
+      })),
+    },
+    "VolumeMoveStuck",
+    /no room/,
+  ],
+])("a volume with %j raises %s", ([changes, rule, cause = /^/]) => {
+  const swarm = new Swarm();
+  const data = btoa("RESTIC_REPOSITORY=/srv/repository\nRESTIC_PASSWORD=password\n");
+  const fields = { id: "v", name: "data", copyId: "c", state: "ready", nodeId: "w1" } as const;
+  swarm.commit(
+    insertRow("secrets", { id: "x", spec: { name: "restic", labels: {}, templating: null, data } }),
+    insertRow(
+      "volumes",
+      newManagedVolume({ ...fields, labels: { "shoal.backup": "restic" }, backup, ...changes }),
+    ),
+  );
+  swarm.pass(15);
+  expect(swarm.sent).toMatchObject(
+    rule === null ? [] : [{ Rule: rule, Cause: expect.stringMatching(cause) }],
+  );
+});
+
+test.for([
+  [90, 29, 0, []],
+  [90, 29, 2, ["firing CertificateFailing"]],
+  [90, 6, 0, ["firing CertificateExpiresSoon"]],
+  [6, 2, 0, []],
+  [6, 0.5, 1, ["firing CertificateFailing", "firing CertificateExpiresSoon"]],
+] as const)(
+  "a certificate for %d days with %d left and %d failures",
+  ([days, left, failureCount, headlines]) => {
+    const swarm = new Swarm();
+    const notAfter = swarm.now + left * dayMs;
+    const certificate = { notBefore: notAfter - days * dayMs, notAfter } as HttpHost["certificate"];
+    const issuance = { reason: null, failureCount, nextAttemptAt: null };
+    const host = { id: "h", name: "shop.test", stack: "shop", renewalRequestedAt: null };
+    swarm.commit(
+      insertRow("httpHosts", { ...host, source: { kind: "acme-http" }, certificate, issuance }),
+    );
+    swarm.pass(20);
+    expect(swarm.headlines).toEqual(headlines);
+  },
+);

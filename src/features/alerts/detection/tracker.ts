@@ -1,0 +1,216 @@
+/**
+ * Opens an alert for each trouble that lasts, and ends it once the trouble has stayed away. The
+ * leader keeps short durations in memory, so that a trouble that comes and goes writes nothing.
+ */
+import type { InstantMs } from "../../../lib/clock.ts";
+import type { Random } from "../../../lib/random.ts";
+import type { Steps } from "../../../lib/steps.ts";
+import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
+import type { Action, View } from "../../../store/types.ts";
+import { isAwaited } from "../control/messages.ts";
+import { findSilenceEnd } from "../control/silences.ts";
+import type { Alert } from "../model/alert.ts";
+import {
+  correctedCalmMs,
+  deliveryMsMax,
+  openAlertsMax,
+  resolvedAlertMsMax,
+  resolvedAlertsMax,
+} from "../model/limits.ts";
+import { alertRules, fillName, type RuleName, rankOf } from "../model/rules.ts";
+import { toLine } from "../model/text.ts";
+import { needsCertificate } from "./find-troubles.ts";
+import { isExempt } from "./service-troubles.ts";
+import { readTiming, type Timing } from "./timing.ts";
+import { describeTrouble, type Findings, type Trouble } from "./trouble.ts";
+
+/** An alert is marked as recovering after this time without its trouble. */
+const quietMs = 10_000;
+/** The texts of an alert are brought up to date at most this often. */
+const refreshMs = 60_000;
+
+export interface Moment {
+  readonly now: InstantMs;
+  /** The reading of a monotonic clock. */
+  readonly elapsedMs: number;
+}
+
+type Changes = Partial<Omit<Alert, "id" | "meta">>;
+
+export class AlertTracker {
+  readonly #random: Random;
+  /** When each trouble was first seen, by key and rule. */
+  #presentSince = new Map<string, number>();
+  /** When the trouble of each open alert was first missed, by key. */
+  #absentSince = new Map<string, number>();
+
+  constructor(random: Random) {
+    this.#random = random;
+  }
+
+  /** Returns actions that are independent of each other. */
+  *reconcile(view: View, findings: Findings, moment: Moment): Steps<readonly Action[]> {
+    const timing = readTiming(view);
+    const lasting = yield* this.#selectLasting(findings.troubles, timing, moment.elapsedMs);
+    const present = new Set(findings.troubles.map(({ key }) => key));
+    const open = [...view.table("alerts").by("state", "open")];
+    const absentSince = new Map<string, number>();
+    const actions: Action[] = [];
+    for (const alert of open) {
+      const { key } = alert;
+      const isUndecided = findings.undecided.has(key) && alert.calmSince === null;
+      if (!present.has(key) && !isUndecided) {
+        absentSince.set(key, this.#absentSince.get(key) ?? moment.elapsedMs);
+      }
+      const absentMs = moment.elapsedMs - (absentSince.get(key) ?? Number.POSITIVE_INFINITY);
+      const changes = present.has(key)
+        ? continueAlert(alert, lasting.get(key), moment.now)
+        : calmAlert(alert, view, absentMs, timing, moment.now);
+      const isSilenced = !alert.wasSilenced && findSilenceEnd(view, alert, moment.now) !== null;
+      if (changes !== null || isSilenced) {
+        const silence = isSilenced && { wasSilenced: true };
+        actions.push(updateRow("alerts", alert, { ...changes, ...silence }));
+      }
+      lasting.delete(key);
+      yield;
+    }
+    this.#absentSince = absentSince;
+    for (const trouble of [...lasting.values()].slice(
+      0,
+      Math.max(0, openAlertsMax - open.length),
+    )) {
+      actions.push(insertRow("alerts", createAlert(this.#random.id(), trouble, moment.now)));
+      yield;
+    }
+    return [...actions, ...(yield* removeOldRows(view, moment.now))];
+  }
+
+  /** Returns the highest trouble of each key that has lasted for its delay. */
+  *#selectLasting(
+    troubles: readonly Trouble[],
+    { delayMsMax }: Timing,
+    elapsedMs: number,
+  ): Steps<Map<string, Trouble>> {
+    const presentSince = new Map<string, number>();
+    const lasting = new Map<string, Trouble>();
+    for (const trouble of troubles) {
+      const { key, rule, graceMs = 0, origin } = trouble;
+      const since = this.#presentSince.get(`${key} ${rule}`) ?? elapsedMs;
+      presentSince.set(`${key} ${rule}`, since);
+      // An alert that a node explains must not come before the node's own.
+      const originMs = origin === undefined ? 0 : alertRules.SwarmNodeDown.delayMs;
+      const delayMs = Math.min(Math.max(alertRules[rule].delayMs, originMs), delayMsMax);
+      const other = lasting.get(key);
+      const isHighest = other === undefined || rankOf(rule) > rankOf(other.rule);
+      if (isHighest && elapsedMs - since >= Math.max(delayMs, graceMs)) lasting.set(key, trouble);
+      yield;
+    }
+    this.#presentSince = presentSince;
+    return lasting;
+  }
+}
+
+function readTrouble(trouble: Trouble) {
+  const { rule, subject, origin = null, specVersion = 0 } = trouble;
+  const { severity } = alertRules[rule];
+  return { rule, severity, subject, origin, specVersion, ...describeTrouble(trouble) };
+}
+
+export function createAlert(id: string, trouble: Trouble, now: InstantMs): Omit<Alert, "meta"> {
+  const state = { startedAt: now, calmSince: null, endedAt: null, wasSilenced: false, notices: {} };
+  return { id, key: trouble.key, ...readTrouble(trouble), ...state };
+}
+
+/** Without `trouble`, the subject has one that has not lasted long enough to replace the texts. */
+function continueAlert(alert: Alert, trouble: Trouble | undefined, now: InstantMs): Changes | null {
+  const resumed = alert.calmSince === null ? null : { calmSince: null };
+  if (trouble === undefined) return resumed;
+  const isUrgent = rankOf(trouble.rule) > rankOf(alert.rule) || resumed !== null;
+  if (!isUrgent && Math.abs(now - alert.meta.updatedAt) < refreshMs) return null;
+  const next = readTrouble(trouble);
+  const isChanged = (Object.keys(next) as (keyof typeof next)[]).some(
+    (field) => JSON.stringify(next[field]) !== JSON.stringify(alert[field]),
+  );
+  return isChanged ? { ...next, calmSince: null } : resumed;
+}
+
+function calmAlert(
+  alert: Alert,
+  view: View,
+  absentMs: number,
+  timing: Timing,
+  now: InstantMs,
+): Changes | null {
+  const dismissal = findDismissal(alert, view);
+  if (dismissal !== null) return { endedAt: now, summary: toLine(dismissal), advice: "" };
+  const { calmSince, subject } = alert;
+  // The clock of an earlier leader may have been ahead.
+  if (calmSince === null || calmSince > now) {
+    if (absentMs < Math.min(quietMs, timing.calmMs)) return null;
+    return { calmSince: (now - absentMs) as InstantMs };
+  }
+  const service = subject.kind === "service" ? view.table("services").get(subject.id) : undefined;
+  const isCorrected = service !== undefined && service.specVersion !== alert.specVersion;
+  // Stopped maintenance does not come and go, because it takes an operator to end it.
+  const isSettled = alert.rule === "SwarmMaintenanceStopped";
+  // The wall clock decides, so that elections do not restart the wait, unless it has just jumped.
+  const isCalm =
+    isSettled ||
+    now - calmSince >= Math.min(timing.calmMs, isCorrected ? correctedCalmMs : Infinity);
+  if (!isCalm || absentMs < Math.min(quietMs, timing.calmMs)) return null;
+  const { recovery = "The trouble of $name has ended" } = alertRules[alert.rule as RuleName] ?? {};
+  const summary = findRetirement(alert, view) ?? fillName(recovery, subject.name);
+  return { endedAt: now, summary: toLine(summary), advice: "" };
+}
+
+/** Returns why an alert ends without a recovery, or null. */
+function findDismissal({ subject: { kind, id, name } }: Alert, view: View): string | null {
+  switch (kind) {
+    case "service": {
+      const service = view.table("services").get(id);
+      if (service === undefined) return `Service ${name} was removed`;
+      return isExempt(service) ? `The alerts of service ${name} were switched off` : null;
+    }
+    case "node":
+      return view.table("nodes").get(id) ? null : `Node ${name} was removed`;
+    case "volume":
+      return view.table("volumes").get(id) ? null : `Volume ${name} was removed`;
+    case "receiver":
+      return view.table("alertReceivers").get(id) ? null : `The receiver ${name} was removed`;
+    case "host": {
+      const host = view.table("httpHosts").get(id);
+      return host && needsCertificate(host) ? null : `${name} does not need a certificate anymore`;
+    }
+    default:
+      return null;
+  }
+}
+
+/** Returns the summary for a trouble that has ended because its subject is not in use, or null. */
+function findRetirement({ subject: { kind, id, name }, key }: Alert, view: View): string | null {
+  if (kind === "node" && view.table("nodes").get(id)?.state !== "ready") {
+    return `Node ${name} is still down, but is not in use`;
+  }
+  const mode = kind === "service" ? view.table("services").get(id)?.spec.mode : undefined;
+  if (mode?.kind === "replicated" && mode.replicas === 0) return `Service ${name} was scaled to 0`;
+  const volume = kind === "volume" ? view.table("volumes").get(id) : undefined;
+  if (volume?.nodeId === null) return `Volume ${name} starts again without its data`;
+  const isUnprotected = volume && key.includes("/backup") && volume.backup === undefined;
+  return isUnprotected ? `Volume ${name} is not backed up anymore` : null;
+}
+
+function* removeOldRows(view: View, now: InstantMs): Steps<readonly Action[]> {
+  const resolved = [...view.table("alerts").by("state", "resolved")].sort(
+    (a, b) => (b.endedAt ?? 0) - (a.endedAt ?? 0),
+  );
+  const actions: Action[] = [];
+  for (const [index, alert] of resolved.entries()) {
+    const ageMs = now - (alert.endedAt ?? now);
+    if (index < resolvedAlertsMax && ageMs < resolvedAlertMsMax) continue;
+    const isKept = index < openAlertsMax && ageMs < deliveryMsMax && isAwaited(alert, view, now);
+    if (!isKept) actions.push(removeRow("alerts", alert));
+    yield;
+  }
+  const expired = [...view.table("alertSilences").all()].filter(({ until }) => until <= now);
+  return [...actions, ...expired.map((silence) => removeRow("alertSilences", silence))];
+}

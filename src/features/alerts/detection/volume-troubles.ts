@@ -1,0 +1,105 @@
+/** Finds the troubles of managed volumes and their backups. */
+import type { InstantMs } from "../../../lib/clock.ts";
+import { readBackupPolicy } from "../../../model/backup-policy.ts";
+import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import type { Labels } from "../../../model/stored.ts";
+import type { View } from "../../../store/types.ts";
+import { canceledReason, findSecret } from "../../volumes/control/backups/jobs.ts";
+import {
+  backupNotices,
+  findBackupObstacle,
+  findSecretProblem,
+} from "../../volumes/control/backups/status.ts";
+import { getVolumeStack } from "../../volumes/control/lookup.ts";
+import { displayState, unavailableReason, volumeNotice } from "../../volumes/control/status.ts";
+import { activationOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { hasFailedCheck } from "../../volumes/model/volume-backup.ts";
+import type { Subject } from "../model/alert.ts";
+import {
+  missedStandbyRunsMax,
+  type RuleName,
+  transferFailuresMin,
+  transferStalledMsMax,
+} from "../model/rules.ts";
+import { findNodeCause } from "./node-troubles.ts";
+import { listSecretValues, scrub } from "./scrub.ts";
+import type { Findings } from "./trouble.ts";
+
+export function listBackupValues(labels: Labels, view: View): readonly string[] {
+  const policy = readBackupPolicy(labels);
+  return policy === null ? [] : listSecretValues(findSecret(view, policy.secretName));
+}
+
+export function findVolumeTroubles(
+  findings: Findings,
+  volume: ManagedVolume,
+  view: View,
+  now: InstantMs,
+): void {
+  if (volume.keptFrom !== undefined) return;
+  const { id, name, labels } = volume;
+  const add = (topic: string, rules: readonly RuleName[], explain: () => string | null) => {
+    if (rules.length === 0) return;
+    const subject: Subject = {
+      kind: "volume",
+      id,
+      name,
+      stack: getVolumeStack(view, volume) ?? "",
+    };
+    const describe = () => ({ cause: scrub(explain() ?? "", listBackupValues(labels, view)) });
+    const node = view.table("nodes").get(volume.nodeId ?? "");
+    // Neither a backup nor a copy is possible without the volume's node.
+    const cause = topic === "data" || node?.state === "ready" ? null : findNodeCause(node, view);
+    const troubles = rules.map((rule) => ({ rule, subject, describe }));
+    findings.add(`volume/${id}/${topic}`, troubles, cause);
+  };
+  const isLost = ["lost", "missing", "ambiguous"].includes(displayState(volume, view));
+  if (volume.transfer !== null) findings.undecided.add(`volume/${id}/data`);
+  if (isLost) {
+    add("data", ["VolumeLost"], () => unavailableReason(volume, view));
+    for (const topic of ["standby", "backup"]) findings.undecided.add(`volume/${id}/${topic}`);
+  } else if (volume.nodeId !== null) {
+    const rules = isStandbyStale(volume, now) ? (["VolumeStandbyStale"] as const) : [];
+    add("standby", rules, () => volume.standby?.error ?? null);
+    const explain = () =>
+      backupNotices(volume, view).join("; ") || findBackupObstacle(volume, view);
+    add("backup", selectBackupRules(volume, view, now), explain);
+  }
+  add("transfer", isStuck(volume, now) ? ["VolumeMoveStuck"] : [], () =>
+    volumeNotice(volume, view),
+  );
+}
+
+function isStandbyStale({ labels, standby, meta }: ManagedVolume, now: InstantMs): boolean {
+  const intervalMs = readLabel(shoalLabels.volumeStandby, labels);
+  const ageMs = now - (standby?.complete?.takenAt ?? meta.createdAt);
+  return intervalMs !== null && ageMs > missedStandbyRunsMax * intervalMs;
+}
+
+function isStuck(volume: ManagedVolume, now: InstantMs): boolean {
+  const progressAt = (volume.transfer ?? activationOf(volume))?.progressAt ?? now;
+  const failures = volume.failures.filter(({ at }) => now - at < 3_600_000);
+  return now - progressAt > transferStalledMsMax || failures.length >= transferFailuresMin;
+}
+
+function selectBackupRules(
+  { backup, labels }: ManagedVolume,
+  view: View,
+  now: InstantMs,
+): readonly RuleName[] {
+  const policy = readBackupPolicy(labels);
+  if (backup === undefined || policy === null) return [];
+  const { failure, last, maintenance, overdueAt, job } = backup;
+  const rules: RuleName[] = [];
+  const hasFailed =
+    (failure !== null && failure.reason !== canceledReason) ||
+    last?.warning != null ||
+    maintenance.error !== null ||
+    findSecretProblem(view, policy.secretName) !== null;
+  if (hasFailed) rules.push("VolumeBackupFails");
+  // A first attempt that is still running may only be slow.
+  const isTrying = job?.kind === "backup" && failure === null;
+  if (overdueAt !== null && overdueAt <= now && !isTrying) rules.push("VolumeBackupOverdue");
+  if (hasFailedCheck(backup)) rules.push("VolumeBackupCheckFailed");
+  return rules;
+}

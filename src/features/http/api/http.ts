@@ -1,0 +1,131 @@
+/** Routes for the HTTP proxy and its certificates. These are Shoal extensions to the Docker API. */
+import type { FastifyRequest } from "fastify";
+import type { ApiContext } from "../../../api/context.ts";
+import { GoJsonReader } from "../../../api/convert/go-json-reader.ts";
+import { parseTimestamp } from "../../../api/convert/time.ts";
+import { sendJsonList } from "../../../api/json-list.ts";
+import { readServiceTail } from "../../../api/logs.ts";
+import { clientSignal, type OpenStream, openStream, sendJson } from "../../../api/reply.ts";
+import { getQuery, type Query, readJson } from "../../../api/request.ts";
+import { getBackend, getScope } from "../../../api/request-scope.ts";
+import type { RouteTable } from "../../../api/route-table.ts";
+import { WriteBatch } from "../../../api/write-batch.ts";
+import { failure } from "../../../lib/errors.ts";
+import { type AccessLogQuery, tailLinesMax } from "../model/access-log.ts";
+import { hostsMax } from "../model/host.ts";
+import { type HttpSettingsChange, httpApiPath } from "../model/status.ts";
+
+const resource = "http";
+const getHttp = (request: FastifyRequest) => getBackend(request).http;
+
+export function httpRoutes(routes: RouteTable, { closing }: ApiContext): void {
+  const inspect = { action: "inspect", resource, role: "admin" } as const;
+  routes.get(`${httpApiPath}/settings`, inspect, async (request, reply) =>
+    sendJson(reply, await getHttp(request).settings()),
+  );
+  routes.post(
+    `${httpApiPath}/settings`,
+    { ...inspect, action: "update" },
+    async (request, reply) => {
+      getScope(request).audit.noteTarget({ name: "settings" });
+      const change = readSettingsChange(await readJson(request));
+      return sendJson(reply, { Warnings: await getHttp(request).updateSettings(change, false) });
+    },
+  );
+  routes.post(
+    `${httpApiPath}/settings/check`,
+    { ...inspect, action: "simulate" },
+    async (request, reply) => {
+      const change = readSettingsChange(await readJson(request));
+      return sendJson(reply, { Warnings: await getHttp(request).updateSettings(change, true) });
+    },
+  );
+  routes.get(`${httpApiPath}/nodes`, { ...inspect, action: "list" }, async (request, reply) =>
+    sendJson(reply, await getHttp(request).nodes()),
+  );
+  routes.get(`${httpApiPath}/traffic`, { ...inspect, action: "stats" }, async (request, reply) => {
+    const { windowMs, routes: entries } = await getHttp(request).traffic();
+    return sendJsonList(reply, entries, (entry) => entry, [
+      `{"windowMs":${windowMs},"routes":[`,
+      "]}",
+    ]);
+  });
+  routes.get(`${httpApiPath}/ca`, { ...inspect, role: "viewer" }, async (request, reply) =>
+    sendJson(reply, { Certificate: await getHttp(request).authority() }),
+  );
+  routes.get(
+    `${httpApiPath}/routes`,
+    { action: "list", resource, role: "viewer" },
+    async (request, reply) => {
+      const { Routes, Warnings } = await getHttp(request).routes();
+      const start = `{"Warnings":${JSON.stringify(Warnings)},"Routes":[`;
+      return sendJsonList(reply, Routes, (route) => route, [start, "]}"]);
+    },
+  );
+  routes.get(
+    `${httpApiPath}/logs`,
+    { action: "logs", resource, role: "operator" },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const signal = clientSignal(request, reply, closing);
+      const service = query.get("service") || null;
+      if (service !== null) getScope(request).audit.noteTarget({ name: service });
+      const records = await getHttp(request).logs(service, readLogQuery(query), signal);
+      await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
+    },
+  );
+  routes.post(
+    `${httpApiPath}/renew`,
+    { action: "administer", resource, role: "operator" },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const [hosts, isAll] = [query.all("host"), query.flag("all")];
+      if (isAll === hosts.length > 0 || hosts.length > hostsMax) {
+        throw failure("invalid", "renewing certificates: specify either the parameter host or all");
+      }
+      return sendJson(reply, await getHttp(request).renew(isAll ? null : hosts));
+    },
+  );
+}
+
+function readLogQuery(query: Query): AccessLogQuery {
+  const tail = readServiceTail(query.get("tail"));
+  if (tail > tailLinesMax) {
+    throw failure("invalid", `tail value must be at most ${tailLinesMax} or "all"`);
+  }
+  const sinceNs = parseTimestamp("since", query.get("since"));
+  return { follow: query.flag("follow"), tail, sinceNs, isProxy: query.flag("proxy") };
+}
+
+async function writeRecords(stream: OpenStream, records: AsyncIterable<object>): Promise<void> {
+  const batch = new WriteBatch(stream);
+  try {
+    for await (const record of records) {
+      batch.add(Buffer.from(`${JSON.stringify(record)}\n`));
+      if (batch.isBlocked) await batch.flush();
+    }
+    await batch.flush();
+  } finally {
+    stream.end();
+  }
+}
+
+function readSettingsChange(body: unknown): HttpSettingsChange {
+  const fields = GoJsonReader.root(body, "swarm update", "HTTPSettings");
+  const read = <K extends keyof HttpSettingsChange, T>(names: K[], value: (name: K) => T) =>
+    Object.fromEntries(
+      names.filter((name) => fields.has(name)).map((name) => [name, value(name)]),
+    ) as Partial<Record<K, T>>;
+  const text = (name: string) => fields.text(name);
+  const strings = (name: string) => fields.strings(name);
+  const change = {
+    ...read(["Mode", "Address", "DashboardHost", "RegistryHost"], text),
+    ...read(["ACMEDirectory", "ACMEEmail", "ACMECACert", "ACMEDNSJob"], text),
+    ...read(["HTTPPort", "HTTPSPort"], (name) => fields.number(name)),
+    ...read(["ProxyProtocol"], (name) => fields.flag(name)),
+    ...read(["AddConstraints", "RemoveConstraints"], strings),
+    ...read(["AddTrustedProxies", "RemoveTrustedProxies"], strings),
+  };
+  fields.rejectUnknownFields();
+  return change;
+}

@@ -1,0 +1,63 @@
+/** Records a user's request for new certificates, which the leader's issuer answers. */
+
+import type { InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { parseHostName } from "../../../model/http-labels.ts";
+import { updateRow } from "../../../store/actions.ts";
+import type { ActionGroup, View } from "../../../store/types.ts";
+import { notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import type { HttpHost } from "../model/host.ts";
+import type { RenewalRequest } from "../model/status.ts";
+import { findHost } from "./lookup.ts";
+
+/** A row has a certificate and a key, so a larger request could exceed the size of a Raft entry. */
+export const renewalsPerChangeMax = 50;
+
+/** Returns the names that `user` may renew. Throws if one of `names` cannot be renewed. */
+export function selectRenewals(
+  view: View,
+  names: readonly string[] | null,
+  user: UserSpec | null,
+): readonly string[] {
+  const isOwn = ({ stack }: HttpHost) =>
+    stack !== null && (user === null || ownsStack(user, stack));
+  if (names === null) {
+    const hosts = [...view.table("httpHosts").all()];
+    return hosts.filter((host) => isOwn(host) && findObstacle(host) === null).map((h) => h.name);
+  }
+  const selected = names.map((text) => {
+    const host = findHost(view, parseHostName(text) ?? "");
+    if (host === undefined || !isOwn(host)) {
+      const message = `no route has the host name ${JSON.stringify(text.slice(0, 260))}`;
+      if (user === null) throw failure("not-found", `${message}; see \`shoal http ls\``);
+      throw notFoundError(user, message, host?.stack != null);
+    }
+    const obstacle = findObstacle(host);
+    if (obstacle === null) return host.name;
+    throw failure("invalid", `renewing the certificate of ${host.name}: ${obstacle}`);
+  });
+  return [...new Set(selected)];
+}
+
+function findObstacle({ source }: HttpHost): string | null {
+  if (source.kind === "off") return "it has none, because shoal.http.tls is off";
+  return source.kind === "secret"
+    ? "it comes from a secret; replace its content if it has shoal.renew=auto, or name a new secret in shoal.http.tls"
+    : null;
+}
+
+export function requestRenewals(
+  view: View,
+  names: readonly string[],
+  now: InstantMs,
+): { readonly group: ActionGroup; readonly requests: readonly RenewalRequest[] } {
+  const hosts = names.flatMap((name) => findHost(view, name) ?? []);
+  return {
+    group: hosts.map((host) => updateRow("httpHosts", host, { renewalRequestedAt: now })),
+    requests: hosts.map(({ name, certificate, issuance }) => ({
+      Host: name,
+      Serial: certificate?.serial ?? "",
+      Failures: issuance?.failureCount ?? 0,
+    })),
+  };
+}

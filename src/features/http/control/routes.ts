@@ -1,0 +1,126 @@
+/** Resolves the routes of a host name, and converts them to what the proxies receive. */
+
+import { canaryShare } from "../../../model/canary.ts";
+import { isPlainHttp, readRouting } from "../../../model/http-routes.ts";
+import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { readScalePolicy } from "../../../model/scale-policy.ts";
+import type { Service } from "../../../model/service.ts";
+import type { View } from "../../../store/types.ts";
+import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
+import { prefersNearest } from "../../distance/model/zones.ts";
+import { decideClaim, getOwner, listClaimants } from "./hosts.ts";
+import {
+  findBuiltInTarget,
+  findHost,
+  findPasswords,
+  getHttpSettings,
+  getHttpState,
+} from "./lookup.ts";
+
+export interface ResolvedRoute {
+  readonly host: string;
+  readonly path: string;
+  readonly target: RouteTarget;
+  /** The service whose label has the route. Null for Shoal's own routes. */
+  readonly service: Service | null;
+  /** Why the route is not served although its service has it, or null. */
+  readonly conflict: string | null;
+}
+
+/** Returns every route that names the host, including those that another route displaces. */
+export function resolveRoutes(view: View, host: string): readonly ResolvedRoute[] {
+  const name = findBuiltInTarget(getHttpSettings(view), host);
+  const routes: ResolvedRoute[] = [];
+  if (name !== undefined) {
+    routes.push({
+      host,
+      path: "",
+      target: { kind: "built-in", name },
+      service: null,
+      conflict: null,
+    });
+  }
+  const owner = decideClaim(view, host)?.stack;
+  const served = new Set<string>();
+  for (const service of listClaimants(view, host)) {
+    const isOwner = name === undefined && getOwner(service) === owner;
+    for (const { path, target } of listTargets(service, host)) {
+      const duplicate = served.has(path) ? "an older service of its stack has this route" : null;
+      const conflict = isOwner ? duplicate : `${host} belongs to another stack`;
+      if (conflict === null) served.add(path);
+      routes.push({ host, path, target, service, conflict });
+    }
+  }
+  return routes;
+}
+
+function listTargets({ id, spec }: Service, host: string): ProxyHost["routes"] {
+  const { routes, redirects } = readRouting(spec.labels);
+  const [first] = routes;
+  if (first !== undefined && redirects.includes(host)) {
+    const isHttps = !isPlainHttp(spec.labels);
+    return [{ path: "", target: { kind: "redirect", host: first.host, isHttps } }];
+  }
+  return routes
+    .filter((route) => route.host === host)
+    .map(({ path, port }) => ({ path, target: { kind: "service", serviceId: id, port } }));
+}
+
+/** Returns null if no route uses the name. */
+export function toProxyHost(view: View, name: string): ProxyHost | null {
+  const source = decideClaim(view, name)?.source;
+  if (source === undefined) return null;
+  const certificate = source.kind === "off" ? null : (findHost(view, name)?.certificate ?? null);
+  return {
+    name,
+    isHttps: source.kind !== "off",
+    answersChallenges: source.kind === "acme-http",
+    pem: certificate && `${certificate.keyPem.trim()}\n${certificate.chainPem.trim()}\n`,
+    routes: resolveRoutes(view, name)
+      .filter(({ conflict }) => conflict === null)
+      .map(({ path, target }) => ({ path, target })),
+  };
+}
+
+/** Returns null if the service has no route. */
+export function toProxyService(view: View, id: string): ProxyService | null {
+  const service = view.table("services").get(id);
+  const { ports } = readRouting(service?.spec.labels ?? {});
+  if (service === undefined || ports.length === 0) return null;
+  const { name, labels } = service.spec;
+  const passwords = findPasswords(view, labels);
+  return {
+    id,
+    name,
+    ports,
+    canaryShare: canaryShare(service),
+    canaryHeader: readLabel(shoalLabels.canaryHeader, labels),
+    ...(isPlainHttp(labels) && { isPlainHttp: true }),
+    ...(prefersNearest(labels) && { prefersNearest: true }),
+    ...(readScalePolicy(service.spec) !== null && { isMeasured: true }),
+    isSticky: readLabel(shoalLabels.httpSticky, labels),
+    timeoutMs: Math.ceil(readLabel(shoalLabels.httpTimeout, labels)),
+    allowedSubnets: readLabel(shoalLabels.httpAllow, labels),
+    passwords: typeof passwords === "string" ? [] : passwords,
+  };
+}
+
+/** `hasActiveEntry` is true if some entry node serves and is not drained. */
+export function toProxySettings(
+  view: View,
+  nodeId: string,
+  hasActiveEntry: boolean,
+): ProxySettings {
+  const { settings, account, addressHolder } = getHttpState(view);
+  const { httpPort, httpsPort, trustedProxies, usesProxyProtocol, address: ip } = settings;
+  const isHolder = addressHolder?.ip === ip && addressHolder.nodeId === nodeId;
+  return {
+    httpPort,
+    httpsPort,
+    trustedProxies,
+    usesProxyProtocol,
+    thumbprint: account?.thumbprint ?? null,
+    isDraining: hasActiveEntry && view.table("nodes").get(nodeId)?.spec.availability === "drain",
+    address: isHolder ? { ip, isTakeover: addressHolder.isTakeover } : null,
+  };
+}

@@ -1,0 +1,312 @@
+/** Describes routes and entry nodes, with the reasons why they do not serve. */
+
+import type { InstantMs } from "../../../lib/clock.ts";
+import type { Steps } from "../../../lib/steps.ts";
+import { formatRoute, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
+import type { Node } from "../../../model/node.ts";
+import type { Service } from "../../../model/service.ts";
+import { isAsleep } from "../../../model/sleep.ts";
+import { isTerminal } from "../../../model/task-state.ts";
+import type { View } from "../../../store/types.ts";
+import { ownsStack, type UserSpec } from "../../access/model/user.ts";
+import type { Certificate, HttpHost } from "../model/host.ts";
+import type { HttpSettings } from "../model/settings.ts";
+import type { EntryNodeStatus, RouteProblem, RouteStatus, TrafficStatus } from "../model/status.ts";
+import {
+  addCounts,
+  countErrors,
+  countResponses,
+  latencyQuantileMs,
+  noTraffic,
+  type RecentTraffic,
+  type TrafficCounts,
+} from "../model/traffic.ts";
+import { findAddressProblem, findAddressStatus } from "./address-holder.ts";
+import { findObstacle, isServingEntry, listSelectedNodes } from "./entry-nodes.ts";
+import { decideClaim, getOwner } from "./hosts.ts";
+import { findHost, findPasswords, getHttpSettings, isProxyNeeded } from "./lookup.ts";
+import { type ResolvedRoute, resolveRoutes } from "./routes.ts";
+
+export interface StatusOptions {
+  readonly now: InstantMs;
+  readonly traffic: RecentTraffic | null;
+  /** The user whose stacks limit the list, or null for an admin. */
+  readonly user: UserSpec | null;
+}
+
+interface Problem extends Omit<RouteProblem, "NeedsAction"> {
+  readonly isTransient?: boolean;
+  /** True if the route serves no request because of it. */
+  readonly isFatal: boolean;
+}
+
+const disconnectedProblem =
+  "its daemon is stopped or locked, so its proxy keeps the earlier routes and tasks, or does not run";
+
+export function describeEntryNodes(view: View): readonly EntryNodeStatus[] {
+  const isNeeded = isProxyNeeded(view);
+  return listSelectedNodes(view)
+    .map((node) => ({
+      ID: node.id,
+      Hostname: node.description?.hostname ?? "",
+      Addr: node.address,
+      ...judgeNode(view, node, isNeeded),
+      HoldsAddress: node.state !== "down" && findAddressStatus(view, node)?.isHeld === true,
+    }))
+    .sort((a, b) => (a.Hostname < b.Hostname ? -1 : 1));
+}
+
+function judgeNode(
+  view: View,
+  node: Node,
+  isNeeded: boolean,
+): Pick<EntryNodeStatus, "State" | "Problem"> {
+  if (node.state === "down") return { State: "down", Problem: "the node is down" };
+  const obstacle = findObstacle(view, node);
+  if (obstacle !== null) return { State: "unsupported", Problem: obstacle };
+  if (!isNeeded) return { State: "idle", Problem: "" };
+  if (node.state === "disconnected") return { State: "disconnected", Problem: disconnectedProblem };
+  const problem = node.description?.httpProxy?.problem ?? "";
+  if (isServingEntry(view, node)) {
+    const problems = [problem, findAddressProblem(view, node)];
+    return { State: "serving", Problem: problems.filter(Boolean).join("; ") };
+  }
+  return { State: problem === "" ? "starting" : "failed", Problem: problem };
+}
+
+/** Returns the routes in alphabetical order. `view` has all rows. */
+export function* describeRoutes(view: View, options: StatusOptions): Steps<readonly RouteStatus[]> {
+  const { now, traffic, user } = options;
+  const settings = getHttpSettings(view);
+  const isOwn = (service: Service | null) =>
+    user === null || (service !== null && ownsStack(user, getOwner(service)));
+  const names = new Set(Object.values(settings.builtInHosts).filter((name) => name !== null));
+  const tasks = new Map<string, RouteStatus["Tasks"]>();
+  for (const service of [...view.table("services").by("routed", "yes")].filter(isOwn)) {
+    for (const name of readRouting(service.spec.labels).hosts) names.add(name);
+    tasks.set(service.id, countTasks(view, service));
+    yield;
+  }
+  const counts = new Map<string, TrafficCounts>();
+  for (const entry of traffic?.routes ?? []) {
+    const key = `${entry.serviceId}/${entry.route}`;
+    counts.set(key, addCounts(counts.get(key) ?? noTraffic, entry.counts));
+    yield;
+  }
+  const proxyProblem = findProxyProblem(view, user === null);
+  const routes: RouteStatus[] = [];
+  for (const name of names) {
+    const source = decideClaim(view, name)?.source.kind ?? "";
+    for (const route of resolveRoutes(view, name).filter(({ service }) => isOwn(service))) {
+      const { target, service, conflict } = route;
+      const serviceId = target.kind === "service" ? target.serviceId : "";
+      // The certificate and the traffic of a contested name belong to the route that is served.
+      const isPlain = service !== null && isPlainHttp(service.spec.labels);
+      const tls = conflict !== null ? "" : isPlain ? "off" : source;
+      const host = tls === "" || tls === "off" ? undefined : findVisibleHost(view, name, user);
+      const Tasks = tasks.get(serviceId) ?? null;
+      const served = conflict === null ? counts.get(`${serviceId}/${formatRoute(route)}`) : null;
+      const problems = [
+        conflict === null ? proxyProblem : describeConflict(conflict),
+        service !== null && Tasks !== null ? findServiceProblem(view, service, Tasks.Ready) : null,
+        Tasks?.Ready ? findConnectionProblem(route, served ?? noTraffic) : null,
+        tls === "" || tls === "off" ? null : findCertificateProblem(host, now),
+      ].filter((problem) => problem !== null);
+      routes.push({
+        ...describeTarget(route, settings, tls !== "off"),
+        Tasks,
+        TLS: tls,
+        ...describeCertificate(host),
+        Traffic: traffic && summarizeTraffic(served ?? noTraffic, traffic.windowMs),
+        ...judgeRoute(problems),
+      });
+    }
+    yield;
+  }
+  return routes.sort((a, b) => (a.Route === b.Route ? 0 : a.Route < b.Route ? -1 : 1));
+}
+
+/** The errors of the swarm's DNS job are those of an admin's service, which users may not read. */
+function findVisibleHost(view: View, name: string, user: UserSpec | null): HttpHost | undefined {
+  const host = findHost(view, name);
+  if (user === null || host?.source.kind !== "acme-dns" || host.issuance === null) return host;
+  const [job] = host.source.names.flatMap((jobName) => [
+    ...view.table("services").by("name", jobName),
+  ]);
+  const { issuance } = host;
+  if (job === undefined || ownsStack(user, getOwner(job))) return host;
+  if (issuance.reason?.includes(job.spec.name) !== true) return host;
+  const reason = "the swarm's DNS job has not created the record; an admin can see why";
+  return { ...host, issuance: { ...issuance, reason } };
+}
+
+function describeTarget(route: ResolvedRoute, settings: HttpSettings, isHttps: boolean) {
+  const { host, path, target, service } = route;
+  const [scheme, port, usual] = isHttps
+    ? ["https", settings.httpsPort, 443]
+    : ["http", settings.httpPort, 80];
+  return {
+    Route: formatRoute(route),
+    Host: host,
+    URL: `${scheme}://${host}${port === usual ? "" : `:${port}`}${path}`,
+    ServiceID: service?.id ?? "",
+    Service: service?.spec.name ?? "",
+    Stack: service === null ? "" : getOwner(service),
+    Port: target.kind === "service" ? target.port : null,
+    Redirect: target.kind === "redirect" ? target.host : "",
+    BuiltIn: target.kind === "built-in" ? target.name : "",
+  };
+}
+
+function judgeRoute(problems: readonly Problem[]): Pick<RouteStatus, "State" | "Problems"> {
+  const fatal = problems.filter(({ isFatal }) => isFatal);
+  const sorted = [...fatal, ...problems.filter(({ isFatal }) => !isFatal)];
+  return {
+    State: fatal.length > 0 ? "waiting" : problems.length > 0 ? "degraded" : "serving",
+    Problems: sorted.map(({ Summary, Message, isTransient }) => ({
+      Summary,
+      Message,
+      NeedsAction: isTransient !== true,
+    })),
+  };
+}
+
+function countTasks(view: View, { id }: Service): NonNullable<RouteStatus["Tasks"]> {
+  const tasks = [...view.table("tasks").by("service", id)].filter((t) => !isTerminal(t.desired));
+  const ready = tasks.filter(
+    ({ status, nodeId }) =>
+      status.state === "running" &&
+      status.isUnready !== true &&
+      view.table("nodes").get(nodeId ?? "")?.state !== "down",
+  );
+  return { Ready: ready.length, Desired: tasks.length };
+}
+
+/** The problems of nodes can name their files and programs, so only admins see them. */
+function findProxyProblem(view: View, isAdmin: boolean): Problem | null {
+  if (getHttpSettings(view).mode === "off") {
+    const Message = "the HTTP proxy is off; an admin can run `shoal swarm update --http auto`";
+    return { isFatal: true, Summary: "proxy off", Message };
+  }
+  const nodes = describeEntryNodes(view);
+  const isFatal = !nodes.some(({ State }) => State === "serving" || State === "disconnected");
+  // A node that is down or too old gets no requests, unless a DNS record still points to it.
+  const sick = nodes.filter(({ Problem }) => Problem !== "");
+  const [first] = sick;
+  if (!isFatal && first === undefined) return null;
+  const Summary = isFatal ? "no entry node" : "entry node problem";
+  if (first === undefined) {
+    const Message =
+      nodes.length === 0
+        ? "no node meets the constraints for entry nodes; an admin can see them with `shoal http nodes`"
+        : "the proxies of the entry nodes are starting";
+    return { isFatal, isTransient: nodes.length > 0, Summary, Message };
+  }
+  const subject = isFatal
+    ? "no entry node is serving"
+    : `${sick.length} of ${nodes.length} entry nodes ${sick.length === 1 ? "has" : "have"} a problem`;
+  const Message = isAdmin
+    ? `${subject} (${first.Hostname}: ${first.Problem}); see \`shoal http nodes\``
+    : `${subject}; an admin can see why with \`shoal http nodes\``;
+  return { isFatal, Summary, Message };
+}
+
+function describeConflict(conflict: string): Problem {
+  const Message = `${conflict}; remove one of the two routes`;
+  return { isFatal: true, Summary: "conflict", Message };
+}
+
+function findServiceProblem(view: View, service: Service, readyCount: number): Problem | null {
+  const { spec } = service;
+  const passwords = findPasswords(view, spec.labels);
+  if (typeof passwords === "string") {
+    return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
+  }
+  if (readyCount > 0 || isAsleep(service)) return null;
+  const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
+  return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
+}
+
+/** A task can stop listening, or become unreachable, while it is running and ready. */
+function findConnectionProblem(
+  { target, service }: ResolvedRoute,
+  counts: TrafficCounts,
+): Problem | null {
+  const { unreached = 0 } = counts;
+  const total = countResponses(counts);
+  if (target.kind !== "service" || unreached === 0 || unreached < total / 10) return null;
+  const Message = `in the last minute, ${unreached} of ${total} requests found no task of service ${service?.spec.name} that accepts connections on port ${target.port}; check that its tasks still listen there, and test the network with \`shoal network doctor\``;
+  return { isFatal: false, isTransient: true, Summary: "tasks unreachable", Message };
+}
+
+/** Returns true in the last sixth of the lifetime, which is half of the time for a renewal. */
+export function isNearExpiry({ notBefore, notAfter }: Certificate, now: InstantMs): boolean {
+  return notAfter - now < (notAfter - notBefore) / 6;
+}
+
+export function findCertificateProblem(host: HttpHost | undefined, now: InstantMs): Problem | null {
+  const { certificate = null, issuance = null } = host ?? {};
+  const nextAttemptAt = issuance?.nextAttemptAt ?? now;
+  const retry = nextAttemptAt > now ? `; the next attempt is at ${formatTime(nextAttemptAt)}` : "";
+  const reason = issuance?.reason == null ? "" : `: ${issuance.reason}${retry}`;
+  const isFailing = (issuance?.failureCount ?? 0) > 0;
+  if (certificate === null) {
+    const Message = `there is no certificate yet${reason}`;
+    return { isFatal: true, isTransient: !isFailing, Summary: "no certificate", Message };
+  }
+  const expiry = formatTime(certificate.notAfter);
+  const cause = reason || (host?.source.kind === "secret" ? "; replace its secret" : "");
+  if (certificate.notAfter <= now) {
+    const Message = `the certificate expired at ${expiry}${cause}`;
+    return { isFatal: true, Summary: "certificate expired", Message };
+  }
+  if (isNearExpiry(certificate, now)) {
+    const Message = `the certificate expires at ${expiry}${cause}`;
+    return { isFatal: false, Summary: "certificate expiring", Message };
+  }
+  // A renewal that is under way is no problem until it fails.
+  if (reason === "" || (!isFailing && issuance?.order !== undefined)) return null;
+  return {
+    isFatal: false,
+    Summary: isFailing ? "renewal failing" : "renewal pending",
+    Message: `the certificate is valid until ${expiry}, and has not been replaced yet${reason}`,
+  };
+}
+
+function describeCertificate(
+  host: HttpHost | undefined,
+): Pick<RouteStatus, "Certificate" | "Issuance"> {
+  const { certificate = null, issuance = null, renewalRequestedAt = null } = host ?? {};
+  const isDue = issuance?.reason != null || renewalRequestedAt !== null;
+  return {
+    Certificate: certificate && {
+      Issuer: certificate.issuer,
+      Serial: certificate.serial,
+      NotBefore: formatTime(certificate.notBefore),
+      NotAfter: formatTime(certificate.notAfter),
+    },
+    Issuance: isDue
+      ? {
+          Requested: renewalRequestedAt !== null,
+          Reason: issuance?.reason ?? "",
+          Failures: issuance?.failureCount ?? 0,
+          NextAttempt: issuance?.nextAttemptAt == null ? null : formatTime(issuance.nextAttemptAt),
+        }
+      : null,
+  };
+}
+
+function summarizeTraffic(counts: TrafficCounts, windowMs: number): TrafficStatus {
+  const requests = countResponses(counts);
+  const p95 = latencyQuantileMs(counts, 0.95);
+  return {
+    Requests: requests,
+    RequestsPerSecond: (1000 * requests) / Math.max(windowMs, 1000),
+    ErrorRate: requests === 0 ? 0 : countErrors(counts) / requests,
+    P95Ms: p95 === Number.POSITIVE_INFINITY ? -1 : p95,
+  };
+}
+
+function formatTime(at: InstantMs): string {
+  return new Date(at).toISOString().replace(/\.\d+Z$/, "Z");
+}

@@ -1,0 +1,133 @@
+/** Makes the certificate of each host match its source. It runs on the leader, for one term. */
+import { setMaxListeners } from "node:events";
+import type { Clock } from "../../../lib/clock.ts";
+import type { Log } from "../../../lib/log.ts";
+import type { ActionGroup, Change, Proposer, Store } from "../../../store/types.ts";
+import { isServingEntry } from "../control/entry-nodes.ts";
+import { isProxyTask } from "../control/lookup.ts";
+import type { HttpHost } from "../model/host.ts";
+import type { AcmeSource } from "./acme/acme-source.ts";
+import type { AcmeTransport } from "./adapters/acme-connection.ts";
+import { type NameProbe, systemProbe } from "./adapters/name-probe.ts";
+import { type IssuerContext, type Plan, planChanges } from "./context.ts";
+import { getTarget, needsCleanup } from "./decisions/acme.ts";
+import { LocalSources } from "./local-sources.ts";
+import { WorkQueue } from "./work-queue.ts";
+import { BatchWriter } from "./writer.ts";
+
+export interface IssuerOptions {
+  readonly store: Store;
+  /** Its proposals must be bound to the term. */
+  readonly proposer: Proposer;
+  readonly admits: (group: ActionGroup) => boolean;
+  readonly openTransport: () => AcmeTransport;
+  readonly probe?: NameProbe;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Stops the issuer. */
+  readonly signal: AbortSignal;
+}
+
+export function startIssuer(options: IssuerOptions): void {
+  if (!options.signal.aborted) new Issuer(options).start();
+}
+
+class Issuer {
+  readonly #options: IssuerOptions;
+  readonly #context: IssuerContext;
+  readonly #queue: WorkQueue;
+  readonly #local: LocalSources;
+  /** It is loaded for the first host that needs it. */
+  #acme: AcmeSource | null = null;
+  /** The IDs of the hosts that name a secret or a job. */
+  readonly #users = { secrets: new Set<string>(), services: new Set<string>() };
+  #hasServingEntry = false;
+
+  constructor(options: IssuerOptions) {
+    const { store, clock, log, signal } = options;
+    // Each request and each wait for a job listens to it.
+    setMaxListeners(0, signal);
+    const writer = new BatchWriter(options.proposer, options.admits);
+    const write = (group: ActionGroup) =>
+      signal.aborted ? Promise.reject(signal.reason) : writer.write(group);
+    this.#options = options;
+    this.#context = { store, clock, log, signal, write };
+    this.#queue = new WorkQueue(this.#context, (id) => this.#plan(id));
+    this.#local = new LocalSources(this.#context);
+  }
+
+  start(): void {
+    const { store, signal } = this.#context;
+    const unwatch = store.watch(({ changes }) => this.#observe(changes));
+    signal.addEventListener("abort", unwatch);
+    this.#updateServingEntry();
+    this.#addAll();
+  }
+
+  #observe(changes: readonly Change[]): void {
+    const touched = new Set<"secrets" | "services" | "nodes" | "http">();
+    for (const change of changes) {
+      const { table, before, after } = change;
+      if (table === "httpHosts") this.#queue.add((after ?? before)?.id ?? "");
+      else if (table === "secrets" || table === "nodes" || table === "http") touched.add(table);
+      else if (table === "services" && before?.specVersion !== after?.specVersion)
+        touched.add(table);
+      else if (table === "tasks" && isProxyTask(after ?? before ?? {})) touched.add("nodes");
+    }
+    const hasEntryChanged = touched.has("nodes") && this.#updateServingEntry();
+    if (hasEntryChanged || touched.has("http")) this.#addAll();
+    for (const table of ["secrets", "services"] as const) {
+      if (touched.has(table)) for (const id of this.#users[table]) this.#queue.add(id);
+    }
+  }
+
+  /** Returns true if the answer has changed. */
+  #updateServingEntry(): boolean {
+    const view = this.#context.store.view();
+    const before = this.#hasServingEntry;
+    this.#hasServingEntry = [...view.table("nodes").all()].some((one) => isServingEntry(view, one));
+    return this.#hasServingEntry !== before;
+  }
+
+  #addAll(): void {
+    for (const { id } of this.#context.store.view().table("httpHosts").all()) this.#queue.add(id);
+  }
+
+  #plan(id: string): Plan {
+    const host = this.#context.store.view().table("httpHosts").get(id);
+    this.#users.secrets.delete(id);
+    this.#users.services.delete(id);
+    if (host?.source.kind === "secret") this.#users.secrets.add(id);
+    if (host?.source.kind === "acme-dns") this.#users.services.add(id);
+    if (host !== undefined) return this.#planHost(host);
+    this.#acme?.forget(id);
+    return { until: null };
+  }
+
+  #planHost(host: HttpHost): Plan {
+    const view = this.#context.store.view();
+    const { source, issuance } = host;
+    if (issuance?.record !== undefined && needsCleanup(view, host)) {
+      return this.#acme?.planCleanup(host, issuance.record) ?? this.#planLoading();
+    }
+    const target = getTarget(view, host);
+    if (target !== null) {
+      return this.#acme?.plan(host, target, this.#hasServingEntry) ?? this.#planLoading();
+    }
+    if (host.stack === null) return { until: null };
+    if (source.kind === "internal") return this.#local.planInternal(host);
+    if (source.kind === "secret") return this.#local.planSecret(host, source.names);
+    return planChanges(this.#context, host, { issuance: null, renewalRequestedAt: null });
+  }
+
+  #planLoading(): Plan {
+    const run = async () => {
+      const { AcmeSource } = await import("./acme/acme-source.ts");
+      if (this.#acme !== null) return;
+      const { openTransport, probe = systemProbe } = this.#options;
+      this.#acme = new AcmeSource(this.#context, openTransport, probe);
+      this.#addAll();
+    };
+    return { lane: { name: "loading", size: 1 }, rank: 0, run };
+  }
+}

@@ -1,0 +1,153 @@
+import { X509Certificate } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { insertRow, updateRow } from "../../../store/actions.ts";
+import { findSecret, getHttpState } from "../control/lookup.ts";
+import { readBundle } from "./adapters/certificate-bundle.ts";
+import { dayMs } from "./limits.ts";
+import { IssuerFixture } from "./testing/issuer-fixture.ts";
+import { createPem, openssl } from "./testing/openssl.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "shoal-issuer-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+const split = (pem: string) => pem.split(/(?=-----BEGIN)/) as [string, string];
+
+function withDamagedDate(pem: string): string {
+  const der = new X509Certificate(pem).raw.toString("latin1").replace(/\d{12}Z/, "999999999999Z");
+  return `-----BEGIN CERTIFICATE-----\n${btoa(der)}\n-----END CERTIFICATE-----\n`;
+}
+
+describe("the swarm's own CA", () => {
+  test.each(["shop.test", "*.shop.test", `${"a".repeat(63)}.shop.test`])(
+    "signs a certificate for %s that OpenSSL accepts",
+    async (name) => {
+      const fixture = new IssuerFixture().start();
+      fixture.addHost(name, { kind: "internal" });
+      writeFileSync(join(folder, "leaf.pem"), (await fixture.certificate(name)).chainPem);
+      const { authority, account } = getHttpState(fixture.store.view());
+      writeFileSync(join(folder, "root.pem"), authority?.certificatePem ?? "");
+      const checks = `-x509_strict -purpose sslserver -verify_hostname ${name.replace("*", "x")}`;
+      expect(openssl(`verify ${checks} -CAfile root.pem leaf.pem`, folder)).toContain("OK");
+      expect(account).toBeNull();
+    },
+  );
+
+  test("renews at two thirds, on request, and after the clock was set back", async () => {
+    const fixture = new IssuerFixture().start();
+    fixture.addHost("a.test", { kind: "internal" });
+    const first = await fixture.certificate("a.test");
+    fixture.clock.skip(60 * dayMs);
+    const second = await fixture.certificate("a.test", first);
+    fixture.update("a.test", { renewalRequestedAt: fixture.clock.now() });
+    const third = await fixture.certificate("a.test", second);
+    expect(third.keyPem).not.toBe(second.keyPem);
+    expect(fixture.host("a.test").renewalRequestedAt).toBeNull();
+    fixture.clock.jumpedMs = -60 * dayMs;
+    fixture.clock.skip(61_000);
+    expect((await fixture.certificate("a.test", third)).notBefore).toBeLessThan(Date.now());
+  });
+
+  test("signs many hosts with one root and shared log entries", async () => {
+    const fixture = new IssuerFixture();
+    const names = Array.from({ length: 100 }, (_, index) => `s${index}.test`);
+    for (const name of names) fixture.addHost(name, { kind: "internal" });
+    const { propose } = fixture.proposer;
+    const slowDisk = () => new Promise((resolve) => setTimeout(resolve, 100));
+    fixture.proposer.propose = (groups) => slowDisk().then(() => propose(groups));
+    fixture.start();
+    const issuers = new Set<string>();
+    for (const name of names) issuers.add((await fixture.certificate(name)).issuer);
+    expect(issuers.size).toBe(1);
+    expect(fixture.proposer.entries.length - names.length).toBeLessThan(names.length * 0.8);
+  });
+});
+
+describe("a secret", () => {
+  const read = (text: string) => readBundle(text, { kind: "internal" });
+  const root = createPem("root.test");
+  writeFileSync(join(folder, "ca.pem"), root);
+  const middle = createPem("middle.test", "-CA ca.pem", folder);
+  writeFileSync(join(folder, "middle.pem"), middle);
+  const signed = (flags = "") => createPem("a.test", `-CA middle.pem${flags}`, folder);
+  const [key, leaf] = split(signed());
+
+  test("may have any order, CRLF, a byte order mark and an RSA key in the old format", () => {
+    const [rsaKey, rsaLeaf] = split(signed(" -newkey rsa:2048"));
+    writeFileSync(join(folder, "rsa.pem"), rsaKey);
+    const oldKey = openssl("rsa -traditional -in rsa.pem", folder);
+    const text = `\uFEFF${split(root)[1]}${split(middle)[1]}comment\n${oldKey}${rsaLeaf}`;
+    expect(read(text.replaceAll("\n", "\r\n"))).toMatchObject({
+      names: ["a.test"],
+      certificate: { keyPem: rsaKey, chainPem: rsaLeaf + split(middle)[1], issuer: "middle.test" },
+    });
+  });
+
+  writeFileSync(join(folder, "key.pem"), key);
+  const signedBy = (keyType: string, flags = "") => {
+    const issuer = createPem("other.test", `-CA ca.pem -newkey ${keyType}`, folder);
+    writeFileSync(join(folder, "other.pem"), issuer);
+    return createPem("a.test", `-CA other.pem${flags}`, folder) + split(issuer)[1];
+  };
+  test.each([
+    ["rsa:2048", ""],
+    ["rsa:2048", " -sigopt rsa_padding_mode:pss"],
+    ["ed25519", ""],
+  ])("may be signed by a key of the type %s%s", (keyType, flags) => {
+    expect(read(signedBy(keyType, flags))).toMatchObject({ names: ["a.test"] });
+  });
+
+  const manyNames = Array.from({ length: 400 }, (_, i) => `URI:http://${"x".repeat(50)}${i}.test`);
+  test.each<[string, () => string]>([
+    ["no certificate", () => key],
+    ["no private key", () => leaf],
+    ["2 private keys", () => key + root],
+    ["does not belong", () => split(root)[0] + leaf],
+    ["is encrypted", () => leaf + openssl("pkey -in key.pem -aes128 -passout pass:abcd", folder)],
+    ["is encrypted", () => leaf + openssl("ec -in key.pem -aes128 -passout pass:abcd", folder)],
+    ["certificates is damaged", () => key + leaf.replace("MII", "AAA")],
+    ["no valid dates", () => key + withDamagedDate(leaf)],
+    ["has 1024 bits", () => signed(" -newkey rsa:1024")],
+    ["key type ed25519", () => signed(" -newkey ed25519")],
+    ["SHA-1", () => signed(" -sha1")],
+    ["SHA-1", () => signedBy("rsa:2048", " -sha1")],
+    ["MD5", () => signedBy("rsa:2048", " -md5")],
+    ["chain has a key of less than 2048 bits", () => signedBy("rsa:1024")],
+    ["lacks serverAuth", () => signed(" -addext extendedKeyUsage=clientAuth")],
+    ["the limit is 24000", () => signed(` -addext crlDistributionPoints=${manyNames.join(",")}`)],
+  ])("is refused with the reason: %s", (reason, create) => {
+    expect(read(create())).toContain(reason);
+  });
+
+  test("is followed through renewals, and the last good certificate stays", async () => {
+    const fixture = new IssuerFixture().start();
+    let count = 0;
+    const renew = (text: string) => {
+      const old = findSecret(fixture.store.view(), ["tls"]);
+      const spec = { name: "tls", labels: {}, data: btoa(text), templating: null };
+      const retired = { spec: { ...spec, name: `tls-${count}` }, contentOf: "tls" };
+      fixture.proposer.commit(
+        ...(old === undefined ? [] : [[updateRow("secrets", old, retired)]]),
+        [insertRow("secrets", { id: `s${count++}`, spec })],
+      );
+    };
+    const name = "www.a.test";
+    fixture.addHost(name, { kind: "secret", names: ["shop_tls", "tls"] });
+    await fixture.reason(name, /secret shop_tls or tls does not exist/);
+    renew(createPem("*.a.test"));
+    const first = await fixture.certificate(name);
+    expect(fixture.host(name).issuance).toBeNull();
+    renew(createPem("*.test"));
+    await fixture.reason(name, /is not valid for www.a.test: it is for \*.test/);
+    expect(fixture.host(name).certificate).toEqual(first);
+    renew(createPem(name, "-days 100"));
+    const second = await fixture.certificate(name, first);
+    expect(new X509Certificate(second.chainPem).checkHost(name)).toBe(name);
+    fixture.clock.skip(80 * dayMs);
+    await fixture.reason(name, /expires on \d{4}-.* UTC; replace the secret/);
+    fixture.clock.skip(21 * dayMs);
+    await fixture.reason(name, /expired on/);
+    expect(fixture.host(name).certificate).toEqual(second);
+  });
+});

@@ -1,0 +1,206 @@
+/** A real HAProxy on loopback, with tasks that are servers of this process. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import * as http from "node:http";
+import { type AddressInfo, createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { systemClock } from "../../../../io/host/system-clock.ts";
+import type { ProxyHost, ProxyService, ProxySettings } from "../../../../wire/http.ts";
+import type { NetworkPeer } from "../../../../wire/session.ts";
+import { Haproxy, haproxyArguments } from "../adapters/haproxy.ts";
+import { renderFixedPart } from "../config.ts";
+import { planProxy } from "../plan.ts";
+import { noSlots } from "../slots.ts";
+
+export interface Reply {
+  readonly status: number;
+  readonly headers: http.IncomingHttpHeaders;
+  readonly body: string;
+}
+
+export async function findFreePort(): Promise<number> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  await new Promise((resolve) => server.close(resolve));
+  return port;
+}
+
+export class LoopbackProxy {
+  settings: ProxySettings = {
+    httpPort: 80,
+    httpsPort: 443,
+    trustedProxies: [],
+    usesProxyProtocol: false,
+    thumbprint: null,
+    isDraining: false,
+    address: null,
+  };
+  readonly hosts: Map<string, ProxyHost> = new Map();
+  readonly services: Map<string, ProxyService> = new Map();
+  readonly peers: Map<string, NetworkPeer> = new Map();
+  readonly awaited: Set<string> = new Set();
+  /** The node on which the proxy runs. */
+  nodeId = "";
+  freeProcessIds = 1_000;
+  haproxy!: Haproxy;
+  directory = "";
+  httpPort = 0;
+  httpsPort = 0;
+  /** Everything that HAProxy has printed. */
+  output = "";
+  readonly #servers: Server[] = [];
+  #process: ChildProcess | null = null;
+  #slots = noSlots;
+  #taskPort = 0;
+
+  async start(): Promise<void> {
+    this.directory = await mkdtemp(join(tmpdir(), "shoal-haproxy-"));
+    this.httpPort = await findFreePort();
+    this.httpsPort = await findFreePort();
+    this.#taskPort = await findFreePort();
+    this.replaceDaemon();
+    await this.haproxy.prepareStart(...this.#plan());
+    const program = process.env["SHOAL_HAPROXY"] ?? "/usr/sbin/haproxy";
+    const child = spawn(program, haproxyArguments(this.directory), { cwd: this.directory });
+    this.#process = child;
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on("data", (chunk) => {
+        this.output += chunk;
+      });
+    }
+    await this.haproxy
+      .waitUntilStarted(async () => child.exitCode === null)
+      .catch(() => Promise.reject(new Error(this.output)));
+  }
+
+  /** Forgets everything that a daemon keeps only in its memory. */
+  replaceDaemon(): void {
+    const { directory } = this;
+    this.haproxy = new Haproxy({
+      directory,
+      socketDirectory: directory,
+      countFreeProcessIds: () => this.freeProcessIds,
+      clock: systemClock,
+    });
+  }
+
+  async stop(): Promise<void> {
+    if (this.#process?.exitCode === null && this.#process.kill()) await once(this.#process, "exit");
+    for (const server of this.#servers) server.close();
+    await rm(this.directory, { recursive: true, force: true });
+  }
+
+  apply(): Promise<string | null> {
+    return this.haproxy.apply(...this.#plan(), async () => this.#process?.exitCode === null);
+  }
+
+  /** Adds or replaces a service and its route, which is `HOST` or `HOST/PATH`. */
+  route(
+    id: string,
+    route: string,
+    service: Partial<ProxyService> = {},
+    host: Partial<ProxyHost> = {},
+  ): void {
+    const [name = "", ...segments] = route.split("/");
+    const path = segments.map((segment) => `/${segment}`).join("");
+    const port = this.#taskPort;
+    const defaults = {
+      canaryShare: null,
+      canaryHeader: null,
+      allowedSubnets: null,
+      passwords: null,
+    };
+    this.services.set(id, {
+      id,
+      name: id,
+      ports: [port],
+      isSticky: false,
+      timeoutMs: 5_000,
+      ...defaults,
+      ...service,
+    });
+    const others = this.hosts.get(name)?.routes.filter((item) => item.path !== path) ?? [];
+    const routes = [...others, { path, target: { kind: "service", serviceId: id, port } as const }];
+    this.hosts.set(name, {
+      name,
+      isHttps: false,
+      answersChallenges: false,
+      pem: null,
+      routes,
+      ...host,
+    });
+  }
+
+  /** The default server answers with its task's ID, and returns the request's headers in `x-seen`. */
+  async addTask(
+    serviceId: string,
+    taskId: string,
+    options: { isCanary?: true; server?: Server; nodeId?: string } = {},
+  ): Promise<Server> {
+    const server =
+      options.server ??
+      http.createServer((request, response) => {
+        response.setHeader("x-seen", JSON.stringify(request.headers).slice(0, 2_000)).end(taskId);
+      });
+    const address = `127.0.1.${this.#servers.push(server)}`;
+    await once(server.listen(this.#taskPort, address), "listening");
+    const { nodeId = "" } = options;
+    const names = { serviceName: "", hostname: "", containerName: "", aliases: [] };
+    const place = { key: taskId, networkId: "n", nodeId, nodeAddress: "", mac: "", address };
+    const canary = options.isCanary && { isCanary: true as const };
+    this.peers.set(taskId, {
+      ...names,
+      ...place,
+      taskId,
+      serviceId,
+      named: true,
+      routedPorts: [this.#taskPort],
+      ...canary,
+    });
+    return server;
+  }
+
+  /** `target` is `HOST` or `HOST/PATH`. */
+  async get(target: string, { headers, ...options }: http.RequestOptions = {}): Promise<Reply> {
+    const [, host = "", path] = /^([^/]*)(.*)$/.exec(target) ?? [];
+    const request = http.request({
+      host: "127.0.0.1",
+      port: this.httpPort,
+      path: path || "/",
+      agent: false,
+      headers: { host, ...headers },
+      ...options,
+    });
+    const [response] = (await once(request.end(), "response")) as [http.IncomingMessage];
+    const body = Buffer.concat(await response.toArray()).toString();
+    return { status: response.statusCode ?? 0, headers: response.headers, body };
+  }
+
+  #plan() {
+    const { settings, hosts, services } = this;
+    const awaitsTask = (id: string) => this.awaited.has(id);
+    const peers = [...this.peers.values()];
+    const plan = planProxy({
+      settings,
+      hosts,
+      services,
+      peers,
+      nodeId: this.nodeId,
+      slots: this.#slots,
+      awaitsTask,
+    });
+    this.#slots = plan.slots;
+    const fixedPart = renderFixedPart(this, {
+      threads: 2,
+      connectionsMax: 200,
+      httpAddresses: [`127.0.0.1:${this.httpPort}`],
+      httpsAddresses: [`127.0.0.1:${this.httpsPort}`],
+      relayName: String(this.httpPort),
+      programStamp: "a test",
+    });
+    return [fixedPart, plan] as const;
+  }
+}

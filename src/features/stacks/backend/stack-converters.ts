@@ -1,0 +1,13 @@
+/**
+ * Provides the YAML parser and the API's spec conversion to the dashboard, which may not import
+ * them directly.
+ */
+import { readServiceSpec } from "../../../api/convert/service-spec.ts";
+import type { StackConverters } from "../../../dashboard/stack-plan.ts";
+import { readKeyLines, readYaml } from "../files/adapters/yaml.ts";
+
+export const stackConverters: StackConverters = {
+  readYaml,
+  readKeyLines,
+  validateSpec: (spec) => void readServiceSpec(spec, "create"),
+};

@@ -1,0 +1,201 @@
+/** The backend operations for plans, deployments and revisions, based on this manager's store. */
+
+import { formatTime } from "../../../api/convert/time.ts";
+import type { StackBackend } from "../../../backend/stacks.ts";
+import { present } from "../../../lib/assert.ts";
+import { failure } from "../../../lib/errors.ts";
+import { requireLevel } from "../../../manager/common/feature-levels.ts";
+import { lookUp } from "../../../manager/common/lookup.ts";
+import { featureLevels } from "../../../model/feature-level.ts";
+import { withScale } from "../../../model/spec-comparison.ts";
+import type { View } from "../../../store/types.ts";
+import { restrictView } from "../../access/control/visibility.ts";
+import { notFoundError, ownsStack } from "../../access/model/user.ts";
+import { decideStep, listSteps, visibleRows } from "../control/deployment-steps.ts";
+import { describeStepError } from "../control/rehearsal.ts";
+import {
+  computeOutcome,
+  listServiceRevisions,
+  requireRevision,
+  restoreSpec,
+} from "../control/service-revisions.ts";
+import { describeServices, listStackOutcomes } from "../control/stack-outcome.ts";
+import { promoteStack } from "../control/stack-promotion.ts";
+import { hasDrifted, listStackRevisions } from "../control/stack-revisions.ts";
+import { planStackAbort, planStackRollback, wasEdited } from "../control/stack-rollback.ts";
+import type { RevisionOutcome, ServiceRevision, StackRevision } from "../model/revision.ts";
+import type { RevisionJson } from "../model/stack-plan.ts";
+import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
+import { exportStack } from "./stack-export.ts";
+
+export function createStackBackend(options: StackDeployerOptions): StackBackend {
+  const { store, clock } = options;
+  const user = store.restrictedUser;
+  const deployer = new StackDeployer(options);
+  const requireOwnStack = (name: string): void => {
+    if (user === null || ownsStack(user, name)) return;
+    throw notFoundError(user, `stack ${name} not found`, true);
+  };
+  const findService = (view: View, reference: string) =>
+    lookUp(user === null ? view : restrictView(view, user), "services", reference);
+  const selectRollback = (name: string, revision: number | null) => (view: View) => {
+    const { target, ...rest } = planStackRollback(view, name, revision, clock.now());
+    return { ...rest, rollbackTo: target?.number ?? null, file: target?.file ?? null };
+  };
+
+  return {
+    async plan(stack, planOptions) {
+      requireOwnStack(stack.name);
+      return await deployer.plan(stack.name, (view) => listSteps(view, stack), planOptions, stack);
+    },
+    async deploy(stack, { file, ...rest }) {
+      requireOwnStack(stack.name);
+      const select = (view: View) => ({ steps: listSteps(view, stack), rollbackTo: null, file });
+      return await deployer.deploy(stack.name, select, rest);
+    },
+    async planRollback(name, revision, planOptions) {
+      requireOwnStack(name);
+      let selection: ReturnType<ReturnType<typeof selectRollback>> | undefined;
+      const select = (view: View) => {
+        selection = selectRollback(name, revision)(view);
+        return selection.steps;
+      };
+      const plan = await deployer.plan(name, select, planOptions);
+      const { rollbackTo = null, warnings = [] } = selection ?? {};
+      const Warnings = [...warnings, ...plan.Warnings];
+      return { ...plan, ...(rollbackTo !== null && { RollbackTo: rollbackTo }), Warnings };
+    },
+    async rollBack(name, revision, deploymentOptions) {
+      requireOwnStack(name);
+      return await deployer.deploy(name, selectRollback(name, revision), deploymentOptions);
+    },
+    async abort(name, deploymentOptions) {
+      requireOwnStack(name);
+      const select = (view: View) => {
+        if (listStackRevisions(view, name).length === 0) requireServices(view, name);
+        requireLevel(view, featureLevels.teams, "shoal stack abort");
+        const { target, steps } = planStackAbort(view, name, clock.now());
+        const [rollbackTo, file] = [target?.number ?? null, target?.file ?? null];
+        return { steps, rollbackTo, file, isAbort: true } as const;
+      };
+      return await deployer.deploy(name, select, deploymentOptions);
+    },
+    async promote(name) {
+      requireOwnStack(name);
+      const { services } = await store.change(name, (view) => {
+        requireServices(view, name);
+        return promoteStack(view, name, clock.now());
+      });
+      return { Services: services.map(({ spec }) => spec.name) };
+    },
+    async history(name) {
+      requireOwnStack(name);
+      const { view } = await store.linearizedState();
+      const revisions = listStackRevisions(view, name);
+      if (revisions.length === 0) requireServices(view, name);
+      const outcomes = listStackOutcomes(view, revisions, clock.now());
+      return revisions.map((revision, index) => {
+        const judged = present(outcomes[index], "the outcome of each revision");
+        const Edited = revision === revisions.at(-1) && wasEdited(view, revision);
+        const Details = describeServices(judged);
+        return { ...writeRevision(revision, judged.outcome), Details, Edited };
+      });
+    },
+    async file(name, isExport) {
+      requireOwnStack(name);
+      return await store.readAll(function* (view) {
+        requireServices(view, name);
+        const latest = listStackRevisions(view, name).findLast(({ state }) => state === "written");
+        if (isExport || latest?.file == null) {
+          const { text, warnings } = yield* exportStack(visibleRows(view, user), name);
+          return {
+            File: text,
+            Source: "export",
+            Revision: null,
+            Drifted: false,
+            Warnings: warnings,
+          };
+        }
+        const { file: File, number: Revision } = latest;
+        return {
+          File,
+          Source: "deployed",
+          Revision,
+          Drifted: hasDrifted(view, latest),
+          Warnings: [],
+        };
+      });
+    },
+    planService: (reference, spec, planOptions) =>
+      deployer.plan(
+        null,
+        (view) => {
+          const { spec: current, previousSpec } = findService(view, reference);
+          const { name } = current;
+          if (spec === "previous") {
+            return [{ kind: "service", name, spec: previousSpec ?? current, origin: "previous" }];
+          }
+          if (spec.name !== name) {
+            throw failure("not-implemented", "renaming services is not supported");
+          }
+          return [{ kind: "service", name, spec, origin: "update" }];
+        },
+        planOptions,
+      ),
+    async serviceHistory(reference) {
+      const { view } = await store.linearizedState();
+      const service = findService(view, reference);
+      const revisions = listServiceRevisions(view, service.id);
+      // Each revision stores the outcome of the one before it.
+      return revisions.map((revision, index) =>
+        writeRevision(
+          revision,
+          revisions[index + 1]?.previousOutcome ??
+            computeOutcome(view, service, revision.spec, clock.now()),
+        ),
+      );
+    },
+    async rollBackService(reference, number) {
+      const { warnings } = await store.change(reference, (view) => {
+        const { id, spec: current } = findService(view, reference);
+        const { name } = current;
+        const revision = requireRevision(listServiceRevisions(view, id), number, `service ${name}`);
+        const spec = withScale(restoreSpec(view, revision.spec, number), current);
+        const step = { kind: "service", name, spec, origin: "revision" } as const;
+        const context = deployer.createContext(null);
+        try {
+          const { group, action } = decideStep(view, step, context);
+          const unchanged = `service ${name} already has the settings of revision ${number}`;
+          const revisionSource = { message: "", rollbackTo: number };
+          return { group, revisionSource, warnings: action === "none" ? [unchanged] : [] };
+        } catch (error) {
+          throw describeStepError(error, view, step, context);
+        }
+      });
+      return warnings;
+    },
+  };
+}
+
+function requireServices(view: View, stack: string): void {
+  for (const _service of view.table("services").by("stack", stack)) return;
+  throw failure("not-found", `nothing found in stack: ${stack}`);
+}
+
+function writeRevision(
+  revision: ServiceRevision | StackRevision,
+  outcome: RevisionOutcome,
+): RevisionJson {
+  const specs = "spec" in revision ? [revision.spec] : (revision.services ?? []);
+  return {
+    Revision: revision.number,
+    CreatedAt: formatTime(revision.meta.createdAt),
+    User: revision.user,
+    Message: revision.message,
+    Outcome: outcome,
+    Details: "",
+    Edited: false,
+    RollbackTo: revision.rollbackTo,
+    Services: specs.map(({ name, task }) => ({ Name: name, Image: task.container.image })),
+  };
+}

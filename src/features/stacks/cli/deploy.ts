@@ -1,0 +1,133 @@
+/** Plans and deploys a stack from the command line, with the Docker CLI's output. */
+
+import { type Cli, printLine, warn } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
+import { escapeLine } from "../../../cli/output/escape.ts";
+import { registryAuthHeader } from "../../../cli/registry-auth.ts";
+import { failure } from "../../../lib/errors.ts";
+import {
+  type DeployOptions,
+  getImage,
+  toPlanRequest,
+  toStackRequest,
+} from "../files/deploy/deploy-plan.ts";
+import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
+import type { DesiredStack } from "../files/desired-stack.ts";
+import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+
+export interface StackOptions extends DeployOptions {
+  readonly withRegistryAuth: boolean;
+}
+
+export interface RevisionOptions {
+  readonly ifUnchanged: string | null;
+  readonly message: string | null;
+  /** The text of the stack file, if it is complete without other files and variables. */
+  readonly file: string | null;
+}
+
+export function stackPath(name: string, operation: string): string {
+  return `/shoal/v1/stacks/${encodeURIComponent(name)}/${operation}`;
+}
+
+export async function planStack(
+  cli: Cli,
+  stack: DesiredStack,
+  options: StackOptions & { readonly showValues: boolean },
+): Promise<PlanJson> {
+  const { body } = await prepare(cli, stack, options);
+  const query = { values: options.showValues ? "1" : null };
+  const send = (body: object) =>
+    cli.engine().unversionedJson<PlanJson>("POST", stackPath(stack.name, "plan"), { body, query });
+  try {
+    return await send(toPlanRequest(stack, body));
+  } catch (error) {
+    if (isUnknownRoute(error)) throw unsupportedError("plans");
+    // A manager of an earlier release refuses the field.
+    if (error instanceof DaemonError && error.message.includes("ServicesWithDependsOn")) {
+      return await send(body);
+    }
+    throw error;
+  }
+}
+
+export async function deployStack(
+  cli: Cli,
+  stack: DesiredStack,
+  options: StackOptions & RevisionOptions,
+): Promise<void> {
+  const { ifUnchanged, message, file } = options;
+  const { deployment, state, body } = await prepare(cli, stack, options);
+  const usesRevisions = ifUnchanged !== null || message !== null;
+  let result: DeploymentJson;
+  try {
+    result = await cli.engine().unversionedJson("POST", stackPath(stack.name, "deploy"), {
+      body: { ...body, IfUnchanged: ifUnchanged, Message: message, File: file },
+    });
+  } catch (error) {
+    if (!isUnknownRoute(error)) throw error;
+    if (usesRevisions) throw unsupportedError("--if-unchanged and --message");
+    // An earlier release, or dockerd, receives the objects one by one.
+    for (const warning of stack.warnings) warn(cli, warning);
+    return await deployment.execute(state);
+  }
+  printDeployment(cli, result);
+  if (usesRevisions && result.Revision !== null) {
+    printLine(cli, `Stack ${stack.name} is at revision ${result.Revision}`);
+  }
+}
+
+export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): void {
+  for (const { Kind, Name, ID, Action, RunsAgain } of Steps) {
+    if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
+    else if (Action === "remove") printLine(cli, `Removing ${Kind} ${Name}`);
+    else if (Kind !== "service") continue;
+    else if (Action === "update") printLine(cli, `Updating service ${Name} (id: ${ID})`);
+    else printLine(cli, `Service ${Name} is unchanged${RunsAgain ? ", and runs again" : ""}`);
+  }
+  for (const warning of Warnings) warn(cli, escapeLine(warning));
+}
+
+/** Resolves the images, and builds the request for the manager. */
+async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
+  // Credentials are read first, so that a broken credential helper fails before the first change.
+  const images = new Set(options.withRegistryAuth ? stack.services.map(getImage) : []);
+  const credentials = new Map(
+    [...images].map((image) => [withoutDigest(image), registryAuthHeader(cli.env, image)]),
+  );
+  const getHeaders = (image: string) => credentials.get(withoutDigest(image)) ?? {};
+  const client: DeployClient = {
+    request: (method, path, { image = "", ...request } = {}) =>
+      cli.engine().json(method, path, { ...request, headers: getHeaders(image) }),
+    getStatus: (error) => (error instanceof DaemonError ? error.status : null),
+    createError: (message, cause) => failure("invalid", message, cause),
+    progress: (message) => printLine(cli, message),
+    warn: (message) => warn(cli, escapeLine(message)),
+  };
+  const deployment = new Deployment(client, stack, options);
+  const { state, steps } = await deployment.prepare();
+  const RegistryAuth = Object.fromEntries(
+    stack.services.flatMap((spec) =>
+      Object.values(getHeaders(getImage(spec))).map((value) => [spec.Name, value]),
+    ),
+  );
+  return {
+    deployment,
+    state,
+    body: { ...toStackRequest(stack, steps, options.prune), RegistryAuth },
+  };
+}
+
+function isUnknownRoute(error: unknown): boolean {
+  return (
+    error instanceof DaemonError && error.status === 404 && /page not found/.test(error.message)
+  );
+}
+
+function unsupportedError(feature: string): Error {
+  return failure("not-implemented", `this daemon does not support ${feature}; upgrade it first`);
+}
+
+function withoutDigest(image: string): string {
+  return image.split("@")[0] ?? image;
+}

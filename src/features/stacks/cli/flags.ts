@@ -1,0 +1,108 @@
+/** The flags that several `shoal stack` commands share. */
+
+import type { Cli } from "../../../cli/cli.ts";
+import { quietFlag } from "../../../cli/common-flags.ts";
+import type { FlagSpec, Flags } from "../../../cli/flag.ts";
+import { nsPerMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { resolveModes } from "../files/deploy/deploy-plan.ts";
+import type { StackOptions } from "./deploy.ts";
+import { type StackGoal, waitForStack } from "./wait.ts";
+
+/** The default timeout of `--wait`. */
+const defaultWaitMs = 600_000;
+
+/** The flags that determine what is deployed. A plan and its deployment need the same values. */
+export const stackFileFlags: readonly FlagSpec[] = [
+  {
+    name: "compose-file",
+    short: "c",
+    kind: "list",
+    shown: "strings",
+    help: 'Path to a Compose file, or "-" to read from stdin',
+  },
+  { name: "env-file", kind: "list", help: "Read variables for the Compose files from a file" },
+  { name: "profile", kind: "list", help: "Enable the services of a Compose profile" },
+  { name: "prune", kind: "bool", help: "Prune services that are no longer referenced" },
+  {
+    name: "resolve-image",
+    kind: "string",
+    help: 'Query the registry to resolve image digest and supported platforms ("always", "changed", "never")',
+    default: "always",
+  },
+  {
+    name: "with-registry-auth",
+    kind: "bool",
+    help: "Send registry authentication details to Swarm agents",
+  },
+];
+
+export const messageFlag: FlagSpec = {
+  name: "message",
+  short: "m",
+  kind: "string",
+  help: "Description of the change for the history",
+};
+
+export const showValuesFlag: FlagSpec = {
+  name: "show-values",
+  kind: "bool",
+  help: "Show the values of environment variables and driver options",
+};
+
+export const planFormatFlag: FlagSpec = {
+  name: "format",
+  kind: "string",
+  help: "Format the plan as 'json'",
+};
+
+export const waitFlags: readonly FlagSpec[] = [
+  {
+    name: "detach",
+    short: "d",
+    kind: "bool",
+    help: "Exit immediately instead of waiting for the stack services to converge",
+    default: "true",
+  },
+  quietFlag("Suppress progress output"),
+  {
+    name: "timeout",
+    kind: "duration",
+    help: "Maximum time to wait before exiting with code 1 (implies --wait)",
+    default: "10m0s",
+  },
+  { name: "wait", short: "w", kind: "bool", help: "Wait until all services are running" },
+];
+
+export function parseStackOptions(flags: Flags): StackOptions {
+  const mode = flags.text("resolve-image") ?? "always";
+  const resolveImage = resolveModes.find((candidate) => candidate === mode);
+  if (resolveImage === undefined) {
+    throw failure("invalid", `Invalid option ${mode} for flag --resolve-image`);
+  }
+  return {
+    prune: flags.isEnabled("prune"),
+    resolveImage,
+    withRegistryAuth: flags.isEnabled("with-registry-auth"),
+  };
+}
+
+export function parsePlanFormat(flags: Flags): "json" | "text" {
+  const format = flags.text("format") ?? "text";
+  if (format === "json" || format === "text") return format;
+  throw failure("invalid", `invalid format ${JSON.stringify(format)}: expected json or text`);
+}
+
+/** Returns a function that waits for the stack if the flags request it. */
+export function parseWaitFlags(
+  flags: Flags,
+): (cli: Cli, stack: string, goal: StackGoal) => Promise<void> {
+  const timeoutNs = flags.durationNs("timeout");
+  const shouldWait = flags.isEnabled("wait") || timeoutNs !== null;
+  if (shouldWait && flags.isEnabled("detach")) {
+    throw failure("invalid", "--detach cannot be combined with --wait or --timeout");
+  }
+  if (!shouldWait && (!flags.has("detach") || flags.isEnabled("detach"))) return async () => {};
+  const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
+  return (cli, stack, goal) => waitForStack(cli, stack, goal, timeoutMs, flags.isEnabled("quiet"));
+}

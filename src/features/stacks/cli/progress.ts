@@ -1,0 +1,109 @@
+/** Computes the progress of a stack's services for `stack deploy --wait`. */
+import { heldMessagePrefix, pausedMessagePrefix } from "../../../model/canary.ts";
+import { scheduleLabel } from "../../../model/schedule.ts";
+import { notReadyPrefix } from "../../../model/task.ts";
+import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
+
+export interface ServiceProgress {
+  readonly name: string;
+  /**
+   * `open` means that the service is still converging, and `failed` that it will not converge
+   * without intervention.
+   */
+  readonly state: "done" | "open" | "failed";
+  /** A status line, such as `1 of 2 running: no suitable node`. */
+  readonly text: string;
+}
+
+/** What a wait accepts as the end of a service's update. */
+export interface ProgressGoal {
+  /** True if a rollback of the service is expected, and is therefore no failure. */
+  readonly acceptsRollback: boolean;
+  /** True if canaries that wait for an operator end the wait. */
+  readonly acceptsHold: boolean;
+}
+
+/**
+ * Computes a service's progress. `tasks` are those with its current spec, and `outdated` are those
+ * with an earlier spec that should still run.
+ */
+export function computeProgress(
+  service: ServiceJson,
+  tasks: readonly TaskJson[],
+  outdated: readonly TaskJson[],
+  { acceptsRollback, acceptsHold }: ProgressGoal,
+): ServiceProgress {
+  const name = service.Spec.Name ?? service.ID;
+  const { State: updateState = "", Message: message = "" } = service.UpdateStatus ?? {};
+  const isPaused = updateState.endsWith("paused") || message.startsWith(pausedMessagePrefix);
+  if (isPaused || (updateState.startsWith("rollback_") && !acceptsRollback)) {
+    return { name, state: "failed", text: message || updateState };
+  }
+  if (message.startsWith(heldMessagePrefix)) {
+    return { name, state: acceptsHold ? "done" : "open", text: message };
+  }
+  if (service.Spec.Labels?.[scheduleLabel] !== undefined) {
+    return { name, state: "done", text: "scheduled" };
+  }
+  if (service.SleepStatus?.State === "asleep") return { name, state: "done", text: "sleeping" };
+  const { Mode: mode, TaskTemplate: template } = service.Spec;
+  const isJob = service.JobStatus !== undefined;
+  const mayComplete =
+    isJob || ["none", "on-failure"].includes(template.RestartPolicy?.Condition ?? "");
+  const newest = newestTasks(service, tasks);
+  const isConverged = ({
+    Status: { State: state, Err: error = "" },
+    DesiredState: desiredState,
+  }: TaskJson): boolean =>
+    (state === "complete" && mayComplete) ||
+    (state === "running" &&
+      desiredState === "running" &&
+      !isJob &&
+      !error.startsWith(notReadyPrefix));
+  const converged = newest.filter(isConverged);
+  const desiredCount =
+    mode.Replicated === undefined && mode.ReplicatedJob === undefined
+      ? new Set([...newest, ...outdated].map(({ NodeID }) => NodeID)).size
+      : (mode.Replicated?.Replicas ?? mode.ReplicatedJob?.TotalCompletions ?? 1);
+  const unconverged = newest.filter((task) => !isConverged(task));
+  const reason = unconverged.find(({ Status: { Err: error } }) => error)?.Status.Err ?? "";
+  const oldCount = outdated.filter(({ Status }) => Status.State === "running").length;
+  // Promoted canaries run beside the replicas until these have been replaced.
+  const doneCount = Math.min(converged.length, desiredCount);
+  const count =
+    oldCount === 0
+      ? `${doneCount} of ${desiredCount} ${isJob ? "completed" : "running"}`
+      : `${doneCount} of ${desiredCount} updated, ${oldCount} running the previous version`;
+  const text = reason === "" ? count : `${count}: ${reason}`;
+  // If a task will be restarted, its replacement is created as soon as it is marked for shutdown.
+  // So if the newest task is marked for shutdown, the restart policy has given up.
+  const hasGivenUp = unconverged.some(
+    ({ Status: { State: state }, DesiredState: desiredState }) =>
+      ["failed", "rejected", "complete"].includes(state) && desiredState === "shutdown",
+  );
+  // Before a rollback reaches a slot, its newest task with the restored spec is one that has ended.
+  if (hasGivenUp && outdated.length === 0) return { name, state: "failed", text };
+  const isActive = updateState === "updating" || updateState === "rollback_started";
+  const isDone = converged.length >= desiredCount && oldCount === 0 && !isActive;
+  return { name, state: isDone ? "done" : "open", text };
+}
+
+/** Returns the newest task of each slot, or of each node for a global service. */
+function newestTasks(service: ServiceJson, tasks: readonly TaskJson[]): readonly TaskJson[] {
+  const bySlot = new Map<string, TaskJson>();
+  for (const task of tasks) {
+    if (task.JobIteration?.Index !== service.JobStatus?.JobIteration.Index) continue;
+    const isGlobal = task.Slot === undefined && service.Spec.Mode.ReplicatedJob === undefined;
+    const key = isGlobal ? (task.NodeID ?? "") : String(task.Slot ?? 0);
+    const other = bySlot.get(key);
+    if (other === undefined || isNewer(task, other)) bySlot.set(key, task);
+  }
+  return [...bySlot.values()];
+}
+
+/** A task that was shut down is the older one, even if a leader's clock dated it in the future. */
+function isNewer(task: TaskJson, other: TaskJson): boolean {
+  const isWanted = ({ DesiredState: state }: TaskJson) => state === "running" || state === "ready";
+  if (isWanted(task) !== isWanted(other)) return isWanted(task);
+  return (other.CreatedAt ?? "") < (task.CreatedAt ?? "");
+}

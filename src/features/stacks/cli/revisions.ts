@@ -1,0 +1,227 @@
+/** The commands for revisions: `stack history`, `rollback`, `promote`, `abort` and `export`, and `service history`. */
+
+import { type Cli, printLine, printLines, warn } from "../../../cli/cli.ts";
+import type { CommandSpec } from "../../../cli/command.ts";
+import { listFormatFlag } from "../../../cli/common-flags.ts";
+import type { Flags } from "../../../cli/flag.ts";
+import { escapeLine } from "../../../cli/output/escape.ts";
+import { type ListLayout, renderList } from "../../../cli/output/list.ts";
+import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
+import { timeAgo } from "../../../cli/output/units.ts";
+import { failure } from "../../../lib/errors.ts";
+import type {
+  DeploymentJson,
+  PlanJson,
+  PromotionJson,
+  RevisionJson,
+  StackFileJson,
+} from "../model/stack-plan.ts";
+import { printDeployment, stackPath } from "./deploy.ts";
+import {
+  messageFlag,
+  parsePlanFormat,
+  parseWaitFlags,
+  planFormatFlag,
+  showValuesFlag,
+  waitFlags,
+} from "./flags.ts";
+
+const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
+
+export const stackHistory: CommandSpec = {
+  name: "history",
+  usage: "[OPTIONS] STACK",
+  summary: "List the revisions of a stack",
+  arguments: [1, 1],
+  flags: [listFormatFlag],
+  run: ({ cli, args, flags }) =>
+    printHistory(cli, stackPath(args[0] ?? "", "history"), flags, "Services"),
+};
+
+export const serviceHistory: CommandSpec = {
+  name: "history",
+  usage: "[OPTIONS] SERVICE",
+  summary: "List the revisions of a service",
+  arguments: [1, 1],
+  flags: [listFormatFlag],
+  run: ({ cli, args, flags }) =>
+    printHistory(cli, servicePath(args[0] ?? "", "history"), flags, "Image"),
+};
+
+export const stackRollback: CommandSpec = {
+  name: "rollback",
+  usage: "[OPTIONS] STACK",
+  summary: "Restore the services of an earlier revision of a stack",
+  arguments: [1, 1],
+  flags: [
+    { name: "dry-run", kind: "bool", help: "Show the plan of the rollback, and change nothing" },
+    planFormatFlag,
+    messageFlag,
+    showValuesFlag,
+    { name: "to", kind: "string", help: "Revision to restore (default: the last that succeeded)" },
+    ...waitFlags,
+  ],
+  run: async ({ cli, args, flags }) => {
+    const name = args[0] ?? "";
+    const query = { to: parseRevisionFlag(flags) };
+    const wait = parseWaitFlags(flags);
+    const engine = cli.engine();
+    if (flags.isEnabled("dry-run")) {
+      const conflict = [messageFlag, ...waitFlags].find((flag) => flags.has(flag.name));
+      if (conflict !== undefined) {
+        throw failure("invalid", `--dry-run cannot be combined with --${conflict.name}`);
+      }
+      const format = parsePlanFormat(flags);
+      const plan = await engine.unversionedJson<PlanJson>(
+        "POST",
+        stackPath(name, "rollback/plan"),
+        { query: { ...query, values: flags.isEnabled("show-values") ? "1" : null } },
+      );
+      if (format === "json") printLines(cli, JSON.stringify(plan));
+      else printRollbackPlan(cli, plan);
+      return planExitCode(plan);
+    }
+    const unused = [planFormatFlag, showValuesFlag].find((flag) => flags.has(flag.name));
+    if (unused !== undefined) throw failure("invalid", `--${unused.name} requires --dry-run`);
+    const result = await engine.unversionedJson<DeploymentJson>(
+      "POST",
+      stackPath(name, "rollback"),
+      {
+        query,
+        body: { Message: flags.text("message") },
+      },
+    );
+    printRollback(cli, name, result);
+    await wait(cli, name, { kind: "rollback", result });
+    return 0;
+  },
+};
+
+export const stackAbort: CommandSpec = {
+  name: "abort",
+  usage: "[OPTIONS] STACK",
+  summary: "Undo an unfinished deployment in all services of a stack",
+  arguments: [1, 1],
+  flags: [messageFlag, ...waitFlags],
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const wait = parseWaitFlags(flags);
+    const body = { Message: flags.text("message") };
+    const path = stackPath(name, "abort");
+    const result = await cli.engine().unversionedJson<DeploymentJson>("POST", path, { body });
+    printRollback(cli, name, result);
+    await wait(cli, name, { kind: "rollback", result });
+    return 0;
+  },
+};
+
+export const stackPromote: CommandSpec = {
+  name: "promote",
+  usage: "[OPTIONS] STACK",
+  summary: "Accept the canaries of all services of a stack",
+  arguments: [1, 1],
+  flags: waitFlags,
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const wait = parseWaitFlags(flags);
+    const path = stackPath(name, "promote");
+    const { Services } = await cli.engine().unversionedJson<PromotionJson>("POST", path);
+    for (const service of Services) printLine(cli, `Promoting service ${service}`);
+    await wait(cli, name, { kind: "promote", promoted: Services });
+    return 0;
+  },
+};
+
+function printRollbackPlan(cli: Cli, plan: PlanJson): void {
+  if (plan.RollbackTo !== undefined) {
+    printLine(cli, `The rollback would restore revision ${plan.RollbackTo}.`);
+  }
+  cli.out.write(formatPlan(plan));
+}
+
+function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
+  const { Steps, Revision, RollbackTo } = result;
+  printDeployment(cli, { ...result, Steps: Steps.filter(({ Action }) => Action !== "none") });
+  const target = RollbackTo === null ? "the earlier services" : `revision ${RollbackTo}`;
+  printLine(cli, `Revision ${Revision} of stack ${name} restores ${target}`);
+  printLine(cli, dataNotice);
+}
+
+export const stackExport: CommandSpec = {
+  name: "export",
+  usage: "STACK",
+  summary: "Print a stack file that describes the running services of a stack",
+  arguments: [1, 1],
+  run: async ({ cli, args }) => {
+    const { File, Warnings } = await cli
+      .engine()
+      .unversionedJson<StackFileJson>("GET", stackPath(args[0] ?? "", "file"), {
+        query: { export: "1" },
+      });
+    for (const warning of Warnings) warn(cli, `Warning: ${escapeLine(warning)}`);
+    cli.out.write(File);
+    return 0;
+  },
+};
+
+/** Returns the value of `--to`, or null if the flag is absent. */
+export function parseRevisionFlag(flags: Flags): string | null {
+  const text = flags.text("to");
+  if (text === null || /^[1-9]\d*$/.test(text)) return text;
+  throw failure(
+    "invalid",
+    `invalid revision ${JSON.stringify(text)} for --to: expected a positive number`,
+  );
+}
+
+export async function restoreServiceRevision(cli: Cli, id: string, to: string): Promise<void> {
+  const { Warnings } = await cli
+    .engine()
+    .unversionedJson<{ Warnings: string[] }>("POST", servicePath(id, "rollback"), {
+      query: { to },
+    });
+  for (const warning of [...Warnings, dataNotice]) warn(cli, escapeLine(warning));
+}
+
+function servicePath(reference: string, operation: string): string {
+  return `/shoal/v1/services/${encodeURIComponent(reference)}/${operation}`;
+}
+
+async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Services" | "Image") {
+  const revisions = await cli.engine().unversionedJson<RevisionJson[]>("GET", path);
+  const formatImage = flags.has("format") ? String : shortenDigest;
+  const detailColumns = {
+    Services: {
+      header: "SERVICES",
+      value: ({ Services }: RevisionJson) => String(Services.length),
+    },
+    Image: {
+      header: "IMAGE",
+      value: ({ Services }: RevisionJson) => formatImage(Services[0]?.Image ?? ""),
+    },
+  };
+  const details = revisions.some(({ Details }) => Details) ? ["Details"] : [];
+  const layout: ListLayout<RevisionJson> = {
+    columns: {
+      Revision: { header: "REVISION", value: ({ Revision }) => String(Revision) },
+      CreatedAt: { header: "CREATED AT", value: ({ CreatedAt }) => CreatedAt },
+      Created: { header: "CREATED", value: ({ CreatedAt }) => timeAgo(CreatedAt, cli.now()) },
+      User: { header: "USER", value: ({ User }) => User },
+      Outcome: { header: "OUTCOME", value: ({ Outcome }) => Outcome },
+      Details: { header: "DETAILS", value: ({ Details = "" }) => Details },
+      [detail]: detailColumns[detail],
+      Message: { header: "MESSAGE", value: describeRevision },
+    },
+    table: ["Revision", "Created", "User", "Outcome", detail, "Message", ...details],
+    quiet: "Revision",
+  };
+  cli.out.write(renderList(layout, revisions, { format: flags.text("format"), quiet: false }));
+  return 0;
+}
+
+function describeRevision({ Message, RollbackTo }: RevisionJson): string {
+  const rollback = RollbackTo === null ? "" : `rollback to revision ${RollbackTo}`;
+  return [rollback, Message].filter(Boolean).join(": ");
+}
+
+function shortenDigest(image: string): string {
+  return image.replace(/(@sha256:[0-9a-f]{12})[0-9a-f]+$/, "$1");
+}

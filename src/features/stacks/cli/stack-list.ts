@@ -1,0 +1,76 @@
+/** `shoal stack ls` and `shoal stack ps`. */
+
+import { filterQuery } from "../../../cli/client.ts";
+import type { CommandSpec } from "../../../cli/command.ts";
+import {
+  filterFlag,
+  listFormatFlag,
+  noResolveFlag,
+  noTruncFlag,
+  quietFlag,
+} from "../../../cli/common-flags.ts";
+import { type ListLayout, renderList } from "../../../cli/output/list.ts";
+import { taskTable } from "../../../cli/output/tasks.ts";
+import { naturalOrder } from "../../../cli/output/units.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
+import { parseFilterFlags } from "../../../specs/values.ts";
+import { stackLabel } from "../files/stack.ts";
+
+const layout: ListLayout<readonly [name: string, services: number]> = {
+  columns: {
+    Name: { header: "NAME", value: ([name]) => name },
+    Services: { header: "SERVICES", value: ([, services]) => String(services) },
+  },
+  table: ["Name", "Services"],
+  quiet: "Name",
+};
+
+export const stackLs: CommandSpec = {
+  name: "ls",
+  aliases: ["list"],
+  usage: "[OPTIONS]",
+  summary: "List stacks",
+  arguments: [0, 0],
+  flags: [listFormatFlag],
+  run: async ({ cli, flags }) => {
+    const query = { filters: filterQuery({ label: { [stackLabel]: true } }) };
+    const counts = new Map<string, number>();
+    for (const { Spec } of await cli.engine().json<ServiceJson[]>("GET", "/services", { query })) {
+      const name = Spec.Labels?.[stackLabel] ?? "";
+      counts.set(name, (counts.get(name) ?? 0) + 1);
+    }
+    const stacks = [...counts].sort(([a], [b]) => naturalOrder(a, b));
+    cli.out.write(renderList(layout, stacks, { format: flags.text("format"), quiet: false }));
+    return 0;
+  },
+};
+
+export const stackPs: CommandSpec = {
+  name: "ps",
+  usage: "[OPTIONS] STACK",
+  summary: "List the tasks in the stack",
+  arguments: [1, 1],
+  flags: [
+    filterFlag,
+    listFormatFlag,
+    noResolveFlag,
+    noTruncFlag,
+    quietFlag("Only display task IDs"),
+  ],
+  run: async ({ cli, args: [stack = ""], flags }) => {
+    const filters = parseFilterFlags([...flags.list("filter"), `label=${stackLabel}=${stack}`]);
+    const query = { filters: filterQuery(filters) };
+    const tasks = await cli.engine().json<TaskJson[]>("GET", "/tasks", { query });
+    if (tasks.length === 0) throw failure("not-found", `nothing found in stack: ${stack}`);
+    cli.out.write(
+      await taskTable(cli, tasks, {
+        format: flags.text("format"),
+        quiet: flags.isEnabled("quiet"),
+        noTrunc: flags.isEnabled("no-trunc"),
+        noResolve: flags.isEnabled("no-resolve"),
+      }),
+    );
+    return 0;
+  },
+};

@@ -1,0 +1,124 @@
+/** The `shoal stack` commands that plan, deploy and remove a stack. */
+
+import { printLine, printLines } from "../../../cli/cli.ts";
+import { filterQuery } from "../../../cli/client.ts";
+import type { CommandSpec } from "../../../cli/command.ts";
+import { forEach } from "../../../cli/each.ts";
+import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
+import { failure } from "../../../lib/errors.ts";
+import { stackLabel } from "../files/stack.ts";
+import { deployStack, planStack } from "./deploy.ts";
+import {
+  messageFlag,
+  parsePlanFormat,
+  parseStackOptions,
+  parseWaitFlags,
+  planFormatFlag,
+  showValuesFlag,
+  stackFileFlags,
+  waitFlags,
+} from "./flags.ts";
+import { loadStack } from "./load.ts";
+import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
+import { printRoutes } from "./routes.ts";
+import { stackLs, stackPs } from "./stack-list.ts";
+
+const deploy: CommandSpec = {
+  name: "deploy",
+  aliases: ["up"],
+  usage: "[OPTIONS] [STACK]",
+  summary: "Deploy a new stack or update an existing stack",
+  arguments: [0, 1],
+  flags: [
+    ...stackFileFlags,
+    {
+      name: "if-unchanged",
+      kind: "string",
+      shown: "token",
+      help: "Deploy only if nothing has changed since the plan that printed this token",
+    },
+    messageFlag,
+    ...waitFlags,
+  ],
+  run: async ({ cli, args, flags }) => {
+    const [options, wait] = [parseStackOptions(flags), parseWaitFlags(flags)];
+    const [ifUnchanged, message] = [flags.text("if-unchanged"), flags.text("message")];
+    if (ifUnchanged === "") {
+      throw failure("invalid", "--if-unchanged needs the token that `shoal stack plan` prints");
+    }
+    const { stack, file, locate } = await loadStack(cli, args[0] ?? null, flags);
+    await deployStack(cli, stack, { ...options, ifUnchanged, message, file }).catch((error) => {
+      throw locate(error);
+    });
+    await printRoutes(cli, stack);
+    await wait(cli, stack.name, { kind: "deploy" });
+    return 0;
+  },
+};
+
+const plan: CommandSpec = {
+  name: "plan",
+  usage: "[OPTIONS] [STACK]",
+  summary: "Show what a deployment would change",
+  arguments: [0, 1],
+  flags: [...stackFileFlags, planFormatFlag, showValuesFlag],
+  run: async ({ cli, args, flags }) => {
+    const format = parsePlanFormat(flags);
+    const options = { ...parseStackOptions(flags), showValues: flags.isEnabled("show-values") };
+    const { stack, locate } = await loadStack(cli, args[0] ?? null, flags);
+    const result = await planStack(cli, stack, options).catch((error) => {
+      throw locate(error);
+    });
+    if (format === "json") printLines(cli, JSON.stringify(result));
+    else cli.out.write(formatPlan(result));
+    return planExitCode(result);
+  },
+};
+
+const rm: CommandSpec = {
+  name: "rm",
+  aliases: ["remove", "down"],
+  usage: "STACK [STACK...]",
+  summary: "Remove one or more stacks",
+  arguments: [1, null],
+  run: async ({ cli, args }) =>
+    await forEach(cli, args, async (stack) => {
+      const filters = filterQuery({ label: { [`${stackLabel}=${stack}`]: true } });
+      let removedCount = 0;
+      for (const kind of ["service", "secret", "config", "network"]) {
+        const rows = await cli
+          .engine()
+          .json<StackObjectJson[]>("GET", `/${kind}s`, { query: { filters } });
+        for (const row of rows) {
+          printLine(cli, `Removing ${kind} ${row.Spec?.Name ?? row.Name ?? ""}`);
+          await cli.engine().json("DELETE", `/${kind}s/${row.ID ?? row.Id ?? ""}`);
+          removedCount += 1;
+        }
+      }
+      if (removedCount === 0) throw failure("not-found", `Nothing found in stack: ${stack}`);
+    }),
+};
+
+/**
+ * A service, secret, config or network. Networks use `Id` and `Name`, and the others use `ID` and
+ * `Spec.Name`.
+ */
+interface StackObjectJson {
+  readonly ID?: string;
+  readonly Id?: string;
+  readonly Name?: string;
+  readonly Spec?: { readonly Name?: string };
+}
+
+export const stackCommands: readonly CommandSpec[] = [
+  stackAbort,
+  deploy,
+  stackExport,
+  stackHistory,
+  stackLs,
+  plan,
+  stackPromote,
+  stackPs,
+  rm,
+  stackRollback,
+];

@@ -1,0 +1,339 @@
+/**
+ * Turns a stack into steps, and each step into actions. A plan applies these actions to a copy of
+ * the store and a deployment commits them, so both reach the same result.
+ */
+
+import type { StackDefinition } from "../../../backend/stacks.ts";
+import type { InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { Random } from "../../../lib/random.ts";
+import { isDeepEqual } from "../../../manager/common/dirty.ts";
+import { lookUp } from "../../../manager/common/lookup.ts";
+import { createNetwork } from "../../../manager/control/networks.ts";
+import { isOnTrial, isUnaccepted } from "../../../manager/control/rollback-target.ts";
+import { createFile, updateFile } from "../../../manager/control/secrets.ts";
+import {
+  createService,
+  removeService,
+  rollBackService,
+  updateService,
+} from "../../../manager/control/services.ts";
+import { isClusterNetwork } from "../../../model/endpoint.ts";
+import type { NetworkSpec } from "../../../model/network.ts";
+import { scheduleLabel } from "../../../model/schedule.ts";
+import type { Secret, SecretSpec } from "../../../model/secret.ts";
+import {
+  isJob,
+  type Service,
+  type ServiceSpec,
+  specVersionOfThisWrite,
+} from "../../../model/service.ts";
+import { isEquivalentSpec, keepEquivalentParts } from "../../../model/spec-comparison.ts";
+import type { FileReference } from "../../../model/task.ts";
+import { updateRow } from "../../../store/actions.ts";
+import type { Action, ActionGroup, View } from "../../../store/types.ts";
+import {
+  checkFile,
+  checkNetwork,
+  checkService,
+  prepareServiceSpec,
+} from "../../access/control/check.ts";
+import { isVisible, restrictView } from "../../access/control/visibility.ts";
+import { getStack, stackLabel, type UserSpec } from "../../access/model/user.ts";
+import { keepDecidedCount } from "../../scaling/model/count.ts";
+import type { PlanAction } from "../model/stack-plan.ts";
+import { hideServices, joinGroups } from "./joint-write.ts";
+
+export type DeploymentStep = { readonly name: string } & (
+  | { readonly kind: "remove-service" }
+  | { readonly kind: "network"; readonly spec: NetworkSpec }
+  | {
+      readonly kind: "secret" | "config";
+      readonly spec: SecretSpec;
+      /** The names of the services that later steps write. */
+      readonly laterServices: ReadonlySet<string>;
+    }
+  | {
+      readonly kind: "service";
+      readonly spec: ServiceSpec;
+      /**
+       * A `file` names its secrets and configs without IDs. A `revision` is written as a rollback,
+       * and does not run an unchanged job again. An `update` is written literally, as by `docker service update`.
+       * `previous` restores the previous spec, as `docker service rollback` does.
+       */
+      readonly origin: "file" | "revision" | "update" | "previous";
+      /** The steps of other services that are written in the same group. */
+      readonly together?: readonly DeploymentStep[];
+    }
+);
+
+export interface StepContext {
+  /** The stack that the services belong to. It is null for a step that changes any one service. */
+  readonly stack: string | null;
+  /** The user whose rights limit the deployment, or null for an admin. */
+  readonly user: UserSpec | null;
+  readonly random: Random;
+  readonly now: InstantMs;
+  /** Throws if a spec uses a network that exists only on this node. */
+  readonly checkNetworks: (view: View, spec: ServiceSpec) => void;
+}
+
+export interface StepDecision {
+  readonly id: string;
+  readonly action: PlanAction;
+  /** It can contain writes even if `action` is `none`, such as new registry credentials. */
+  readonly group: ActionGroup;
+}
+
+/** Orders the steps as the Docker CLI does: removals, networks, secrets, configs and services. */
+export function listSteps(view: View, stack: StackDefinition): readonly DeploymentStep[] {
+  for (const kind of ["networks", "secrets", "configs", "services"] as const) {
+    const seen = new Map<string, unknown>();
+    for (const spec of stack[kind]) {
+      const object = `${kind.slice(0, -1)} ${spec.name}`;
+      if (getStack(spec.labels) !== stack.name) {
+        throw failure("invalid", `${object} must have the label ${stackLabel}=${stack.name}`);
+      }
+      if (!isDeepEqual(seen.get(spec.name.toLowerCase()) ?? spec, spec)) {
+        throw failure("invalid", `${object} is defined twice with different settings`);
+      }
+      seen.set(spec.name.toLowerCase(), spec);
+    }
+  }
+  if (stack.prune && stack.services.length === 0) {
+    throw failure(
+      "invalid",
+      `the file defines no services, so pruning would remove all of stack ${stack.name}; use \`shoal stack rm\` for that`,
+    );
+  }
+  const names = new Set(stack.services.map(({ name }) => name));
+  const pruned = stack.prune ? [...view.table("services").by("stack", stack.name)] : [];
+  return [
+    ...pruned
+      .filter(({ spec }) => !names.has(spec.name))
+      .map(({ spec }) => ({ kind: "remove-service", name: spec.name }) as const),
+    ...stack.networks.map((spec) => ({ kind: "network", name: spec.name, spec }) as const),
+    ...stack.secrets.map(
+      (spec) => ({ kind: "secret", name: spec.name, spec, laterServices: names }) as const,
+    ),
+    ...stack.configs.map(
+      (spec) => ({ kind: "config", name: spec.name, spec, laterServices: names }) as const,
+    ),
+    ...stack.services.map(
+      (spec) => ({ kind: "service", name: spec.name, spec, origin: "file" }) as const,
+    ),
+  ];
+}
+
+/** Returns the service of this name, unless it belongs to another stack. */
+export function findStackService(
+  view: View,
+  stack: string | null,
+  name: string,
+): Service | undefined {
+  const [service] = view.table("services").by("name", name.toLowerCase());
+  return stack === null || getStack(service?.spec.labels ?? {}) === stack ? service : undefined;
+}
+
+/** Returns the actions of a step. Throws the same errors as the Engine API's route for the object. */
+export function decideStep(view: View, step: DeploymentStep, context: StepContext): StepDecision {
+  switch (step.kind) {
+    case "remove-service": {
+      const service = findStackService(view, context.stack, step.name);
+      if (service === undefined) return { id: "", action: "none", group: [] };
+      return { id: service.id, action: "remove", group: removeService(view, service.id).group };
+    }
+    case "network":
+      return decideNetwork(view, step.spec, context);
+    case "secret":
+    case "config":
+      return decideFile(view, step, context);
+    case "service":
+      return decideServices(view, step, context);
+  }
+}
+
+function decideServices(
+  view: View,
+  step: Extract<DeploymentStep, { kind: "service" }>,
+  context: StepContext,
+): StepDecision {
+  const { together = [], ...alone } = step;
+  if (together.length === 0) return decideService(view, step, context);
+  const steps = [...together, alone];
+  const decideAmong = (one: DeploymentStep) => decideWithout(view, one, steps, context);
+  const own = decideAmong(alone);
+  const groups = [...together.map((one) => decideAmong(one).group), own.group];
+  return { ...own, group: joinGroups(view, groups) };
+}
+
+/** Decides a step as if the other services of `steps` did not exist. */
+export function decideWithout(
+  view: View,
+  step: DeploymentStep,
+  steps: readonly DeploymentStep[],
+  context: StepContext,
+): StepDecision {
+  const others = steps.flatMap(({ name }) => (name === step.name ? [] : name));
+  return decideStep(hideServices(view, others), step, context);
+}
+
+function decideNetwork(view: View, spec: NetworkSpec, context: StepContext): StepDecision {
+  const { stack, user, random } = context;
+  const [existing] = view.table("networks").by("name", spec.name.toLowerCase());
+  if (existing !== undefined && getStack(existing.spec.labels) === stack) {
+    return { id: existing.id, action: "none", group: [] };
+  }
+  if (user !== null) checkNetwork(user, view, null, spec);
+  return { ...createNetwork(view, spec, random), action: "create" };
+}
+
+function decideFile(
+  view: View,
+  { kind: noun, spec, laterServices }: Extract<DeploymentStep, { kind: "secret" | "config" }>,
+  { user, random, now }: StepContext,
+): StepDecision {
+  const table = `${noun}s` as const;
+  const [existing] = visibleRows(view, user).table(table).by("name", spec.name.toLowerCase());
+  if (user !== null) checkFile(user, view, noun, existing?.spec ?? null, spec);
+  if (existing === undefined) return { ...createFile(view, table, spec, random), action: "create" };
+  const { id, meta } = existing;
+  const { group: actions } = updateFile(view, table, id, meta.version, spec, random, now);
+  const [retired = existing] = actions.flatMap((action) =>
+    action.kind === "put" && action.table === table && action.row.id === id ? [action.row] : [],
+  );
+  const group = actions.map((action) => postponeRenewal(view, action, retired, laterServices));
+  const isUnchanged = listFileChanges(existing.spec, spec).length === 0;
+  return isUnchanged ? { id, action: "none", group: [] } : { id, action: "update", group };
+}
+
+/**
+ * Leaves a service with the old content under its new name until the service's own step. Otherwise
+ * its tasks would be replaced twice, and the first ones would run the old spec with the new content.
+ */
+function postponeRenewal(
+  view: View,
+  action: Action,
+  retired: Pick<Secret, "id" | "spec">,
+  laterServices: ReadonlySet<string>,
+): Action {
+  if (action.table !== "services" || action.kind !== "put") return action;
+  const service = view.table("services").get(action.row.id);
+  if (service === undefined || !laterServices.has(service.spec.name)) return action;
+  const { task } = service.spec;
+  const rename = (references: readonly FileReference[]) =>
+    references.map((one) => (one.id === retired.id ? { ...one, name: retired.spec.name } : one));
+  const { secrets, configs } = task.container;
+  const container = { ...task.container, secrets: rename(secrets), configs: rename(configs) };
+  const spec = { ...service.spec, task: { ...task, container } };
+  return updateRow("services", service, { spec, specVersion: specVersionOfThisWrite });
+}
+
+export function listFileChanges(before: SecretSpec, after: SecretSpec): ("Labels" | "Data")[] {
+  return [
+    ...(isDeepEqual(before.labels, after.labels) ? [] : (["Labels"] as const)),
+    ...(after.data === "" || after.data === before.data ? [] : (["Data"] as const)),
+  ];
+}
+
+function decideService(
+  view: View,
+  step: Extract<DeploymentStep, { kind: "service" }>,
+  { stack, user, random, now, checkNetworks }: StepContext,
+): StepDecision {
+  const { spec: requested, origin } = step;
+  const before = findStackService(view, stack, requested.name) ?? null;
+  if (origin === "previous" && before !== null) {
+    if (user !== null) checkService(user, view, before, requested);
+    const { group } = rollBackService(view, before.id, before.meta.version, now);
+    return { id: before.id, action: "update", group };
+  }
+  let spec = origin === "file" ? withFileIds(visibleRows(view, user), requested) : requested;
+  // A rollback keeps the tasks that run beside canaries, so it continues from their spec.
+  const stable =
+    origin === "revision" && before !== null && isOnTrial(before) ? before.canary : null;
+  const stored = origin === "update" ? undefined : (stable?.stableSpec ?? before?.spec);
+  if (stored !== undefined) spec = withStoredValues(spec, stored);
+  spec = keepDecidedCount(spec, before);
+  if (user !== null && origin === "revision") spec = hideForeignNetworks(view, user, spec);
+  if (user !== null) spec = prepareServiceSpec(user, view, before, spec);
+  checkNetworks(view, spec);
+  if (stored !== undefined) spec = keepEquivalentParts(withNetworkIds(view, spec), stored);
+  if (user !== null) checkService(user, view, before, spec);
+  if (before === null) return { ...createService(view, spec, random, now), action: "create" };
+
+  const { id, meta, updateStatus } = before;
+  const { group } = updateService(view, id, meta.version, spec, now, "spec", origin === "revision");
+  if (!isEquivalentSpec(withNetworkIds(view, spec), before.spec)) {
+    return { id, action: "update", group };
+  }
+  if (origin === "revision") {
+    // The rollback takes over an update to the same spec that is held or paused.
+    const isStopped = isUnaccepted(view, before) || before.isUpdatePaused === true;
+    const needsWrite = isStopped || updateStatus?.state === "rollback_paused";
+    return { id, action: needsWrite ? "update" : "none", group: needsWrite ? group : [] };
+  }
+  const { registryAuth } = spec.task.container;
+  const needsWrite =
+    origin === "update" ||
+    !isDeepEqual(spec.labels, before.spec.labels) ||
+    (registryAuth !== null && registryAuth !== before.spec.task.container.registryAuth) ||
+    // The write resumes a paused update, and clears the status of an earlier rollback.
+    !["updating", "completed"].includes(updateStatus?.state ?? "completed") ||
+    isUnscheduledJob(step);
+  return { id, action: "none", group: needsWrite ? group : [] };
+}
+
+export function isUnscheduledJob(step: DeploymentStep): boolean {
+  return step.kind === "service" && isJob(step.spec) && !(scheduleLabel in step.spec.labels);
+}
+
+export function visibleRows(view: View, user: UserSpec | null): View {
+  return user === null ? view : restrictView(view, user);
+}
+
+function withFileIds(view: View, spec: ServiceSpec): ServiceSpec {
+  const { task } = spec;
+  const resolve = (noun: "secret" | "config") =>
+    task.container[`${noun}s`].map((reference) => {
+      const [row] = view.table(`${noun}s`).by("name", reference.name.toLowerCase());
+      if (row === undefined) throw failure("not-found", `${noun} not found: ${reference.name}`);
+      return { ...reference, id: row.id };
+    });
+  const container = { ...task.container, secrets: resolve("secret"), configs: resolve("config") };
+  return { ...spec, task: { ...task, container } };
+}
+
+/** A revision names its networks, but a user may know only the ID of another stack's. */
+function hideForeignNetworks(view: View, user: UserSpec, spec: ServiceSpec): ServiceSpec {
+  const networks = spec.task.networks.map((attachment) => {
+    const [network] = view.table("networks").by("name", attachment.target.toLowerCase());
+    const isHidden = network !== undefined && !isVisible(user, view, "networks", network);
+    return isHidden ? { ...attachment, target: network.id } : attachment;
+  });
+  return { ...spec, task: { ...spec.task, networks } };
+}
+
+function withNetworkIds(view: View, spec: ServiceSpec): ServiceSpec {
+  const networks = spec.task.networks.map((attachment) =>
+    isClusterNetwork(attachment)
+      ? { ...attachment, target: lookUp(view, "networks", attachment.target).id }
+      : attachment,
+  );
+  return { ...spec, task: { ...spec.task, networks } };
+}
+
+/**
+ * Keeps the values that a stack file cannot contain: the counter of `service update --force`, and
+ * the platforms of an unchanged image.
+ */
+function withStoredValues(spec: ServiceSpec, { task: stored }: ServiceSpec): ServiceSpec {
+  const { task } = spec;
+  const isSameImage = task.container.image === stored.container.image;
+  const keepsPlatforms = isSameImage && task.placement?.platforms.length === 0;
+  const placement =
+    keepsPlatforms && task.placement !== null
+      ? { ...task.placement, platforms: stored.placement?.platforms ?? [] }
+      : task.placement;
+  return { ...spec, task: { ...task, placement, forceUpdate: stored.forceUpdate } };
+}

@@ -1,0 +1,241 @@
+/** Applies the steps of a deployment to a copy of the store. Nothing is written to the cluster. */
+
+import type { InstantMs } from "../../../lib/clock.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import { filterInSteps, mapInSteps, type Steps } from "../../../lib/steps.ts";
+import { findBlockingRemovedNetwork } from "../../../manager/allocator/plan-network.ts";
+import { dynamicPortMin } from "../../../manager/allocator/published-ports.ts";
+import { isLive } from "../../../manager/common/slots.ts";
+import { entryBytesMax } from "../../../manager/limits.ts";
+import { type Rehearsal, rehearse, type Write } from "../../../manager/rehearsal/rehearse.ts";
+import type { Service } from "../../../model/service.ts";
+import { removeRow } from "../../../store/actions.ts";
+import { tableNames } from "../../../store/definitions.ts";
+import { createStore } from "../../../store/store.ts";
+import type { ActionGroup, Store, StoreSnapshot, TableName, View } from "../../../store/types.ts";
+import { encodeBody } from "../../../wire/codec.ts";
+import { checkActions } from "../../access/control/check.ts";
+import { enforceQuotas } from "../../access/control/quotas.ts";
+import { redactText } from "../../access/control/redact.ts";
+import { withAccessRecords } from "../../access/control/service-records.ts";
+import { AccessDenied, type UserSpec } from "../../access/model/user.ts";
+import {
+  type DeploymentStep,
+  decideStep,
+  decideWithout,
+  findStackService,
+  type StepContext,
+  type StepDecision,
+} from "./deployment-steps.ts";
+
+/** The tables that no step and no scheduling decision reads. */
+const unusedTables: readonly TableName[] = [
+  "serviceRevisions",
+  "stackRevisions",
+  "hostedManifests",
+];
+
+export interface RehearsedStep extends StepDecision {
+  readonly step: DeploymentStep;
+}
+
+/** A private copy of the store. */
+export class ScratchStore {
+  readonly #store: Store;
+  readonly #now: InstantMs;
+
+  private constructor(store: Store, now: InstantMs) {
+    this.#store = store;
+    this.#now = now;
+  }
+
+  static *copy(view: View, now: InstantMs, includesTasks: boolean): Steps<ScratchStore> {
+    const tables: Record<string, unknown> = {};
+    for (const name of tableNames) {
+      if (unusedTables.includes(name) || (name === "tasks" && !includesTasks)) continue;
+      tables[name] = yield* mapInSteps(view.table(name).all(), (row) => row);
+    }
+    const store = createStore();
+    (yield* store.prepareLoad({ index: view.index, tables } as StoreSnapshot))();
+    return new ScratchStore(store, now);
+  }
+
+  view(): View {
+    return this.#store.view();
+  }
+
+  /** Applies the groups as one entry, and returns whether all of them succeeded. */
+  write(groups: readonly ActionGroup[]): boolean {
+    const body = { proposalId: "rehearsal", at: this.#now, groups };
+    return this.#store.apply(this.view().index + 1, body).results.every(({ ok }) => ok);
+  }
+}
+
+/**
+ * Applies the steps, and returns them in an order in which they succeed. Only the end state has to
+ * be valid: a service that fails is tried again after the others, which may release the port or the
+ * quota that it needs, and the services that still fail are written together.
+ */
+export function* rehearseSteps(
+  scratch: ScratchStore,
+  steps: readonly DeploymentStep[],
+  context: StepContext,
+): Steps<readonly RehearsedStep[]> {
+  const rehearsed: RehearsedStep[] = [];
+  let pending = withAutomaticPortsLast(steps);
+  for (let pass = 0; pass < 2; pass += 1) {
+    const failed: DeploymentStep[] = [];
+    for (const step of pending) {
+      try {
+        rehearsed.push(rehearseStep(scratch, step, context));
+      } catch (error) {
+        if (step.kind !== "service" || !(error instanceof ShoalError)) throw error;
+        failed.push(step);
+      }
+      yield;
+    }
+    pending = failed;
+  }
+  rehearsed.push(...(yield* rehearseTogether(scratch, pending, context)));
+  return rehearsed;
+}
+
+/** Keeps a service from being given a port number that a later service of the stack asks for. */
+function withAutomaticPortsLast(steps: readonly DeploymentStep[]): readonly DeploymentStep[] {
+  const hasPort = (step: DeploymentStep, test: (published: number) => boolean) =>
+    step.kind === "service" && step.spec.ports.some(({ published }) => test(published));
+  const isContested = (step: DeploymentStep) => hasPort(step, (port) => port >= dynamicPortMin);
+  if (!steps.some(isContested)) return steps;
+  const rank = (step: DeploymentStep) =>
+    hasPort(step, (port) => port === 0) ? (isContested(step) ? 1 : 2) : 0;
+  return steps.toSorted((a, b) => rank(a) - rank(b));
+}
+
+/** Writes the services in one group, which belongs to the last of the returned steps. */
+function* rehearseTogether(
+  scratch: ScratchStore,
+  steps: readonly DeploymentStep[],
+  context: StepContext,
+): Steps<readonly RehearsedStep[]> {
+  const last = steps.at(-1);
+  if (last?.kind !== "service") return [];
+  const decideEach = function* (hidden: readonly DeploymentStep[]) {
+    const decided: RehearsedStep[] = [];
+    for (const step of steps) {
+      try {
+        decided.push({ ...decideWithout(scratch.view(), step, hidden, context), step });
+      } catch (error) {
+        throw describeStepError(error, scratch.view(), step, context);
+      }
+      yield;
+    }
+    return decided;
+  };
+  const planned = yield* decideEach(steps);
+  const joint = rehearseStep(scratch, { ...last, together: steps.slice(0, -1) }, context);
+  // Each service was checked without the others, so they may still conflict with each other.
+  const written = yield* decideEach([]);
+  const others = written
+    .slice(0, -1)
+    .map((one, index) => ({ ...one, action: planned[index]?.action ?? one.action, group: [] }));
+  return [...others, joint];
+}
+
+/**
+ * Predicts what the controllers do once the steps are written. `steps` is the result of
+ * `rehearseSteps`. The canaries of the `changed` services are promoted as soon as they are held.
+ */
+export function* rehearseDeployment(
+  view: View,
+  steps: readonly RehearsedStep[],
+  changed: ReadonlySet<string>,
+  context: StepContext,
+): Steps<Rehearsal> {
+  const writes = steps
+    .filter(({ group }) => group.length > 0)
+    .map(
+      ({ step }): Write =>
+        (rows, now) =>
+          withAccessRecords(rows, decideStep(rows, step, { ...context, now }).group, context.user),
+    );
+  const { now, random } = context;
+  let updatedTasks = 0;
+  for (const name of changed) {
+    const tasks = view
+      .table("tasks")
+      .by("service", findStackService(view, null, name)?.id ?? "none");
+    updatedTasks += (yield* filterInSteps(tasks, isLive)).length;
+    yield;
+  }
+  const promotes = ({ spec }: Service) => changed.has(spec.name);
+  return yield* rehearse(view, writes, { now, random, promotes, updatedTasks });
+}
+
+function rehearseStep(
+  scratch: ScratchStore,
+  step: DeploymentStep,
+  context: StepContext,
+): RehearsedStep {
+  if (step.kind === "network") releaseSubnet(scratch, step);
+  const view = scratch.view();
+  try {
+    const decision = decideStep(view, step, context);
+    const { group } = decision;
+    if (group.length === 0) return { ...decision, step };
+    checkWrite(view, group, context.user, context.now, context.stack !== null);
+    if (!scratch.write([group])) throw failure("conflict", "it conflicts with an existing object");
+    return { ...decision, step };
+  } catch (error) {
+    throw describeStepError(error, scratch.view(), step, context);
+  }
+}
+
+/** Throws if committing the group would be refused, because of the user's rights, a quota or its size. */
+export function checkWrite(
+  view: View,
+  group: ActionGroup,
+  user: UserSpec | null,
+  now: InstantMs,
+  isDeployment = false,
+): void {
+  if (user !== null) checkActions(user, view, group);
+  enforceQuotas(view, group, isDeployment);
+  const bytes = encodeBody({ proposalId: "", at: now, groups: [group] }).byteLength;
+  if (bytes <= entryBytesMax) return;
+  throw failure(
+    "invalid",
+    `the change cannot be stored (raft message is too large): it has ${bytes} bytes, and the limit is ${entryBytesMax}`,
+  );
+}
+
+/** Removes the networks that only wait for their last tasks. The deployment waits for them. */
+function releaseSubnet(
+  scratch: ScratchStore,
+  { spec }: Extract<DeploymentStep, { kind: "network" }>,
+): void {
+  for (;;) {
+    const blocking = findBlockingRemovedNetwork(scratch.view(), spec);
+    if (blocking === null || !scratch.write([[removeRow("networks", blocking)]])) return;
+  }
+}
+
+/** Adds the step's object to an error as the Docker CLI does, and hides the names of other stacks. */
+export function describeStepError(
+  error: unknown,
+  view: View,
+  step: DeploymentStep,
+  { stack, user }: Pick<StepContext, "stack" | "user">,
+): unknown {
+  if (!(error instanceof ShoalError) || error instanceof AccessDenied) return error;
+  const reason = user === null ? error.message : redactText(error.message, user, view);
+  if (step.kind === "remove-service") {
+    return failure(error.code, `failed to remove service ${step.name}: ${reason}`);
+  }
+  const exists =
+    step.kind === "service"
+      ? findStackService(view, stack, step.name) !== undefined
+      : step.kind !== "network" &&
+        view.table(`${step.kind}s`).by("name", step.name.toLowerCase()).next().done !== true;
+  const verb = exists ? "update" : "create";
+  return failure(error.code, `failed to ${verb} ${step.kind} ${step.name}: ${reason}`);
+}

@@ -1,0 +1,179 @@
+/** Records a revision for each change of a service's spec, and restores specs from revisions. */
+
+import type { InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
+import { withCurrentFileNames } from "../../../manager/common/file-names.ts";
+import { featureLevels } from "../../../model/feature-level.ts";
+import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
+import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
+import { insertRow, removeRow } from "../../../store/actions.ts";
+import type { Action, ActionGroup, View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
+import {
+  type ArchivedSpec,
+  type RevisionOutcome,
+  type RevisionSource,
+  revisionSpecBytesMax,
+  revisionsMax,
+  type ServiceRevision,
+} from "../model/revision.ts";
+import { judgeCurrentSpec } from "./service-outcome.ts";
+
+/** The maximum total size of the revisions in one group, which must fit into one log entry. */
+const groupRevisionBytesMax = revisionSpecBytesMax * 2;
+
+/** Returns the revisions of a service, oldest first. */
+export function listServiceRevisions(view: View, serviceId: string): readonly ServiceRevision[] {
+  const rows = view.table("serviceRevisions").by("service", serviceId);
+  return [...rows].sort((a, b) => a.number - b.number);
+}
+
+/** Returns the actions that keep the history in step with the services that `group` writes. */
+export function recordRevisions(
+  view: View,
+  group: ActionGroup,
+  source: RevisionSource,
+  now: InstantMs,
+): ActionGroup {
+  if (!group.some(({ table }) => table === "services")) return [];
+  if (!managersHaveLevel(view, featureLevels.delivery)) return [];
+  let bytesLeft = groupRevisionBytesMax;
+  return group.flatMap((action) => {
+    if (action.table !== "services" || action.kind === "check") return [];
+    if (action.kind === "remove") {
+      return listServiceRevisions(view, action.id).map((row) => removeRow("serviceRevisions", row));
+    }
+    const { id, spec, specVersion } = action.row;
+    if (specVersion !== specVersionOfThisWrite) return [];
+    const before = view.table("services").get(id);
+    // The size is checked first, because comparing a very large spec would block the event loop.
+    const bytes = Math.max(measureJson(spec), measureJson(before?.spec ?? null));
+    if (bytes > revisionSpecBytesMax || bytes > bytesLeft) return [];
+    if (before !== undefined && isEquivalentSpec(withScale(spec, before.spec), before.spec)) {
+      return [];
+    }
+    bytesLeft -= bytes;
+    return appendRevision(view, action.row, source, now);
+  });
+}
+
+/** Returns the actions that remove the history of a stack whose last service `group` removes. */
+export function removeEmptyStackHistory(view: View, group: ActionGroup): ActionGroup {
+  return group.flatMap((action) => {
+    if (action.table !== "services" || action.kind !== "remove") return [];
+    const stack = getStack(view.table("services").get(action.id)?.spec.labels ?? {});
+    if (stack === undefined) return [];
+    const services = view.table("services").by("stack", stack);
+    for (const { id } of services) if (id !== action.id) return [];
+    const revisions = [...view.table("stackRevisions").by("stack", stack)];
+    return revisions.map((row) => removeRow("stackRevisions", row));
+  });
+}
+
+function appendRevision(
+  view: View,
+  { id: serviceId, spec, updateStatus }: Omit<Service, "meta">,
+  source: RevisionSource,
+  now: InstantMs,
+): readonly Action[] {
+  const before = view.table("services").get(serviceId);
+  const revisions = listServiceRevisions(view, serviceId);
+  const latest = revisions.at(-1);
+  const insert = (
+    number: number,
+    row: Omit<ServiceRevision, "id" | "meta" | "serviceId" | "number">,
+  ) => insertRow("serviceRevisions", { ...row, id: `${serviceId}/${number}`, serviceId, number });
+  const actions: Action[] = [];
+  let previous = latest?.spec;
+  if (before !== undefined && previous === undefined) {
+    // The service is older than its history. Its current spec becomes the first revision.
+    previous = archiveSpec(view, before.spec);
+    const unknownSource = { user: "", message: "", rollbackTo: null };
+    actions.push(insert(1, { ...unknownSource, spec: previous, previousOutcome: null }));
+  }
+  const isRollback = updateStatus?.state === "rollback_started";
+  const outcome =
+    before &&
+    previous &&
+    (isRollback ? "rolled back" : computeOutcome(view, before, previous, now));
+  return [
+    ...actions,
+    insert((latest?.number ?? actions.length) + 1, {
+      ...source,
+      spec: archiveSpec(view, spec),
+      previousOutcome: outcome === "updating" ? "superseded" : (outcome ?? null),
+    }),
+    ...revisions.slice(0, 1 - revisionsMax).map((row) => removeRow("serviceRevisions", row)),
+  ];
+}
+
+/** Returns the outcome of the service's latest revision, whose spec is `archived`. */
+export function computeOutcome(
+  view: View,
+  service: Service,
+  archived: ArchivedSpec,
+  now: InstantMs,
+): RevisionOutcome {
+  // The orchestrator's automatic rollback changes the spec without a revision.
+  if (!matchesRevision(view, service, archived)) return "rolled back";
+  return judgeCurrentSpec(view, service, now);
+}
+
+/** Returns whether the service has the archived spec, apart from its scale. */
+export function matchesRevision(view: View, { spec }: Service, archived: ArchivedSpec): boolean {
+  return isEquivalentSpec(withScale(archived, spec), archiveSpec(view, spec));
+}
+
+export function archiveSpec(view: View, spec: ServiceSpec): ArchivedSpec {
+  const { task } = spec;
+  const networks = task.networks.map((attachment) => ({
+    ...attachment,
+    target: view.table("networks").get(attachment.target)?.spec.name ?? attachment.target,
+  }));
+  return {
+    ...spec,
+    task: { ...task, networks, container: { ...task.container, registryAuth: null } },
+  };
+}
+
+/**
+ * Returns the spec to write for a revision. Throws if one of its secrets or configs was removed,
+ * because a new one with the same name may have different content.
+ */
+export function restoreSpec(
+  view: View,
+  archived: ArchivedSpec,
+  revision: number | null,
+): ServiceSpec {
+  for (const noun of ["secret", "config"] as const) {
+    for (const { id, name } of archived.task.container[`${noun}s`]) {
+      if (view.table(`${noun}s`).get(id) !== undefined) continue;
+      throw failure(
+        "failed-precondition",
+        `cannot roll back${revision === null ? "" : ` to revision ${revision}`}: service ${archived.name} used ${noun} ${name}, which was removed; create the ${noun} and deploy the earlier settings again`,
+      );
+    }
+  }
+  return withCurrentFileNames(view, archived);
+}
+
+/** Returns the revision with this number. `owner` names the service or the stack in the error. */
+export function requireRevision<R extends { readonly number: number }>(
+  revisions: readonly R[],
+  number: number,
+  owner: string,
+): R {
+  const found = revisions.find((revision) => revision.number === number);
+  if (found !== undefined) return found;
+  const kept = revisions.map((revision) => revision.number).join(", ");
+  throw failure(
+    "not-found",
+    `${owner} has no revision ${number}; ${kept === "" ? "it has no history" : `its revisions are ${kept}`}`,
+  );
+}
+
+/** Returns the size of a value as JSON, in bytes. */
+export function measureJson(value: unknown): number {
+  return new TextEncoder().encode(JSON.stringify(value)).length;
+}

@@ -1,0 +1,103 @@
+/** Judges the revisions of a stack from the outcomes of their services. */
+import type { InstantMs } from "../../../lib/clock.ts";
+import { differsOnlyInScale } from "../../../manager/control/rollback-target.ts";
+import { findCheckJob } from "../../../model/canary.ts";
+import { isJob } from "../../../model/service.ts";
+import type { View } from "../../../store/types.ts";
+import type {
+  ArchivedSpec,
+  RevisionOutcome,
+  ServiceOutcomes,
+  ServiceRevision,
+  StackRevision,
+} from "../model/revision.ts";
+import { findStackService } from "./deployment-steps.ts";
+import { computeOutcome, listServiceRevisions } from "./service-revisions.ts";
+
+export interface StackOutcome {
+  readonly outcome: RevisionOutcome;
+  /** The services that the deployment changed, and all others that are not `deployed`. */
+  readonly services: ServiceOutcomes;
+}
+
+/** The outcomes of services that determine the outcome of their stack, most important first. */
+const notableOutcomes = ["failed", "paused", "updating", "superseded"] as const;
+
+/** Returns the outcome of each revision. `revisions` are those of one stack, oldest first. */
+export function listStackOutcomes(
+  view: View,
+  revisions: readonly StackRevision[],
+  now: InstantMs,
+): readonly StackOutcome[] {
+  return revisions.map((revision, index) => {
+    const next = revisions[index + 1];
+    if (next === undefined) return judgeLatestRevision(view, revision, revisions[index - 1], now);
+    const isLeft =
+      next.rollbackTo === null ? next.isAbort === true : next.rollbackTo !== revision.number;
+    if (isLeft && next.state === "written" && revision.state === "written") {
+      return { outcome: "rolled back", services: [] };
+    }
+    return { outcome: next.previousOutcome ?? "superseded", services: next.previousServices ?? [] };
+  });
+}
+
+function judgeLatestRevision(
+  view: View,
+  revision: StackRevision,
+  previous: StackRevision | undefined,
+  now: InstantMs,
+): StackOutcome {
+  if (revision.state !== "written") return { outcome: revision.state, services: [] };
+  const specs = revision.services ?? [];
+  const jobs = new Map(specs.filter(isJob).map(({ name }) => [name.toLowerCase(), name]));
+  const checkJobs = new Set(
+    specs.map(({ labels }) => findCheckJob(labels, (name) => jobs.get(name))),
+  );
+  const judged = specs.map((archived) => judgeService(view, revision, archived, now));
+  // A service that was already failing does not count against a deployment of other services.
+  const repeatsFailure =
+    revision.previousOutcome === "failed" && judged.every(({ isChanged }) => !isChanged);
+  const services = judged.flatMap(({ name, outcome, isChanged }) => {
+    // A check job also runs without canaries, and is expected to fail then.
+    const isExcused = checkJobs.has(name) || !(isChanged || repeatsFailure);
+    if (outcome === "failed" && isExcused) return [];
+    return isChanged || outcome !== "deployed" ? [{ name, outcome }] : [];
+  });
+  const outcomes = new Set(services.map(({ outcome }) => outcome));
+  if (outcomes.has("rolled back")) {
+    const isWhole = outcomes.size === 1 && !hasPruned(revision, previous);
+    return { outcome: isWhole ? "rolled back" : "partly rolled back", services };
+  }
+  return { outcome: notableOutcomes.find((one) => outcomes.has(one)) ?? "deployed", services };
+}
+
+function judgeService(view: View, revision: StackRevision, archived: ArchivedSpec, now: InstantMs) {
+  const { name } = archived;
+  const service = findStackService(view, revision.stack, name);
+  if (service === undefined) return { name, outcome: "deployed", isChanged: false } as const;
+  const history = listServiceRevisions(view, service.id);
+  const isLater = ({ meta }: ServiceRevision) => meta.version > revision.meta.version;
+  const [own, next] = [history.findLast((row) => !isLater(row)), history.find(isLater)];
+  const isChanged = own !== undefined && own.meta.version > (revision.meta.createdVersion ?? 0);
+  if (next === undefined) {
+    return { name, outcome: computeOutcome(view, service, archived, now), isChanged };
+  }
+  // A later change has stored the outcome. It concerns another spec if the managers had restored one.
+  const isSameSpec = own !== undefined && differsOnlyInScale(own.spec, archived);
+  return { name, outcome: (isSameSpec && next.previousOutcome) || "deployed", isChanged };
+}
+
+function hasPruned({ services, otherServices }: StackRevision, previous?: StackRevision): boolean {
+  const kept = new Set([...(services ?? []).map(({ name }) => name), ...otherServices]);
+  return (previous?.services ?? []).some(({ name }) => !kept.has(name));
+}
+
+/** Names the services by their outcome, or returns an empty text if the outcome says everything. */
+export function describeServices({ outcome, services }: StackOutcome): string {
+  if (outcome === "deployed") return "";
+  const names = new Map<RevisionOutcome, string[]>();
+  for (const service of services) {
+    names.set(service.outcome, [...(names.get(service.outcome) ?? []), service.name]);
+  }
+  return [...names].map(([one, list]) => `${one}: ${list.join(", ")}`).join("; ");
+}

@@ -1,0 +1,40 @@
+/** Promotes the canaries of all services of a stack in one write. */
+import type { InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { isUnaccepted } from "../../../manager/control/rollback-target.ts";
+import { controlRollout } from "../../../manager/control/rollouts.ts";
+import type { Service } from "../../../model/service.ts";
+import type { ActionGroup, View } from "../../../store/types.ts";
+import { describeServices, listStackOutcomes } from "./stack-outcome.ts";
+import { listStackRevisions } from "./stack-revisions.ts";
+
+/** Throws unless all canaries can be promoted, so that the stack is not left between two versions. */
+export function promoteStack(
+  view: View,
+  stack: string,
+  now: InstantMs,
+): { readonly group: ActionGroup; readonly services: readonly Service[] } {
+  const refuse = (reason: string) =>
+    failure("failed-precondition", `cannot promote the deployment of stack ${stack}: ${reason}`);
+  const services = [...view.table("services").by("stack", stack)]
+    .filter((service) => service.updateStatus?.state !== "paused" && isUnaccepted(view, service))
+    .sort((a, b) => (a.spec.name < b.spec.name ? -1 : 1));
+  if (services.length === 0) throw refuse("none of its services has canaries that are held");
+  const revisions = listStackRevisions(view, stack);
+  const latest = listStackOutcomes(view, revisions, now).at(-1);
+  // Canaries that a later update of a single service started do not belong to the revision.
+  const isPending = latest?.services.some(({ outcome }) => outcome === "updating") === true;
+  if (isPending && latest.outcome !== "updating") {
+    const names = services.map(({ spec }) => spec.name).join(" ");
+    throw refuse(
+      `a part of it has not succeeded (${describeServices(latest)}); run "shoal stack abort ${stack}", or "shoal service promote ${names}" to continue anyway`,
+    );
+  }
+  const group = services.flatMap((service) => {
+    if (service.canary == null) {
+      throw refuse(`the canaries of service ${service.spec.name} are not all running yet`);
+    }
+    return controlRollout(view, service.id, "promote", now).group;
+  });
+  return { group, services };
+}

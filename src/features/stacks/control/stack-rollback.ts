@@ -1,0 +1,302 @@
+/** Selects what the rollback of a stack, or the abort of its deployment, restores. */
+import type { InstantMs } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { differsOnlyInScale, isOnTrial } from "../../../manager/control/rollback-target.ts";
+import type { Service } from "../../../model/service.ts";
+import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
+import type { View } from "../../../store/types.ts";
+import type { ArchivedSpec, ServiceRevision, StackRevision } from "../model/revision.ts";
+import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
+import {
+  archiveSpec,
+  computeOutcome,
+  listServiceRevisions,
+  requireRevision,
+  restoreSpec,
+} from "./service-revisions.ts";
+import { listStackOutcomes } from "./stack-outcome.ts";
+import { listStackRevisions } from "./stack-revisions.ts";
+
+export interface StackRollback {
+  /** It is null if an abort returns to services that no revision of the stack has recorded. */
+  readonly target: StackRevision | null;
+  readonly steps: readonly DeploymentStep[];
+  readonly warnings: readonly string[];
+}
+
+interface History {
+  readonly revisions: readonly StackRevision[];
+  readonly getOutcome: (revision: StackRevision) => string;
+  /** The restorable revisions that succeeded and that no rollback has left, newest first. */
+  readonly succeeded: readonly StackRevision[];
+}
+
+const recordingNotice =
+  "only `shoal stack deploy` and the dashboard record the revisions of a stack";
+
+/** Without `number`, it selects the last revision that succeeded. It removes only services that a later revision added. */
+export function planStackRollback(
+  view: View,
+  stack: string,
+  number: number | null,
+  now: InstantMs,
+): StackRollback {
+  const history = readHistory(view, stack, now);
+  const { revisions, getOutcome } = history;
+  const target =
+    number === null
+      ? findLastSuccess(view, stack, history)
+      : requireRevision(revisions, number, `stack ${stack}`);
+  if (target.services === null) {
+    const reason = target.state === "written" ? "it was too large to store" : "it did not finish";
+    throw failure(
+      "failed-precondition",
+      `cannot roll back stack ${stack} to revision ${target.number}: ${reason}; choose another revision`,
+    );
+  }
+  const kept = new Set([...target.services.map(({ name }) => name), ...target.otherServices]);
+  const later = revisions.filter((revision) => revision.number > target.number);
+  const added = listDeployedServices(view, stack, later).filter(({ spec }) => !kept.has(spec.name));
+  const outcome = getOutcome(target);
+  return {
+    target,
+    steps: [
+      ...added.map(toRemoval),
+      ...target.services.map((spec) => toRestoration(view, spec, target.number)),
+    ],
+    warnings:
+      outcome === "deployed" ? [] : [`the outcome of revision ${target.number} is "${outcome}"`],
+  };
+}
+
+/**
+ * Undoes the deployments since the last one that succeeded. Unlike a rollback, it keeps the changes
+ * that users made to single services before or between these deployments.
+ */
+export function planStackAbort(view: View, stack: string, now: InstantMs): StackRollback {
+  const { revisions, succeeded, getOutcome } = readHistory(view, stack, now);
+  const refuse = (reason: string) =>
+    failure("failed-precondition", `cannot abort the deployment of stack ${stack}: ${reason}`);
+  const latest = revisions.at(-1);
+  if (latest === undefined || getOutcome(latest) === "deployed") {
+    throw refuse(describeNoDeployment(view, stack, latest, succeeded.length > 1));
+  }
+  if (latest.rollbackTo !== null || latest.isAbort === true) {
+    throw refuse(`revision ${latest.number} is itself a rollback, and is ${getOutcome(latest)}`);
+  }
+  const target = succeeded[0] ?? null;
+  const steps = undoRevisions(view, stack, revisions, target, now);
+  if (steps !== null) return { target, steps, warnings: [] };
+  // No revision has succeeded, and the first one created the stack. Parts of it may still run.
+  const earlier = revisions.slice(0, -1);
+  const ended = earlier.findLast((revision) => getOutcome(revision) !== "superseded") ?? earlier[0];
+  const partialSteps = ended && undoRevisions(view, stack, revisions, ended, now);
+  if (partialSteps) return { target: null, steps: partialSteps, warnings: [] };
+  const canarySteps = [...view.table("services").by("stack", stack)].flatMap((service) => {
+    const stable = findStableSpec(view, service);
+    return stable === null ? [] : toRestoration(view, withScale(stable, service.spec), null);
+  });
+  if (canarySteps.length > 0) return { target: latest, steps: canarySteps, warnings: [] };
+  throw refuse(
+    `the stack did not run before it; deploy a corrected file, or run "shoal stack rm ${stack}"`,
+  );
+}
+
+/** Returns the steps that undo the revisions after `kept`, or null if no service would remain. */
+function undoRevisions(
+  view: View,
+  stack: string,
+  revisions: readonly StackRevision[],
+  kept: StackRevision | null,
+  now: InstantMs,
+): readonly DeploymentStep[] | null {
+  const undone = revisions.filter(({ number }) => number > (kept?.number ?? 0));
+  const since = undone[0] === undefined ? 0 : getStartVersion(undone[0]);
+  const specs = new Map((kept?.services ?? []).map((spec) => [spec.name, spec]));
+  const added: Service[] = [];
+  for (const service of listDeployedServices(view, stack, undone)) {
+    const { name } = service.spec;
+    const afterEdit = isCreatedAfter(service, since)
+      ? null
+      : findRevisionAfterEdit(view, service, undone, now);
+    const earlier = findSpecBefore(
+      view,
+      service,
+      afterEdit ? getStartVersion(afterEdit) : since,
+      now,
+    );
+    const recorded = specs.get(name);
+    if (earlier !== null) specs.set(name, withScale(earlier, recorded ?? service.spec));
+    else if (recorded === undefined && isCreatedAfter(service, since)) added.push(service);
+  }
+  if (specs.size === 0) return null;
+  // The services that the deployments did not define keep their current settings.
+  const defined = new Set(undone.flatMap(({ services }) => services ?? []).map(({ name }) => name));
+  const isUndone = ({ name }: ArchivedSpec) =>
+    defined.has(name) ||
+    undone.some(({ services }) => services === null) ||
+    findStackService(view, stack, name) === undefined;
+  const restored = [...specs.values()].filter(isUndone);
+  return [
+    ...added.map(toRemoval),
+    ...restored.map((one) => toRestoration(view, one, kept?.number ?? null)),
+  ];
+}
+
+/** Returns the revision that follows the last successful edit of a service between `revisions`, or null. */
+function findRevisionAfterEdit(
+  view: View,
+  service: Service,
+  revisions: readonly StackRevision[],
+  now: InstantMs,
+): StackRevision | null {
+  const history = listServiceRevisions(view, service.id);
+  const edits = history.filter(({ spec }, index) => {
+    const previous = history[index - 1];
+    const outcome = history[index + 1]?.previousOutcome ?? computeOutcome(view, service, spec, now);
+    return previous !== undefined && isEdit(previous.spec, spec) && outcome === "deployed";
+  });
+  const followsEdit = (revision: StackRevision, index: number) => {
+    const previous = revisions[index - 1];
+    // An incomplete revision has not recorded where its own writes end.
+    if (previous === undefined || previous.state === "incomplete") return false;
+    return edits.some(
+      ({ meta }) =>
+        meta.version > previous.meta.version && meta.version < getStartVersion(revision),
+    );
+  };
+  return revisions.findLast(followsEdit) ?? null;
+}
+
+function getStartVersion({ meta }: StackRevision): number {
+  return meta.createdVersion ?? meta.version;
+}
+
+/** Returns the spec of the tasks that run beside a service's canaries, or null if it has no canaries. */
+function findStableSpec(view: View, service: Service): ArchivedSpec | null {
+  const { canary } = service;
+  return canary && isOnTrial(service) ? archiveSpec(view, canary.stableSpec) : null;
+}
+
+function readHistory(view: View, stack: string, now: InstantMs): History {
+  const revisions = listStackRevisions(view, stack);
+  const outcomes = listStackOutcomes(view, revisions, now);
+  const getOutcome = (revision: StackRevision) =>
+    outcomes[revisions.indexOf(revision)]?.outcome ?? "incomplete";
+  const succeeded: StackRevision[] = [];
+  let numberMax = Number.POSITIVE_INFINITY;
+  for (const revision of revisions.toReversed()) {
+    if (revision.number > numberMax) continue;
+    // A rollback rejects all revisions since the one that it restores.
+    numberMax = revision.rollbackTo ?? (revision.isAbort === true ? 0 : revision.number);
+    if (revision.services !== null && getOutcome(revision) === "deployed") succeeded.push(revision);
+  }
+  return { revisions, getOutcome, succeeded };
+}
+
+function findLastSuccess(view: View, stack: string, history: History): StackRevision {
+  const { revisions, succeeded, getOutcome } = history;
+  const latest = revisions.at(-1);
+  // A stack that runs its latest revision leaves that revision, and the earlier ones that equal it.
+  const isLeft = latest !== undefined && latest === succeeded[0] && !wasEdited(view, latest);
+  const target = succeeded.find((revision) => !isLeft || !hasSameServices(revision, latest));
+  if (target !== undefined) return target;
+  const others = revisions.filter((revision) => revision !== latest && revision.services !== null);
+  const explainSkip = (revision: StackRevision) => {
+    if (succeeded.includes(revision)) return "deployed, but the same as the current revision";
+    const outcome = getOutcome(revision);
+    return outcome === "deployed" ? "deployed, but undone by a later rollback" : outcome;
+  };
+  const listed = others.map((revision) => `${revision.number} (${explainSkip(revision)})`);
+  throw failure(
+    "failed-precondition",
+    others.length === 0
+      ? `stack ${stack} has no earlier revision to roll back to; ${recordingNotice}`
+      : `stack ${stack} has no earlier revision that a rollback selects by default; it skips ${listed.join(", ")}; to restore one of these revisions, name it with --to`,
+  );
+}
+
+/** Returns whether a service has changed since the revision, other than by scaling or a forced restart. */
+export function wasEdited(view: View, { stack, services }: StackRevision): boolean {
+  return (services ?? []).some((archived) => {
+    const service = findStackService(view, stack, archived.name);
+    return service === undefined || isEdit(archived, archiveSpec(view, service.spec));
+  });
+}
+
+function isEdit(before: ArchivedSpec, { task, ...rest }: ArchivedSpec): boolean {
+  const { forceUpdate } = before.task;
+  return !differsOnlyInScale({ ...rest, task: { ...task, forceUpdate } }, before);
+}
+
+function hasSameServices({ services: a }: StackRevision, { services: b }: StackRevision): boolean {
+  if (a === null || b === null || a.length !== b.length) return false;
+  return a.every((spec, index) => isEquivalentSpec(spec, b[index] ?? spec));
+}
+
+/** Returns the existing services that the revisions defined. A revision that failed has no list of them. */
+function listDeployedServices(
+  view: View,
+  stack: string,
+  revisions: readonly StackRevision[],
+): readonly Service[] {
+  const names = new Set(
+    revisions.flatMap(({ services }) => services ?? []).map(({ name }) => name),
+  );
+  const isCreatedBy = ({ meta }: StackRevision, service: Service) =>
+    isCreatedAfter(service, meta.createdVersion ?? meta.version) &&
+    !isCreatedAfter(service, meta.version);
+  return [...view.table("services").by("stack", stack)].filter(
+    (service) =>
+      names.has(service.spec.name) || revisions.some((revision) => isCreatedBy(revision, service)),
+  );
+}
+
+function isCreatedAfter({ meta }: Service, version: number): boolean {
+  return (meta.createdVersion ?? 0) > version;
+}
+
+/** Returns the last spec that was rolled out before a version of the store, or null if the history has none. */
+function findSpecBefore(
+  view: View,
+  service: Service,
+  version: number,
+  now: InstantMs,
+): ArchivedSpec | null {
+  if (isCreatedAfter(service, version)) return null;
+  const history = listServiceRevisions(view, service.id);
+  // A service that is older than its history gets its first revision together with the second one.
+  const isEarlier = ({ meta, number }: ServiceRevision) => meta.version < version || number === 1;
+  const found = history.findLast((revision, index) => {
+    const outcome =
+      history[index + 1]?.previousOutcome ?? computeOutcome(view, service, revision.spec, now);
+    return isEarlier(revision) && (outcome === "deployed" || outcome === "failed");
+  });
+  return found?.spec ?? findStableSpec(view, service);
+}
+
+function describeNoDeployment(
+  view: View,
+  stack: string,
+  latest: StackRevision | undefined,
+  canRollBack: boolean,
+): string {
+  const held = [...view.table("services").by("stack", stack)]
+    .filter(({ canary }) => ["starting", "holding", "switched"].includes(canary?.phase ?? ""))
+    .map(({ spec }) => spec.name);
+  if (held.length > 0) {
+    return `${recordingNotice}, and the current update has none; run "shoal service abort ${held.join(" ")}"`;
+  }
+  if (latest === undefined) return `it has no history; ${recordingNotice}`;
+  const advice = canRollBack ? `; to undo it, run "shoal stack rollback ${stack}"` : "";
+  return `revision ${latest.number} is completely deployed${advice}`;
+}
+
+function toRemoval({ spec: { name } }: Service): DeploymentStep {
+  return { kind: "remove-service", name };
+}
+
+function toRestoration(view: View, archived: ArchivedSpec, number: number | null): DeploymentStep {
+  const spec = restoreSpec(view, archived, number);
+  return { kind: "service", name: spec.name, spec, origin: "revision" };
+}

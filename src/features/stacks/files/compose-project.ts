@@ -1,0 +1,368 @@
+/**
+ * Loads files by the rules of Docker Compose, with `name`, `profiles`, `extends` and `include`. The
+ * Docker CLI rejects these keys, so no file that it accepts changes its meaning.
+ */
+import { failure } from "../../../lib/errors.ts";
+import { getMergeTags } from "../../../lib/yaml-scalars.ts";
+import { mergeDefinitions, withoutTaggedKeys } from "./compose-merge.ts";
+import { parseDotenv, substituteCompose } from "./compose-variables.ts";
+import { orderServices } from "./dependencies.ts";
+import { type StackFile, sections } from "./stack.ts";
+import {
+  checkDefinition,
+  type LoadContext,
+  type LoadedStack,
+  normalizeService,
+  refuseForbiddenKeys,
+} from "./stack-file.ts";
+import { type Environment, getVariable } from "./substitute.ts";
+import { validateComposeDocument } from "./validate.ts";
+import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
+
+/** The maximum length of a chain of `extends` or `include`. */
+const referenceDepthMax = 32;
+/** The maximum number of files that `include` loads. */
+const includedFilesMax = 1_000;
+
+export interface ComposeFile {
+  /** The absolute path. */
+  readonly path: string;
+  readonly document: unknown;
+}
+
+/** Access to the files that a project refers to. All paths are absolute. */
+export interface ComposeFileSystem {
+  resolve(directory: string, path: string): string;
+  readYaml(path: string): unknown;
+  readText(path: string): string;
+  exists(path: string): boolean;
+  /** Runs `work`, and adds the location in this file to its error. */
+  withLocation<T>(path: string, work: () => T): T;
+}
+
+export interface ProjectOptions {
+  /** The stack's name from the command line, which takes precedence over `name`. */
+  readonly name: string | null;
+  readonly environment: Environment;
+  readonly profiles: readonly string[];
+  readonly files: ComposeFileSystem;
+}
+
+/** The directory and the variables that apply to a group of files. */
+interface Scope {
+  readonly directory: string;
+  readonly environment: Environment;
+  /** The files and services that led here, to detect cycles. */
+  readonly chain: readonly string[];
+}
+
+/** Returns whether a document uses a key or a tag that only Docker Compose defines. */
+export function usesComposeFeatures(document: unknown): boolean {
+  if (!isDict(document)) return false;
+  const services = isDict(document["services"])
+    ? Object.values(document["services"]).filter(isDict)
+    : [];
+  const hasTags = (value: unknown): boolean =>
+    isDict(value) && (getMergeTags(value).size > 0 || Object.values(value).some(hasTags));
+  return (
+    ["name", "include"].some((key) => Object.hasOwn(document, key)) ||
+    services.some((service) =>
+      ["profiles", "extends"].some((key) => Object.hasOwn(service, key)),
+    ) ||
+    hasTags(document)
+  );
+}
+
+/** Loads a project; later files override earlier ones. Throws `invalid`. */
+export function readProject(
+  files: readonly ComposeFile[],
+  options: ProjectOptions,
+): LoadedStack & { readonly name: string | null } {
+  return new ProjectLoader(options).load(files);
+}
+
+class ProjectLoader {
+  readonly #options: ProjectOptions;
+  readonly #ignored = new Set<string>();
+  readonly #warnings = new Set<string>();
+  readonly #warn = (message: string): void => void this.#warnings.add(message);
+  #includedCount = 0;
+
+  constructor(options: ProjectOptions) {
+    this.#options = options;
+  }
+
+  load(files: readonly ComposeFile[]): LoadedStack & { readonly name: string | null } {
+    const { environment: variables, files: fileSystem } = this.#options;
+    const name = this.#options.name ?? this.#findName(files);
+    const environment = variables && {
+      ...variables,
+      ...(name !== null && { COMPOSE_PROJECT_NAME: name }),
+    };
+    const directory = fileSystem.resolve(files[0]?.path ?? "/", "..");
+    const project = this.#loadFiles(files, { directory, environment, chain: [] });
+    const all = new YamlNode(project.services, "services").entries();
+    const enabled = all.filter(([, service]) => this.#isEnabled(service));
+    const services = enabled.map(([key, service]) => [key, this.#applyEnvFiles(service)]);
+    // A secret that only disabled services use is not created, so its file need not exist.
+    const withoutDisabled = (section: "secrets" | "configs") => {
+      const [used, needed] = [listSources(all, section), listSources(enabled, section)];
+      return Object.fromEntries(
+        Object.entries(project[section]).filter(([key]) => needed.has(key) || !used.has(key)),
+      );
+    };
+    const file = {
+      ...project,
+      services: orderServices(Object.fromEntries(services), this.#warn),
+      secrets: withoutDisabled("secrets"),
+      configs: withoutDisabled("configs"),
+    };
+    return { name, file, ignored: [...this.#ignored].sort(), warnings: [...this.#warnings] };
+  }
+
+  #findName(files: readonly ComposeFile[]): string | null {
+    const names = files.map(({ document }) => new YamlNode(document, "").child("name").value);
+    const name = names.findLast((value) => typeof value === "string");
+    return name ? substituteCompose(name, this.#options.environment, "name", this.#warn) : null;
+  }
+
+  #isEnabled(service: YamlNode): boolean {
+    const { profiles, environment } = this.#options;
+    const fromEnvironment = (getVariable(environment, "COMPOSE_PROFILES") ?? "").split(",");
+    const active =
+      profiles.length > 0 ? profiles : fromEnvironment.map((profile) => profile.trim());
+    const required = service.child("profiles").stringList();
+    return (
+      required.length === 0 ||
+      active.includes("*") ||
+      required.some((profile) => active.includes(profile))
+    );
+  }
+
+  #loadFiles(files: readonly ComposeFile[], scope: Scope): StackFile {
+    let merged = Object.fromEntries(sections.map((section) => [section, {}])) as StackFile;
+    for (const { path, document } of files) {
+      const own = this.#options.files.withLocation(path, () =>
+        this.#loadFile({ path, document }, { ...scope, chain: [...scope.chain, path] }),
+      );
+      const base = new YamlNode(withoutTaggedKeys(merged, document), "");
+      const mergeSection = (section: (typeof sections)[number]) => {
+        const definitions = new Map(Object.entries(base.child(section).value ?? {}));
+        for (const [key, definition] of Object.entries(own[section])) {
+          definitions.set(key, mergeDefinitions(definitions.get(key), definition, null));
+        }
+        return [section, Object.fromEntries(definitions)];
+      };
+      merged = Object.fromEntries(sections.map(mergeSection)) as StackFile;
+    }
+    return merged;
+  }
+
+  #loadFile(file: ComposeFile, scope: Scope): StackFile {
+    const { document } = file;
+    if (!isDict(document)) throw failure("invalid", "top-level object must be a mapping");
+    refuseForbiddenKeys(document["services"]);
+    const validated = validateComposeDocument(document, this.#createContext(scope));
+    const included = new YamlNode(validated["include"], "include")
+      .list()
+      .map((entry) => this.#include(entry, scope));
+    const loadSection = (section: (typeof sections)[number]) => {
+      const definitions = new Map<string, unknown>();
+      for (const [key, definition] of included.flatMap((project) =>
+        Object.entries(project[section]),
+      )) {
+        if (definitions.has(key) && serialize(definitions.get(key)) !== serialize(definition)) {
+          throw failure(
+            "invalid",
+            `include: ${section}.${key} conflicts with an imported resource of the same name`,
+          );
+        }
+        definitions.set(key, definition);
+      }
+      for (const [key, node] of new YamlNode(validated[section], section).entries()) {
+        const source = new YamlNode(document[section], section).child(key).value;
+        const definition =
+          section === "services"
+            ? this.#loadService(file, key, scope)
+            : this.#loadDefinition(section, key, node, scope);
+        definitions.set(key, mergeDefinitions(definitions.get(key), definition, source));
+      }
+      return [section, Object.fromEntries(definitions)];
+    };
+    return Object.fromEntries(sections.map(loadSection)) as StackFile;
+  }
+
+  #loadDefinition(
+    section: string,
+    key: string,
+    definition: YamlNode,
+    { directory }: Scope,
+  ): unknown {
+    checkDefinition(section.slice(0, -1), key, definition);
+    if (!isDict(definition.value)) return definition.value;
+    const [file, labels] = [definition.child("file").text(), definition.child("labels")];
+    return {
+      ...definition.value,
+      ...(labels.isSet && { labels: labels.map() }),
+      ...(file !== "" && { file: this.#options.files.resolve(directory, file) }),
+    };
+  }
+
+  #include(entry: YamlNode, scope: Scope): StackFile {
+    const { files } = this.#options;
+    const resolve = (path: string) => files.resolve(scope.directory, path);
+    const paths = (isDict(entry.value) ? entry.child("path") : entry).stringList().map(resolve);
+    if (paths[0] === undefined) throw entry.invalid("must name a file");
+    for (const path of paths) checkChain(entry, scope.chain, path);
+    this.#includedCount += paths.length;
+    if (this.#includedCount > includedFilesMax) {
+      throw entry.invalid(`: a project can include at most ${includedFilesMax} files`);
+    }
+    const projectDirectory = entry.child("project_directory").text();
+    const directory =
+      projectDirectory === "" ? files.resolve(paths[0], "..") : resolve(projectDirectory);
+    const envFiles = entry.child("env_file").isSet
+      ? entry.child("env_file").stringList().map(resolve)
+      : [files.resolve(directory, ".env")].filter((path) => files.exists(path));
+    const documents = paths.map((path) => ({
+      path,
+      document: readReferenced(entry, () => files.readYaml(path)),
+    }));
+    const environment = readReferenced(entry, () =>
+      readEnvFiles(envFiles, scope.environment, files, this.#warn),
+    );
+    return this.#loadFiles(documents, { ...scope, directory, environment });
+  }
+
+  /** Returns a service in the long syntax, merged with the service that it extends. */
+  #loadService({ path, document }: ComposeFile, key: string, scope: Scope): Dict {
+    const { files } = this.#options;
+    const source = new YamlNode(document, "").child("services").child(key).value;
+    const context = this.#createContext(scope);
+    const validated = validateComposeDocument({ services: { [key]: source } }, context);
+    const node = new YamlNode(validated["services"], "services").child(key);
+    const service = this.#normalize(node, context, scope);
+    const reference = node.child("extends");
+    if (!reference.isSet) return service;
+    const baseKey = (isDict(reference.value) ? reference.child("service") : reference).text();
+    const relativePath = reference.child("file").text();
+    const basePath = relativePath === "" ? path : files.resolve(scope.directory, relativePath);
+    const chain = [...scope.chain, `${key} in ${path}`];
+    checkChain(reference, chain, `${baseKey} in ${basePath}`);
+    const baseDocument =
+      basePath === path ? document : readReferenced(reference, () => files.readYaml(basePath));
+    if (!new YamlNode(baseDocument, "").child("services").child(baseKey).isSet) {
+      throw reference.invalid(
+        `: cannot extend service ${JSON.stringify(baseKey)}, which is not defined in ${basePath}`,
+      );
+    }
+    const directory = basePath === path ? scope.directory : files.resolve(basePath, "..");
+    const base = files.withLocation(basePath, () =>
+      this.#loadService({ path: basePath, document: baseDocument }, baseKey, {
+        ...scope,
+        directory,
+        chain,
+      }),
+    );
+    return mergeDefinitions(base, service, source) as Dict;
+  }
+
+  /** Makes paths absolute. Env files are read later, because `environment` of any file overrides them. */
+  #normalize(node: YamlNode, context: LoadContext, { directory, environment }: Scope): Dict {
+    const resolve = (path: string) => this.#options.files.resolve(directory, path);
+    const { env_file: _envFile, extends: _extends, ...settings } = node.value as Dict;
+    const service = normalizeService(new YamlNode(settings, node.keyPath), context);
+    const envFile = node.child("env_file");
+    const envFiles = (Array.isArray(envFile.value) ? envFile.list() : [envFile])
+      .filter(({ isSet }) => isSet)
+      .map(
+        (item): EnvFile => ({
+          path: resolve((isDict(item.value) ? item.child("path") : item).text()),
+          isRequired: item.child("required").value !== false,
+          environment,
+        }),
+      );
+    const volumes = new YamlNode(service["volumes"], "").list().map((volume) => {
+      const source = volume.child("source").text();
+      const isBind = volume.child("type").text() === "bind" && source !== "";
+      return isBind ? { ...(volume.value as Dict), source: resolve(source) } : volume.value;
+    });
+    return { ...service, volumes, env_file: envFiles };
+  }
+
+  #applyEnvFiles(service: YamlNode): Dict {
+    const { files } = this.#options;
+    const { env_file: envFiles = [], environment: inline, ...settings } = service.value as Dict;
+    let variables: Dict = {};
+    for (const { path, isRequired, environment } of envFiles as readonly EnvFile[]) {
+      if (!isRequired && !files.exists(path)) continue;
+      const text = readReferenced(service.child("env_file"), () => files.readText(path));
+      const scope = { ...variables, ...environment } as Environment;
+      variables = { ...variables, ...parseDotenv(text, path, scope, this.#warn) };
+    }
+    return { ...settings, environment: { ...variables, ...(inline as Dict) } };
+  }
+
+  #createContext({ environment }: Scope): LoadContext {
+    const ignore = (key: string) => void this.#ignored.add(key);
+    return {
+      environment,
+      isCompose: true,
+      readEnvFile: () => [],
+      portCount: 0,
+      ignore,
+      warn: this.#warn,
+    };
+  }
+}
+
+interface EnvFile {
+  readonly path: string;
+  readonly isRequired: boolean;
+  readonly environment: Environment;
+}
+
+/** Returns `environment` with the variables of the env files. Its own values take precedence. */
+export function readEnvFiles(
+  paths: readonly string[],
+  environment: Environment,
+  files: Pick<ComposeFileSystem, "readText">,
+  warn: (message: string) => void,
+): Environment {
+  if (paths.length === 0) return environment;
+  let variables: Readonly<Record<string, string>> = {};
+  for (const path of paths) {
+    const scope = { ...variables, ...environment };
+    variables = { ...variables, ...parseDotenv(files.readText(path), path, scope, warn) };
+  }
+  return { ...variables, ...environment };
+}
+
+/** Reads a file, and names the key that refers to it if that fails. */
+function readReferenced<T>(reference: YamlNode, read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    throw reference.invalid(`: ${(error as Error).message}`);
+  }
+}
+
+function checkChain(reference: YamlNode, chain: readonly string[], next: string): void {
+  if (chain.includes(next)) throw reference.invalid(`: circular reference to ${next}`);
+  if (chain.length <= referenceDepthMax) return;
+  throw reference.invalid(`: references are nested more than ${referenceDepthMax} levels deep`);
+}
+
+function listSources(
+  services: readonly [string, YamlNode][],
+  section: string,
+): ReadonlySet<string> {
+  const references = services.flatMap(([, service]) => service.child(section).list());
+  return new Set(references.map((reference) => reference.child("source").text()));
+}
+
+function serialize(value: unknown): string {
+  return JSON.stringify(value, (_key, item: unknown) =>
+    typeof item === "bigint" ? String(item) : item,
+  );
+}

@@ -1,0 +1,68 @@
+/** The history of services and stacks. A revision never contains registry credentials or secrets. */
+import type { ServiceSpec } from "../../../model/service.ts";
+import type { Stored } from "../../../model/stored.ts";
+
+/** The number of revisions that are kept for each service and for each stack. */
+export const revisionsMax = 10;
+/** The maximum length of a revision's message, in characters. */
+export const revisionMessageLengthMax = 1_024;
+/** The maximum size of a service spec that gets a revision, in bytes of JSON. */
+export const revisionSpecBytesMax: number = 256 * 1024;
+/** The maximum total size of the specs in a stack's revision, in bytes of JSON. */
+export const stackRevisionBytesMax: number = 1024 * 1024;
+/** The maximum size of the stack file that is stored with a revision. */
+export const stackFileBytesMax: number = 256 * 1024;
+
+/** The origin of a change. */
+export interface RevisionSource {
+  readonly user: string;
+  readonly message: string;
+  /** The revision that the change restores, if it is a rollback to one. */
+  readonly rollbackTo: number | null;
+}
+
+/** A spec as a revision stores it. It refers to networks by name, because they may be created again. */
+export type ArchivedSpec = ServiceSpec;
+
+export interface ServiceRevision extends Stored, RevisionSource {
+  readonly serviceId: string;
+  readonly number: number;
+  readonly spec: ArchivedSpec;
+  /** The outcome of the preceding revision, which is final once this one replaces it. */
+  readonly previousOutcome: RevisionOutcome | null;
+}
+
+export interface StackRevision extends Stored, RevisionSource {
+  readonly stack: string;
+  readonly number: number;
+  /** The state of the writes. It stays `incomplete` if the manager stops before the last one. */
+  readonly state: "incomplete" | "failed" | "written";
+  /** The services that the deployment defined. It is null if they cannot be restored. */
+  readonly services: readonly ArchivedSpec[] | null;
+  /** The names of the stack's other services, which the deployment left in place. */
+  readonly otherServices: readonly string[];
+  /** The text of the stack file, if the client sent it. */
+  readonly file: string | null;
+  readonly previousOutcome: RevisionOutcome | null;
+  /** The services that explain `previousOutcome`, if it is not `deployed`. */
+  readonly previousServices?: ServiceOutcomes;
+  /** True if the revision undoes a deployment that had not succeeded. */
+  readonly isAbort?: true;
+}
+
+export type ServiceOutcomes = readonly {
+  readonly name: string;
+  readonly outcome: RevisionOutcome;
+}[];
+
+export type RevisionOutcome =
+  | "deployed"
+  | "updating"
+  | "paused"
+  | "rolled back"
+  /** Some services of a stack were rolled back, and others keep their changes. */
+  | "partly rolled back"
+  /** The next revision began before the update had finished. */
+  | "superseded"
+  | "incomplete"
+  | "failed";

@@ -1,0 +1,138 @@
+/** Relates tasks and services to the managed volumes that they mount. */
+
+import { failure } from "../../../lib/errors.ts";
+import { meetsConstraints } from "../../../manager/common/constraints.ts";
+import { findVolume, isOnNode, taskVolumes } from "../../../manager/common/task-volumes.ts";
+import type { TemplateTask } from "../../../model/expand.ts";
+import type { Node } from "../../../model/node.ts";
+import type { Service } from "../../../model/service.ts";
+import type { Mount, Task } from "../../../model/task.ts";
+import { isTerminal } from "../../../model/task-state.ts";
+import { isPerSlot, localVolumes } from "../../../model/task-volumes.ts";
+import {
+  followsTasks,
+  mountedVolumes,
+  type VolumeDeclaration,
+} from "../../../model/volume-declarations.ts";
+import type { View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
+import type { ActivatingVolume, ManagedVolume } from "../model/managed-volume.ts";
+
+export function requireVolume(view: View, name: string): ManagedVolume {
+  const volume = findVolume(view, name);
+  if (volume !== undefined) return volume;
+  throw failure(
+    "not-found",
+    `managed volume ${name} not found: a volume is managed if it has the label shoal.volume`,
+  );
+}
+
+/**
+ * Returns true if a running task's node no longer meets the constraints of its service, and its
+ * volumes will follow it. The task keeps running until the move stops it, as it does on a drain.
+ */
+export function awaitsVolumeMove(task: Task, view: View): boolean {
+  if (task.slot === 0 || task.status.state !== "running") return false;
+  const volumes = taskVolumes(task, view);
+  if (volumes.length === 0) return false;
+  const spec = view.table("services").get(task.serviceId)?.spec.task;
+  const node = view.table("nodes").get(task.nodeId ?? "");
+  if (spec === undefined || node === undefined || meetsConstraints(spec.placement, node))
+    return false;
+  const nextVolumes = taskVolumes({ ...task, spec }, view);
+  return volumes.every(
+    (volume) =>
+      volume.nodeId === node.id && followsTasks(volume.labels) && nextVolumes.includes(volume),
+  );
+}
+
+/** Returns the node to which the managed volumes of a slot tie its next task, or null. */
+export function findVolumeNodeId(service: Service, slot: number, view: View): string | null {
+  if (slot === 0 || view.table("volumes").size === 0) return null;
+  const mounted = mountedVolumes(service.spec.task.container, templateTask(service, slot));
+  return mounted.flatMap(({ name }) => findVolume(view, name)?.nodeId ?? [])[0] ?? null;
+}
+
+/** Returns the tasks that are on the volume's node, mount the volume and have not ended. */
+export function tasksOnVolume(volume: ManagedVolume, view: View): readonly Task[] {
+  return [...view.table("tasks").by("node", volume.nodeId ?? "")].filter(
+    (task) => isOnNode(task) && taskVolumes(task, view).includes(volume),
+  );
+}
+
+/** Returns the named local volumes that the current spec of a service mounts, for all of its slots. */
+export function serviceVolumes(service: Service, view: View): readonly VolumeDeclaration[] {
+  const { container } = service.spec.task;
+  const sources = localVolumes(container);
+  if (sources.length === 0) return [];
+  const slots = new Set(sources.some(isPerSlot) ? liveSlots(service, view) : [1]);
+  const declarations = [...slots].flatMap((slot) =>
+    mountedVolumes(container, templateTask(service, slot)),
+  );
+  // If a volume is mounted twice, the mount that has labels takes precedence.
+  const byLabelCount = declarations.toSorted(
+    (a, b) => Object.keys(a.labels).length - Object.keys(b.labels).length,
+  );
+  return [...new Map(byLabelCount.map((item) => [item.name, item])).values()];
+}
+
+/** Returns the sources of a slot's local volumes whose location no row records. */
+export function unmanagedVolumes(service: Service, slot: number, view: View): readonly string[] {
+  const { container } = service.spec.task;
+  if (view.table("volumes").size === 0) return localVolumes(container);
+  const isManaged = (mount: Mount) =>
+    mountedVolumes({ mounts: [mount] }, templateTask(service, slot)).some(
+      ({ name }) => findVolume(view, name) !== undefined,
+    );
+  return localVolumes({ mounts: container.mounts.filter((mount) => !isManaged(mount)) });
+}
+
+/** Returns the services that mount a volume of this name. */
+export function servicesUsing(name: string, view: View): readonly Service[] {
+  return [...view.table("services").by("mounts-volumes", "yes")].filter((service) =>
+    serviceVolumes(service, view).some((volume) => volume.name === name),
+  );
+}
+
+/** Returns true if the copy that a transfer has replaced could become the valid one again. */
+export function canGoBack({ activation, oldCopies }: ActivatingVolume, view: View): boolean {
+  const { previous } = activation;
+  if (previous === null || !oldCopies.some(({ copyId }) => copyId === previous.copyId))
+    return false;
+  return view.table("nodes").get(previous.nodeId)?.state === "ready";
+}
+
+export function nodeName(view: View, nodeId: string): string {
+  return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
+}
+
+export function hostnameOf({ id, description }: Node): string {
+  return description?.hostname ?? id;
+}
+
+/** Returns the values for the templates of a slot that may have no task yet. */
+export function templateTask({ id, spec, job }: Service, slot: number): TemplateTask {
+  return {
+    id: "",
+    serviceId: id,
+    serviceName: spec.name,
+    serviceLabels: spec.labels,
+    slot,
+    nodeId: null,
+    ...(job !== undefined && { jobIteration: job.iteration }),
+  };
+}
+
+function liveSlots(service: Service, view: View): readonly number[] {
+  return [...view.table("tasks").by("service", service.id)]
+    .filter(({ slot, desired }) => slot > 0 && !isTerminal(desired))
+    .map(({ slot }) => slot);
+}
+
+/** Returns the stack that owns a volume. A row of an earlier release does not record it. */
+export function getVolumeStack(view: View, volume: ManagedVolume): string | undefined {
+  if (volume.stack !== undefined) return volume.stack || undefined;
+  const source = view.table("services").get(volume.labelSource?.serviceId ?? "");
+  const namedStack = /^([^_]+)_/.exec(volume.name)?.[1];
+  return getStack(volume.labels) ?? (source ? getStack(source.spec.labels) : namedStack);
+}

@@ -1,0 +1,33 @@
+/**
+ * A namesake is an ordinary volume that has the name of a managed one, on another node. It may be a
+ * leftover, or the real data of a task that moved before its volume was managed.
+ */
+
+import type { View } from "../../../store/types.ts";
+import type { ManagedVolume } from "../model/managed-volume.ts";
+import { nodeName } from "./lookup.ts";
+import { findListedCopies } from "./node-lists.ts";
+
+export function findNamesakeNodeIds(volume: ManagedVolume, view: View): readonly string[] {
+  if (volume.state !== "ready") return [];
+  // A node lists a replaced copy under this name until it has set the copy aside.
+  const ownNodeIds = [volume, ...volume.oldCopies].map(({ nodeId }) => nodeId);
+  return findListedCopies(view, volume.name)
+    .map(({ nodeId }) => nodeId)
+    .filter((nodeId) => !ownNodeIds.includes(nodeId));
+}
+
+export function namesakeNotice(volume: ManagedVolume, view: View): string | null {
+  const [node, ...others] = findNamesakeNodeIds(volume, view).map((id) => nodeName(view, id));
+  if (node === undefined) return null;
+  const { name } = volume;
+  const more = others.length === 0 ? "" : ` (and ${others.length} more)`;
+  return (
+    `node ${node}${more} has another volume named ${name}, which is not managed; ` +
+    `${describeForcedAdoption(volume, node)}, or "shoal volume rm --node ${node} ${name}" to delete it`
+  );
+}
+
+export function describeForcedAdoption({ name }: ManagedVolume, node: string): string {
+  return `run "shoal volume adopt --force ${name} ${node}" to switch to the data on ${node} and keep the current data as a copy`;
+}

@@ -1,0 +1,98 @@
+/** Sends each task to the node that has its managed volumes, or explains why it must wait. */
+
+import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
+import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
+import { featureLevels } from "../../../model/feature-level.ts";
+import type { Task, VolumeBinding } from "../../../model/task.ts";
+import { hasManagedLabel, mountedVolumes } from "../../../model/volume-declarations.ts";
+import { checkRow, updateRow } from "../../../store/actions.ts";
+import type { Action, View } from "../../../store/types.ts";
+import type { ManagedVolume } from "../model/managed-volume.ts";
+import { managedVolumesMax } from "./limits.ts";
+import { nodeName } from "./lookup.ts";
+import { describeActivation, unavailableReason } from "./status.ts";
+
+export type VolumePlacement =
+  | { readonly kind: "wait"; readonly reason: string }
+  /** `task` has its bindings, and its node unless all of `volumes` are still unplaced. */
+  | { readonly kind: "bind"; readonly task: Task; readonly volumes: readonly ManagedVolume[] };
+
+/** Returns null if the task has no managed volume. */
+export function planVolumePlacement(task: Task, view: View): VolumePlacement | null {
+  if (task.spec.container.mounts.length === 0) return null;
+  const unregistered = findUnregisteredVolume(task, view);
+  if (unregistered !== undefined) {
+    return { kind: "wait", reason: unregisteredReason(unregistered, view) };
+  }
+  const volumes = taskVolumes(task, view);
+  if (volumes.length === 0) return null;
+  for (const volume of volumes) {
+    const reason = unavailableReason(volume, view) ?? describeActivation(volume, view);
+    if (reason !== null) return { kind: "wait", reason };
+  }
+  const [first, ...others] = volumes.filter(({ nodeId }) => nodeId !== null);
+  const distant = others.find(({ nodeId }) => nodeId !== first?.nodeId);
+  if (first !== undefined && distant !== undefined) {
+    return {
+      kind: "wait",
+      reason:
+        `volume ${first.name} is on ${first.nodeName}, but volume ${distant.name} is on ${distant.nodeName}; ` +
+        `run "shoal volume move ${distant.name} ${first.nodeName}"`,
+    };
+  }
+  const bound = { ...task, nodeId: first?.nodeId ?? task.nodeId, volumes: toBindings(volumes) };
+  return { kind: "bind", task: bound, volumes };
+}
+
+/**
+ * Returns the actions that belong in the same group as the assignment of a task. They place its
+ * unplaced volumes, and fail the group if a transfer has closed one of the others meanwhile.
+ */
+export function bindVolumes(
+  volumes: readonly ManagedVolume[],
+  nodeId: string,
+  view: View,
+): readonly Action[] {
+  return volumes.map((volume) =>
+    volume.state === "unplaced"
+      ? updateRow("volumes", volume, {
+          state: "creating",
+          nodeId,
+          nodeName: nodeName(view, nodeId),
+        })
+      : checkRow("volumes", volume),
+  );
+}
+
+export function toBindings(volumes: readonly ManagedVolume[]): readonly VolumeBinding[] {
+  return volumes.map(({ name, copyId }) => ({ name, copyId }));
+}
+
+/** Adds the location of the volumes to the scheduler's reason for not placing a task. */
+export function withVolumeLocation(reason: string, volumes: readonly ManagedVolume[]): string {
+  const placed = volumes.find(({ nodeId }) => nodeId !== null);
+  return placed === undefined
+    ? reason
+    : `volume ${placed.name} is on ${placed.nodeName}, which cannot run the task: ${reason}`;
+}
+
+/**
+ * Returns a volume that the task's service declares but that has no row yet. The service's spec is
+ * read as well, because a change of these labels does not replace tasks.
+ */
+function findUnregisteredVolume(task: Task, view: View): string | undefined {
+  const current = view.table("services").get(task.serviceId)?.spec.task ?? task.spec;
+  return mountedVolumes(current.container, task).find(
+    ({ name, labels }) => hasManagedLabel(labels) && findVolume(view, name) === undefined,
+  )?.name;
+}
+
+function unregisteredReason(name: string, view: View): string {
+  const manager = managerBelowLevel(view, featureLevels.storage);
+  if (manager !== undefined) {
+    return `volume ${name} cannot be managed until manager ${nodeName(view, manager.id)} is upgraded`;
+  }
+  return view.table("volumes").size >= managedVolumesMax
+    ? `volume ${name} cannot be managed, because the swarm has the maximum of ${managedVolumesMax} managed volumes; remove unused ones with "shoal volume forget"`
+    : `looking for existing data of volume ${name} on all nodes`;
+}

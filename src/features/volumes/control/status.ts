@@ -1,0 +1,256 @@
+/** Describes the state of a managed volume for `service explain`, `volume ls` and `node drain`. */
+
+import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
+import { followsTasks } from "../../../model/volume-declarations.ts";
+import type { View } from "../../../store/types.ts";
+import {
+  findSpareCopy,
+  isActivating,
+  isClosedForTransfer,
+  isInDoubt,
+  type ManagedVolume,
+  type OldCopy,
+} from "../model/managed-volume.ts";
+import { isStoppedForBackup } from "../model/volume-backup.ts";
+import { stoppedMsMax } from "./backups/limits.ts";
+import { backupNotices, directoryCaveat } from "./backups/status.ts";
+import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
+import { awaitsVolumeMove, canGoBack, nodeName, servicesUsing, tasksOnVolume } from "./lookup.ts";
+import { namesakeNotice } from "./namesakes.ts";
+import { findSilentNodes } from "./node-lists.ts";
+import { sourceProblem } from "./targets.ts";
+
+/** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
+export function displayState(volume: ManagedVolume, view: View): string {
+  if (volume.transfer !== null) return volume.transfer.phase;
+  if (volume.nodeId === null) return volume.state;
+  const node = view.table("nodes").get(volume.nodeId);
+  if (node === undefined) return "lost";
+  if (node.state === "down") return "unreachable";
+  return volume.state === "ready" && volume.keptFrom !== undefined ? "kept" : volume.state;
+}
+
+/** Returns the reason why no task can be placed on the volume now, or null. */
+export function unavailableReason(volume: ManagedVolume, view: View): string | null {
+  const { name, state, nodeId, nodeName: holder, problem } = volume;
+  const hasNoData = state === "missing" || nodeId === null || isInDoubt(volume);
+  const isTransferNeeded = isClosedForTransfer(volume) || hasNoData;
+  if (volume.transfer !== null && isTransferNeeded) return describeTransfer(volume, view);
+  if (state === "locating") return describeSearch(volume, view);
+  if (state === "ambiguous") {
+    return `volume ${name} ${problem}; choose one with "shoal volume adopt ${name} NODE"`;
+  }
+  if (state === "unplaced") return null;
+  if (nodeId === null) return `volume ${name} has no data; ${recoveryAdvice(volume, view)}`;
+  const node = view.table("nodes").get(nodeId);
+  if (node === undefined) {
+    return `volume ${name} was on ${holder}, which was removed from the swarm; ${rejoinAdvice(volume, view)}`;
+  }
+  if (node.state === "down") {
+    if (volume.transfer !== null) return describeTransfer(volume, view);
+    if (node.silence?.hasLeft === true) {
+      return `volume ${name} is on ${holder}, which has left the swarm; remove its entry with "docker node rm ${nodeId}"; ${rejoinAdvice(volume, view)}`;
+    }
+    return `volume ${name} is on ${holder}, which is down; if the node does not return, ${recoveryAdvice(volume, view)}`;
+  }
+  if (isBelowLevel(node, featureLevels.storage)) {
+    return `volume ${name} is on ${holder}, which runs an earlier release; upgrade that node`;
+  }
+  if (isStoppedForBackup(volume)) {
+    return `the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; "shoal volume cancel ${name}" ends it`;
+  }
+  if (state === "missing") {
+    return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run "shoal volume adopt ${name} NODE"; otherwise, ${recoveryAdvice(volume, view)}`;
+  }
+  return null;
+}
+
+/** Returns true if the valid copy is usable, or will be when a backup starts its tasks again. */
+export function isDataAvailable(volume: ManagedVolume, view: View): boolean {
+  // A node that fails to create or activate a copy keeps trying, but it may never succeed.
+  if (volume.problem !== null) return false;
+  return unavailableReason({ ...volume, backup: undefined }, view) === null;
+}
+
+/** Returns an old copy that may still have the volume's name. */
+export function findNamedOldCopy({ oldCopies }: ManagedVolume): OldCopy | undefined {
+  return oldCopies.find(({ isExpired }) => isExpired !== true);
+}
+
+/** Returns true if the volume's data was removed or forgotten, and no service waits for new data. */
+export function isAbandoned(volume: ManagedVolume, view: View): boolean {
+  const { state, generation, transfer, name } = volume;
+  if (state !== "unplaced" || generation === 1 || transfer !== null) return false;
+  return servicesUsing(name, view).length === 0;
+}
+
+/** Returns what an operator should know about the volume now, or null if all is well. */
+export function volumeNotice(volume: ManagedVolume, view: View): string | null {
+  if (volume.transfer !== null) return describeTransfer(volume, view);
+  const oldCopy = findNamedOldCopy(volume);
+  if (oldCopy !== undefined && isAbandoned(volume, view)) {
+    const holder = nodeName(view, oldCopy.nodeId);
+    return `volume ${volume.name} has no data, and is listed until ${holder} has set an old copy aside; if that node is gone for good, run "docker node rm ${holder}"`;
+  }
+  if (isActivating(volume))
+    return unavailableReason(volume, view) ?? describeActivation(volume, view);
+  const notices = [
+    unavailableReason(volume, view),
+    drainNotice(volume, view) ?? constraintNotice(volume, view),
+  ];
+  const { name, state, problem, nodeName: holder, standby } = volume;
+  if (problem !== null && state !== "missing" && state !== "ambiguous") {
+    notices.push(`volume ${name} on ${holder}: ${problem}`);
+  }
+  notices.push(describeLastFailure(volume, view));
+  if (standby?.error != null) {
+    notices.push(`the standby copy of volume ${name} was not updated: ${standby.error}`);
+  }
+  notices.push(...backupNotices(volume, view), keptCopyNotice(volume, view));
+  if (unavailableReason(volume, view) === null) notices.push(namesakeNotice(volume, view));
+  return notices.filter((text) => text !== null).join("; ") || null;
+}
+
+/** Returns the kept copies of a volume, newest first. */
+export function listKeptCopies({ name }: ManagedVolume, view: View): readonly ManagedVolume[] {
+  const keptAt = ({ keptFrom }: ManagedVolume) => keptFrom?.at ?? 0;
+  return [...view.table("volumes").by("kept-from", name)].sort((a, b) => keptAt(b) - keptAt(a));
+}
+
+function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
+  // Until the newest copy is listed, the advice would name an older one.
+  const pending = volume.oldCopies.find(
+    ({ isMoved, nodeId }) => !isMoved && view.table("nodes").get(nodeId)?.state === "ready",
+  );
+  if (pending !== undefined) {
+    return `the former data of volume ${volume.name} is being set aside on ${nodeName(view, pending.nodeId)}`;
+  }
+  const [newest, ...older] = listKeptCopies(volume, view);
+  if (newest === undefined) return null;
+  const others = older.length === 0 ? "" : ` (and ${older.length} more)`;
+  return (
+    `the former data of volume ${volume.name}, which may have writes that it lacks, is kept on ${newest.nodeName} as ${newest.name}${others}; ` +
+    `run "shoal volume adopt --copy ${newest.name} ${volume.name}" to switch back, or "shoal volume rm --force ${newest.name}" to delete it`
+  );
+}
+
+function drainNotice(volume: ManagedVolume, view: View): string | null {
+  if (volume.keptFrom !== undefined) return null;
+  const node = view.table("nodes").get(volume.nodeId ?? "");
+  if (node?.spec.availability !== "drain" || node.state === "down") return null;
+  const { name, nodeName: holder } = volume;
+  const problem = sourceProblem(volume, view);
+  if (problem !== null) return `volume ${name} and its running tasks stay, because ${problem}`;
+  return followsTasks(volume.labels)
+    ? `volume ${name} waits to leave ${holder} until another node can take it`
+    : `volume ${name} is pinned to ${holder}, so its tasks stay there; move it with "shoal volume move ${name} NODE"`;
+}
+
+function constraintNotice(volume: ManagedVolume, view: View): string | null {
+  if (!followsTasks(volume.labels)) return null;
+  const task = tasksOnVolume(volume, view).find((user) => awaitsVolumeMove(user, view));
+  if (task === undefined) return null;
+  return `volume ${volume.name} waits to leave ${volume.nodeName}, which does not meet the constraints of service ${task.serviceName}, until another node can take it`;
+}
+
+/** Returns why no task may start on a new copy yet, or null. */
+export function describeActivation(volume: ManagedVolume, view: View): string | null {
+  if (!isActivating(volume)) return null;
+  const { name, nodeName: holder, problem } = volume;
+  const step = `volume ${name} is being activated on ${holder}${problem === null ? "" : `: ${problem}`}`;
+  return canGoBack(volume, view) ? `${step}; ${describeWayOut(volume)}` : step;
+}
+
+function describeWayOut(volume: ManagedVolume): string {
+  const limit = formatLimit(downtimeLimitMs(volume));
+  return `the transfer is canceled if its tasks are down for more than ${limit}, or with "shoal volume cancel ${volume.name}"`;
+}
+
+function describeTransfer(volume: ManagedVolume, view: View): string {
+  const { name, transfer, sizeBytes } = volume;
+  if (transfer === null) return "";
+  const target = nodeName(view, transfer.nodeId);
+  const subject = {
+    move: `volume ${name} is moving to ${target}`,
+    promote: `volume ${name} is switching to its standby copy on ${target}`,
+    restore: `volume ${name} is being restored on ${target}`,
+  }[transfer.kind];
+  if (transfer.phase === "stopping")
+    return `${subject}: stopping its tasks; ${describeWayOut(volume)}`;
+  if (transfer.phase === "last-pass")
+    return `${subject}: copying the last changes; ${describeWayOut(volume)}`;
+  if (transfer.isPhaseDone) return `${subject}: waiting for other tasks of its services to start`;
+  if (transfer.progress === null || transfer.progress.pass === 0) {
+    // An attempt that cannot connect is repeated at once, and never gets beyond this step.
+    const failure = describeLastFailure(volume, view);
+    return `${subject}: preparing${failure === null ? "" : `; ${failure}`}`;
+  }
+  const { pass, bytes, totalBytes: expectedBytes = sizeBytes ?? 0 } = transfer.progress;
+  if (transfer.restore !== undefined) {
+    const { sizeBytes: totalBytes } = transfer.restore.snapshot;
+    return `${subject}: ${formatMebibytes(bytes)} of ${formatMebibytes(totalBytes ?? bytes)}`;
+  }
+  // The volume may have grown since it was measured.
+  const total =
+    pass === 1 && bytes <= expectedBytes ? ` of about ${formatMebibytes(expectedBytes)}` : "";
+  return `${subject}: copying, pass ${pass}, ${formatMebibytes(bytes)}${total}`;
+}
+
+function describeLastFailure({ name, failures }: ManagedVolume, view: View): string | null {
+  const failure = failures.at(-1);
+  if (failure === undefined) return null;
+  const target = nodeName(view, failure.nodeId);
+  return `the last transfer of volume ${name}, to ${target}, failed: ${failure.reason}`;
+}
+
+function describeSearch(volume: ManagedVolume, view: View): string {
+  const { name, nodeId } = volume;
+  const [silent, ...others] = findSilentNodes(volume, view);
+  const search =
+    nodeId === null
+      ? `looking for existing data of volume ${name} on all nodes`
+      : `the swarm was recovered, and is asking all nodes for the newest copy of volume ${name}`;
+  if (silent === undefined) return search;
+  const silentName = nodeName(view, silent.id);
+  const more =
+    others.length === 0
+      ? ""
+      : ` (as ${others.length === 1 ? "is 1 other" : `are ${others.length} others`})`;
+  const empty =
+    nodeId === null ? `, or "shoal volume forget ${name}" to start without the data` : "";
+  return (
+    `${search}: ${silentName} may have it, and is down${more}; if the node does not return, ` +
+    `run "docker node rm ${silentName}", or "shoal volume adopt ${name} NODE" to use the data on another node${empty}`
+  );
+}
+
+/** A node that joins again has a new ID, so the managers do not recognize its copy. */
+function rejoinAdvice(volume: ManagedVolume, view: View): string {
+  return `if it joins again, run "shoal volume adopt ${volume.name} NODE"; otherwise, ${recoveryAdvice(volume, view)}`;
+}
+
+function recoveryAdvice(volume: ManagedVolume, view: View): string {
+  const { name, backup } = volume;
+  const spare = findSpareCopy(volume);
+  const formatTime = (at: number) => new Date(at).toISOString().replace(/\.\d+/, "");
+  // A node that only lacks the volume can still read its own directory.
+  const isHolderReady = view.table("nodes").get(volume.nodeId ?? "")?.state === "ready";
+  const caveat = isHolderReady ? "" : directoryCaveat(volume, view);
+  const commands = [
+    ...(spare === null
+      ? []
+      : [`"shoal volume promote ${name}" for the copy of ${formatTime(spare.takenAt)}`]),
+    ...(backup?.last == null
+      ? []
+      : [
+          `"shoal volume restore ${name}" for the backup of ${formatTime(backup.last.snapshot.time)}${caveat}`,
+        ]),
+  ];
+  const recovery = commands.length === 0 ? "" : `${commands.join(" or ")}, or `;
+  const unknownBackup = backup?.last == null ? " (or restore a backup, if it has one)" : "";
+  return `run ${recovery}"shoal volume forget ${name}" to start without the data${unknownBackup}`;
+}
+
+function formatMebibytes(bytes: number): string {
+  return `${Math.round(bytes / 1024 ** 2)} MiB`;
+}

@@ -1,0 +1,68 @@
+/** Makes another copy of a volume the valid one, and records what becomes of the previous copies. */
+
+import { checkRow, updateRow } from "../../../store/actions.ts";
+import type { Action, ActionGroup, View } from "../../../store/types.ts";
+import {
+  findSpareCopy,
+  type ManagedVolume,
+  type TransferredVolume,
+  withCopiesBefore,
+} from "../model/managed-volume.ts";
+import { nodeName } from "./lookup.ts";
+import { isDataAvailable } from "./status.ts";
+
+/** Returns the action group that commits a transfer. */
+export function switchCopies(volumes: readonly TransferredVolume[], view: View): ActionGroup {
+  const target = view.table("nodes").get(volumes[0]?.transfer.nodeId ?? "");
+  const actions: Action[] = target === undefined ? [] : [checkRow("nodes", target)];
+  for (const volume of volumes) {
+    const { nodeId, copyId, kind, restore } = volume.transfer;
+    const lineage = restore?.lineage ?? volume.lineage;
+    const next = { nodeId, copyId, state: "activating", lineage } as const;
+    actions.push(updateRow("volumes", volume, withNewCopy(volume, next, kind === "move", view)));
+  }
+  return actions;
+}
+
+/**
+ * Returns the fields that make a new copy the valid one. The previous copy is listed as old.
+ * `isMoved` states that the new copy has all of its data.
+ */
+export function withNewCopy(
+  volume: ManagedVolume,
+  next: Pick<ManagedVolume, "nodeId" | "copyId" | "state" | "lineage">,
+  isMoved: boolean,
+  view: View,
+): Partial<ManagedVolume> & Pick<ManagedVolume, "oldCopies"> {
+  const { nodeId, copyId, generation } = volume;
+  const movedAt = volume.meta.updatedAt;
+  const { standby, fallback, oldCopies } = withCopiesBefore(volume, movedAt);
+  const previous = nodeId === null ? [] : [{ nodeId, copyId, isMoved, movedAt }];
+  // Unless the data is carried over, the source of an earlier move may have the newest writes.
+  const earlier = oldCopies.map((copy) => ({
+    ...copy,
+    isMoved: copy.isMoved && (isMoved || copy.isExpired === true),
+  }));
+  // If the valid copy is lost, its newest spare copy may be all that is left of its data.
+  const isAvailable = isDataAvailable({ ...volume, transfer: null }, view);
+  const spare = isMoved || isAvailable ? null : findSpareCopy(volume);
+  const kept =
+    spare === null ? [] : [{ nodeId: spare.nodeId, copyId: spare.copyId, isMoved: false }];
+  // After a recovery of the swarm, the row can name one copy in several roles.
+  const byId = new Map(
+    [...earlier, ...previous, ...kept].map((copy) => [`${copy.nodeId}/${copy.copyId}`, copy]),
+  );
+  byId.delete(`${next.nodeId}/${next.copyId}`);
+  return {
+    ...next,
+    nodeName: next.nodeId === null ? "" : nodeName(view, next.nodeId),
+    generation: generation + 1,
+    problem: null,
+    transfer: null,
+    failures: [],
+    oldCopies: [...byId.values()],
+    // A promotion of a spare copy of the previous data would undo the switch.
+    standby: isMoved ? standby : null,
+    fallback: isMoved ? fallback : undefined,
+  };
+}

@@ -1,0 +1,108 @@
+/** Warns when several tasks write to one volume, which corrupts a database. */
+import { isExclusive } from "../../../model/exclusive.ts";
+import type { Service, ServiceSpec } from "../../../model/service.ts";
+import type { Task } from "../../../model/task.ts";
+import { isTerminal } from "../../../model/task-state.ts";
+import { isPerSlot } from "../../../model/task-volumes.ts";
+import { hasManagedLabel } from "../../../model/volume-declarations.ts";
+import {
+  readOnlyAdvice,
+  writtenMounts,
+  writtenVolumeNames,
+} from "../../../model/volume-writers.ts";
+import type { View } from "../../../store/types.ts";
+import { findOtherWriters, findTaskVolumes, findWrittenVolumes } from "./writers.ts";
+
+const declareAdvice =
+  "give the volume the label shoal.volume.writers=one, or shoal.volume.writers=many if that is intended";
+
+/**
+ * Returns a warning for each volume that gains its second writer through `spec`. `after` has the
+ * other changes of the same deployment.
+ */
+export function writerWarnings(spec: ServiceSpec, before: View, after: View = before): string[] {
+  const [previous] = before.table("services").by("name", spec.name.toLowerCase());
+  const names = { serviceId: previous?.id ?? "", serviceName: spec.name };
+  const slot = { id: "", ...names, serviceLabels: spec.labels, slot: 1, nodeId: null };
+  const warnings = writtenMounts(spec.task.container).flatMap((mount) => {
+    const task = { ...spec.task, container: { ...spec.task.container, mounts: [mount] } };
+    const writer = { ...spec, task, specVersion: Number.POSITIVE_INFINITY };
+    const [volume] = findWrittenVolumes(writer, slot, after);
+    if (volume === undefined || (volume.allowsMany && !volume.hasOneWriter)) return [];
+    const { name } = volume;
+    const isManaged =
+      !volume.isExternal && (!!volume.managed || hasManagedLabel(mount.volume?.labels ?? {}));
+    const count = (own: ServiceSpec | undefined, view: View) => {
+      const others = findOtherWriters(name, spec.name, view).map((other) => other.spec);
+      const mayOverlap = isManaged && !volume.hasOneWriter;
+      return others.reduce(
+        (sum, other) => sum + countWriters(other, name, false),
+        own === undefined ? 0 : countWriters(own, mount.source, mayOverlap),
+      );
+    };
+    const [was, now] = [count(previous?.spec, before), count(spec, after)];
+    if (now < 2 || now <= was || countWriters(spec, mount.source, false) === 0) return [];
+    const where = isManaged || volume.isExternal ? "" : " on the same node";
+    if (volume.hasOneWriter) {
+      return `volume ${name} allows one writer${where}, but ${now} tasks mount it writable; the others wait`;
+    }
+    // A new service with replicas on an ordinary volume is everyday use of Docker.
+    if (was >= 2 || (was === 0 && !isManaged)) return [];
+    return `volume ${name} gains a second writer${where && ` if two tasks run${where}`}, which corrupts a database; ${declareAdvice}`;
+  });
+  return [...new Set(warnings)];
+}
+
+/** Returns a notice for each volume to which another running task writes as well. */
+export function sharedWriterNotices(task: Task, view: View): string[] {
+  if (!isWriting(task)) return [];
+  return findTaskVolumes(task, view).flatMap(({ name, isExternal, hasOneWriter, allowsMany }) => {
+    if (allowsMany && !hasOneWriter) return [];
+    const others = isExternal
+      ? view.table("tasks").by("writes-volume", name)
+      : view.table("tasks").by("node", task.nodeId ?? "");
+    for (const other of others) {
+      if (other.id === task.id || !isWriting(other)) continue;
+      if (!writtenVolumeNames(other).includes(name)) continue;
+      const shared = `warning: another task also writes to volume ${name}`;
+      return hasOneWriter
+        ? `${shared}, which allows one writer, so the next task of one of them will wait; ${readOnlyAdvice} in the other, or give it the label shoal.volume.writers=many`
+        : `${shared}, which corrupts a database; ${declareAdvice}`;
+    }
+    return [];
+  });
+}
+
+/**
+ * Returns a warning for `docker info` if an exclusive service shares a volume. Its tasks may have
+ * started under an earlier release, and the next one would wait.
+ */
+export function exclusiveSharingWarnings({ id, spec }: Service, view: View): string[] {
+  if (!isExclusive(spec.labels)) return [];
+  for (const task of view.table("tasks").by("service", id)) {
+    if (isWriting(task))
+      return sharedWriterNotices(task, view).map((notice) => notice.replace(/^warning: /, ""));
+  }
+  return [];
+}
+
+function isWriting({ status, desired }: Task): boolean {
+  return status.state === "running" && !isTerminal(desired);
+}
+
+/** Returns how many tasks of a service write to the same volume at once. */
+function countWriters(
+  { mode, task, update }: ServiceSpec,
+  source: string,
+  mayOverlap: boolean,
+): number {
+  if (!writtenMounts(task.container).some((mount) => mount.source === source)) return 0;
+  const tasks =
+    mode.kind === "replicated"
+      ? mode.replicas
+      : mode.kind === "replicated-job"
+        ? Math.min(mode.maxConcurrent, mode.totalCompletions)
+        : 1;
+  const overlap = mayOverlap && tasks > 0 && update?.order === "start-first" ? 1 : 0;
+  return (isPerSlot(source) ? Math.min(1, tasks) : tasks) + overlap;
+}

@@ -1,0 +1,277 @@
+/**
+ * A managed volume is a local volume whose location the managers record. Each copy of its data has
+ * an ID, and only the copy that the row names may be mounted by a task.
+ */
+
+import type { InstantMs } from "../../../lib/clock.ts";
+import type { Labels, Stored } from "../../../model/stored.ts";
+import type { KeptFrom } from "../../../model/volume.ts";
+import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
+
+/** How often a node verifies and measures a volume, and removes expired copies. */
+export const volumeCheckIntervalMs: number = 5 * 60_000;
+
+export type ManagedVolumeState =
+  /**
+   * The nodes are asked whether they have a volume of this name. If the row names a node, the swarm
+   * was recovered from an earlier state, and that location may be outdated.
+   */
+  | "locating"
+  /** Several nodes have data under this name, so an operator must choose one. */
+  | "ambiguous"
+  /** No node has data. The volume is created on the node of its first task. */
+  | "unplaced"
+  /** The node creates the volume, or takes over an existing one. */
+  | "creating"
+  /** The node takes over an existing volume, and never creates one. */
+  | "adopting"
+  /** A transfer has been committed, and the node moves the new copy into place. */
+  | "activating"
+  | "ready"
+  /** The node does not have the copy, or a restore has not provided one yet. */
+  | "missing";
+
+/** One copy of a volume's data on one node. */
+export interface VolumeCopy {
+  readonly nodeId: string;
+  readonly copyId: string;
+}
+
+/** A copy that used to be the valid one. It is listed until its node has set it aside. */
+export interface OldCopy extends VolumeCopy {
+  /** True if the new copy has all of its data. Any other old copy is kept without a time limit. */
+  readonly isMoved: boolean;
+  /** When a move was about to replace it. */
+  readonly movedAt?: InstantMs;
+  /** True if it was the volume's `fallback`, and its time is over. */
+  readonly isExpired?: boolean;
+}
+
+/** A complete copy of the data as it was at some time. */
+export interface DatedCopy extends VolumeCopy {
+  readonly takenAt: InstantMs;
+}
+
+/**
+ * The replacement of a volume's copy with a new one. Volumes that share a transfer ID pass through
+ * the phases together and switch in one action group.
+ */
+export interface Transfer extends VolumeCopy {
+  readonly id: string;
+  /** A move copies from the current node, a promotion takes the standby copy, and a restore reads a snapshot. */
+  readonly kind: "move" | "promote" | "restore";
+  readonly restore?: RestoreSource;
+  /**
+   * In `copying`, tasks keep running while the target fills its copy. In `stopping`, the tasks stop.
+   * In `last-pass`, which only a move has, the target copies the remaining changes.
+   */
+  readonly phase: "copying" | "stopping" | "last-pass";
+  /** True once the target has finished the work of the current phase. */
+  readonly isPhaseDone: boolean;
+  /** True if the leader started the move. It is canceled when its cause disappears. */
+  readonly isAutomatic: boolean;
+  /** The services whose images the target pulls before the tasks stop. */
+  readonly serviceIds: readonly string[];
+  readonly progress: TransferProgress | null;
+  /** The error that the target reported. The leader then cancels the transfer. */
+  readonly error: string | null;
+  /** The copy that the volume once left on the target. A move updates it instead of starting empty. */
+  readonly baseCopyId?: string | undefined;
+  /** The leader sets the times when it first sees the transfer. */
+  readonly startedAt?: InstantMs;
+  /** When the phase began, or the target last reported progress or its result. */
+  readonly progressAt?: InstantMs;
+  /** When the target first finished `copying`. */
+  readonly copiedAt?: InstantMs;
+  /** Set from the phase `stopping` on. */
+  readonly downtime?: Downtime;
+}
+
+/** The time for which a transfer keeps tasks from using the volume. */
+export interface Downtime {
+  readonly startedAt: InstantMs;
+  /** When the limit starts: once the tasks have stopped, or their stop grace period has ended. */
+  readonly limitStartsAt: InstantMs;
+  readonly hasStoppedTasks: boolean;
+}
+
+/** The last step of a transfer, from the switch until the new copy is ready. No task starts meanwhile. */
+export interface Activation
+  extends Pick<Transfer, "id" | "kind" | "copyId" | "serviceIds" | "isPhaseDone"> {
+  readonly startedAt: InstantMs;
+  /** The time of the switch. */
+  readonly progressAt: InstantMs;
+  readonly downtime: Downtime;
+  /** The copy to go back to, if it was usable until the switch and is on another node. */
+  readonly previous: (VolumeCopy & { readonly lineage?: string | undefined }) | null;
+  /** The failures before the switch. They count again if the volume goes back. */
+  readonly failures: readonly TransferFailure[];
+}
+
+/** A time during which the containers of a volume were paused, or stopped for a transfer. */
+export interface Pause {
+  readonly cause: Transfer["kind"] | "standby" | "backup";
+  /** The ID of the transfer, standby run or backup job, or null if that had already ended. */
+  readonly jobId: string | null;
+  readonly endedAt: InstantMs;
+  readonly durationMs: number;
+}
+
+export interface TransferProgress {
+  /** The number of the current pass over the data, starting at 1. It is 0 before the first one. */
+  readonly pass: number;
+  readonly bytes: number;
+  /** The size of the volume when the move began. */
+  readonly totalBytes?: number | undefined;
+}
+
+export interface TransferFailure {
+  readonly transferId: string;
+  /** The ID of the target node. */
+  readonly nodeId: string;
+  readonly reason: string;
+  readonly at: InstantMs;
+}
+
+/** The state of `shoal.volume.standby`. Two copies alternate, so that one is always complete. */
+export interface Standby {
+  readonly complete: DatedCopy | null;
+  /** The copy that the next or current run updates. */
+  readonly spare: VolumeCopy | null;
+  /** The ID of the run in progress. */
+  readonly runId: string | null;
+  /** When the last run started. */
+  readonly startedAt: InstantMs | null;
+  /** The reason why the last run failed or could not start. */
+  readonly error: string | null;
+  /** When the run in progress last reported progress. */
+  readonly progressAt?: InstantMs | undefined;
+  /** The number of consecutive runs that have failed, and when the last one did. */
+  readonly failed?: { readonly count: number; readonly at: InstantMs } | undefined;
+}
+
+export interface ManagedVolume extends Stored {
+  /** The name with templates expanded. */
+  readonly name: string;
+  readonly labels: Labels;
+  /** The service spec that supplied the labels. The labels of a newer spec replace them. */
+  readonly labelSource: { readonly serviceId: string; readonly specVersion: number } | null;
+  readonly state: ManagedVolumeState;
+  /** The node that has the valid copy, or null if there is none yet. */
+  readonly nodeId: string | null;
+  /** The hostname is copied, because the node may be removed. */
+  readonly nodeName: string;
+  readonly copyId: string;
+  /** The number of valid copies that the volume has had, starting at 1. */
+  readonly generation: number;
+  /**
+   * Identifies the history of the data. Moves and promotions keep it, and it changes when other data
+   * takes the name. Absent in a row of an earlier release until then: use `lineageOf`.
+   */
+  readonly lineage?: string | undefined;
+  /** The stack that owns the data. It is "" for the admins, and absent in a row of an earlier release. */
+  readonly stack?: string | undefined;
+  /** The reason why the volume cannot be used, as reported by the nodes. */
+  readonly problem: string | null;
+  /** The disk usage that the node last reported. */
+  readonly sizeBytes: number | null;
+  readonly transfer: Transfer | null;
+  /** It can be outdated: use `activationOf`. */
+  readonly activation?: Activation | undefined;
+  /** The most recent pauses of each cause, oldest first. */
+  readonly pauses?: readonly Pause[] | undefined;
+  /** The most recent failures since the last successful transfer, oldest first. */
+  readonly failures: readonly TransferFailure[];
+  readonly oldCopies: readonly OldCopy[];
+  readonly standby: Standby | null;
+  /** The copy that the last move has left on its source. It can be promoted like a standby copy. */
+  readonly fallback?: DatedCopy | undefined;
+  /** Set if the volume is a kept copy (kept-copy.ts). */
+  readonly keptFrom?: KeptFrom | undefined;
+  /** Absent unless the volume has the label `shoal.backup`. */
+  readonly backup?: VolumeBackup | undefined;
+}
+
+export type TransferredVolume = ManagedVolume & { readonly transfer: Transfer };
+export type ActivatingVolume = ManagedVolume & { readonly activation: Activation };
+
+/** Returns the row of a volume that has no data yet. */
+export function newManagedVolume(
+  fields: Pick<ManagedVolume, "id" | "name" | "labels" | "copyId" | "state"> &
+    Partial<Omit<ManagedVolume, "meta">>,
+): Omit<ManagedVolume, "meta"> {
+  return {
+    labelSource: null,
+    nodeId: null,
+    nodeName: "",
+    generation: 1,
+    lineage: fields.copyId,
+    problem: null,
+    sizeBytes: null,
+    transfer: null,
+    failures: [],
+    oldCopies: [],
+    standby: null,
+    ...fields,
+  };
+}
+
+export function lineageOf({ lineage, id }: ManagedVolume): string {
+  return lineage ?? id;
+}
+
+/** Returns true if no node may act as the holder, even if the row names one. */
+export function isInDoubt({ state }: ManagedVolume): boolean {
+  return state === "locating" || state === "ambiguous";
+}
+
+/**
+ * Dates the volume's spare copies before `at`, the time of a newer copy. A leader whose clock was
+ * ahead may have given them a later time, and an old copy must never count as the newest one.
+ */
+export function withCopiesBefore(volume: ManagedVolume, at: InstantMs): ManagedVolume {
+  const { standby, fallback, oldCopies } = volume;
+  const limit = (time: InstantMs) => Math.min(time, at - 1) as InstantMs;
+  const redate = (copy: DatedCopy) => ({ ...copy, takenAt: limit(copy.takenAt) });
+  return {
+    ...volume,
+    standby: standby && { ...standby, complete: standby.complete && redate(standby.complete) },
+    fallback: fallback && redate(fallback),
+    oldCopies: oldCopies.map((copy) =>
+      copy.movedAt === undefined ? copy : { ...copy, movedAt: limit(copy.movedAt) },
+    ),
+  };
+}
+
+/** Returns the newest complete copy that could replace a lost one, or null. */
+export function findSpareCopy({ standby, fallback }: ManagedVolume): DatedCopy | null {
+  const complete = standby?.complete ?? null;
+  const isNewer = fallback !== undefined && fallback.takenAt > (complete?.takenAt ?? -1);
+  return isNewer ? fallback : complete;
+}
+
+/** Returns true if a transfer requires that no task uses the volume. */
+export function isClosedForTransfer({ transfer }: ManagedVolume): boolean {
+  return transfer !== null && transfer.phase !== "copying";
+}
+
+/** Returns the activation in progress. A leader of an earlier release ends one without removing it. */
+export function activationOf({ activation, state, copyId }: ManagedVolume): Activation | null {
+  return state === "activating" && activation?.copyId === copyId ? activation : null;
+}
+
+export function isActivating(volume: ManagedVolume): volume is ActivatingVolume {
+  return activationOf(volume) !== null;
+}
+
+/** Returns true if a transfer or a backup requires that no task uses the volume. */
+export function isClosed(volume: ManagedVolume): boolean {
+  return isClosedForTransfer(volume) || isStoppedForBackup(volume);
+}
+
+/** Returns the IDs of the nodes that have a copy of the volume or are receiving one. */
+export function involvedNodeIds(volume: ManagedVolume): readonly string[] {
+  const { transfer, oldCopies, standby, fallback } = volume;
+  const copies = [volume, transfer, standby?.complete, standby?.spare, fallback, ...oldCopies];
+  return [...new Set(copies.flatMap((copy) => copy?.nodeId ?? []))];
+}

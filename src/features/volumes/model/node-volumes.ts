@@ -1,0 +1,24 @@
+/**
+ * The names of a node's local volumes. They tell the managers where data may be while the node is
+ * down, and who owns it after its service has been removed.
+ */
+import type { Stored } from "../../../model/stored.ts";
+
+/** The maximum number of names that one node reports. */
+export const listedVolumesMax = 500;
+
+export interface ListedVolume {
+  readonly name: string;
+  /** The stack that owns the data, or "" if none is recorded. */
+  readonly stack: string;
+}
+
+export interface VolumeList {
+  /** Anonymous volumes are left out. */
+  readonly volumes: readonly ListedVolume[];
+  /** True if the node has more volumes than it has listed. */
+  readonly isTruncated: boolean;
+}
+
+/** The row's ID is the node's. A node without volumes, or of an earlier release, has no row. */
+export interface NodeVolumes extends Stored, VolumeList {}

@@ -1,0 +1,263 @@
+/** Implements the VolumeHost with the engine's volumes, a store of copies, and connections to other nodes. */
+
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { createVolumeStore } from "../../../../engine/adapters/containers/volume-store.ts";
+import type { Engine } from "../../../../engine/engine.ts";
+import { canWrite } from "../../../../engine/volumes/freeze.ts";
+import type { TaskImages } from "../../../../image/format/task-images.ts";
+import type { Clock } from "../../../../lib/clock.ts";
+import { errorMessage, failure, ShoalError } from "../../../../lib/errors.ts";
+import type { Log } from "../../../../lib/log.ts";
+import type {
+  CopySource,
+  HolderAssignment,
+  OldAssignment,
+  StandbyAssignment,
+  TargetAssignment,
+  VolumeProbe,
+} from "../../../../wire/volumes.ts";
+import { restoreInto } from "../../backup/adapters/restore.ts";
+import type { BackupHost } from "../../backup/backup-jobs.ts";
+import type { TransferProgress } from "../../model/managed-volume.ts";
+import type { PauseListener, VolumeHost, VolumeInventory } from "../volume-host.ts";
+import { copyVolume, measureSource } from "./copy-client.ts";
+import { type CopyServerOptions, serveCopy } from "./copy-server.ts";
+import type { CopySession } from "./copy-session.ts";
+import { CopyStore } from "./copy-store.ts";
+import { measureDirectory } from "./disk.ts";
+import { DiskRoom } from "./disk-room.ts";
+import { describeVolumes, isListed } from "./inventory.ts";
+import { LocalVolumes } from "./local-volumes.ts";
+import { timePauses } from "./timed-freezer.ts";
+import { isMarked } from "./volume-directory.ts";
+
+/** How often the live passes of a move start, if the source's daemon restarts or the link fails. */
+const liveAttemptsMax = 3;
+
+export interface DiskVolumeHostOptions {
+  readonly engine: Pick<Engine, "volumes" | "freezer" | "events" | "list">;
+  readonly images: TaskImages;
+  readonly dataRoot: string;
+  readonly execRoot: string;
+  readonly backupStore: BackupHost["store"];
+  readonly corePath: string;
+  readonly connect: (source: CopySource) => Promise<Duplex>;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export class DiskVolumeHost implements VolumeHost {
+  readonly backups: BackupHost;
+  readonly #options: DiskVolumeHostOptions;
+  readonly #copies: CopyStore;
+  readonly #local: LocalVolumes;
+  readonly #room: DiskRoom;
+  readonly #pauseListeners = new Set<PauseListener>();
+  /** The connections to other nodes, by node ID. */
+  readonly #links = new Map<string, CopySession["link"]>();
+
+  constructor(options: DiskVolumeHostOptions) {
+    const { engine, dataRoot, clock, log } = options;
+    this.#options = options;
+    this.#copies = new CopyStore(dataRoot, options.clock);
+    this.#room = DiskRoom.of(dataRoot, options.corePath);
+    const disk = { store: createVolumeStore(dataRoot), copies: this.#copies };
+    this.#local = new LocalVolumes({ volumes: engine.volumes, ...disk, clock, log });
+    this.backups = {
+      store: options.backupStore,
+      freezer: this.#timedFreezer("backup"),
+      findDirectory: async ({ name, copyId }) => {
+        await this.verify(name, copyId);
+        return engine.volumes.get(name).mountpoint;
+      },
+      listWriters: async (name) =>
+        (await engine.list())
+          .filter((container) => container.state === "running" && canWrite(container, name))
+          .map((container) => container.name),
+    };
+  }
+
+  /** Serves a connection from a node that copies a volume. */
+  serve(connection: Duplex, peerNodeId: string, findHolder: CopyServerOptions["findHolder"]): void {
+    const { execRoot, corePath } = this.#options;
+    const freezer = this.#timedFreezer("standby");
+    const options = { local: this.#local, freezer, execRoot, corePath, findHolder };
+    void serveCopy(connection, peerNodeId, options);
+  }
+
+  async inventory(): Promise<VolumeInventory> {
+    const volumes = this.#options.engine.volumes.list();
+    const hasCopies = volumes.some(isMarked) || (await this.#copies.list()).length > 0;
+    return { hasCopies, ...describeVolumes(volumes) };
+  }
+
+  onChange(listener: (action: "create" | "remove" | "change", name: string) => void): () => void {
+    return this.#options.engine.volumes.onChange((action, volume) => {
+      if (isListed(volume)) listener(action, volume.name);
+    });
+  }
+
+  onPause(listener: PauseListener): () => void {
+    this.#pauseListeners.add(listener);
+    return () => void this.#pauseListeners.delete(listener);
+  }
+
+  probe(name: string): Promise<VolumeProbe> {
+    return this.#local.probe(name);
+  }
+
+  hold(assignment: HolderAssignment): Promise<string | undefined> {
+    return this.#local.hold(assignment);
+  }
+
+  protect(holders: readonly HolderAssignment[]): void {
+    const entries = holders.flatMap(({ copyId, state, serviceName }) =>
+      state === "ready" && serviceName ? [[copyId, serviceName] as const] : [],
+    );
+    this.#options.engine.volumes.protection.setServices(new Map(entries));
+  }
+
+  verify(name: string, copyId: string): Promise<void> {
+    return this.#local.verify(name, copyId);
+  }
+
+  async measure(name: string, signal: AbortSignal): Promise<number> {
+    const { engine, corePath } = this.#options;
+    return (await measureDirectory(corePath, engine.volumes.get(name).mountpoint, signal))
+      .sizeBytes;
+  }
+
+  async receive(
+    assignment: TargetAssignment,
+    onProgress: (progress: TransferProgress) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { name, copyId, kind, source, transferId, isFinal } = assignment;
+    await this.#local.checkNameIsFree(name);
+    if (kind === "promote") {
+      if (await this.#copies.isComplete(copyId)) return;
+      throw failure("not-found", "the standby copy has vanished from its node");
+    }
+    if (kind === "restore") {
+      await this.#local.checkReplaceable(name);
+      const directory = join(await this.#copies.open(copyId), "_data");
+      let restoredBytes = 0;
+      const onBytes = (bytes: number) => {
+        // The leader takes every report as progress.
+        if (bytes !== restoredBytes) onProgress({ pass: 1, bytes });
+        restoredBytes = bytes;
+      };
+      // The size of a snapshot includes its holes, so it is no reason to refuse the restore.
+      await this.#room.occupy([directory], assignment.restore?.snapshot.sizeBytes ?? 0, () =>
+        restoreInto(this.backups.store, assignment.restore, directory, onBytes, signal),
+      );
+      await this.#local.checkReplaceable(name);
+      return await this.#complete(assignment);
+    }
+    if (source === null) throw failure("not-found", "the source node has left the swarm");
+    const session = await this.#openSession(assignment, transferId, source, signal);
+    if (!isFinal) return await this.#copyLive(assignment, session, onProgress);
+    await copyVolume(session, "sealed", onProgress);
+    await this.#complete(assignment);
+  }
+
+  async updateStandby(
+    assignment: StandbyAssignment,
+    onProgress: (progress: TransferProgress) => void,
+    signal: AbortSignal,
+  ): Promise<number> {
+    const { runId, source } = assignment;
+    const session = await this.#openSession(assignment, runId, source, signal);
+    const sizeBytes = await measureSource(session, false);
+    const ageMs = await this.#room.reserve([session.directory], sizeBytes, signal, () =>
+      copyVolume(session, "standby", onProgress),
+    );
+    const takenAt = performance.now() - ageMs;
+    await this.#complete(assignment);
+    return performance.now() - takenAt;
+  }
+
+  setAside(assignment: OldAssignment): Promise<void> {
+    return this.#local.setAside(assignment);
+  }
+
+  async cleanUp(isAssigned: (copyId: string) => boolean): Promise<void> {
+    const { engine, log } = this.#options;
+    for (const { name, copyId } of engine.volumes.list().filter(isMarked)) {
+      if (!isAssigned(copyId ?? "")) await this.#local.release(name, isAssigned);
+    }
+    for (const copyId of await this.#copies.list()) {
+      if (isAssigned(copyId)) continue;
+      const path = this.#copies.directory(copyId);
+      try {
+        const isRemoved = await this.#copies.expire(copyId);
+        if (isRemoved) log.info({ path }, "removed an unused copy of a volume");
+      } catch (error) {
+        log.warn({ path, error: errorMessage(error) }, "removing a copy of a volume failed");
+      }
+    }
+  }
+
+  /** Does the part of a move during which the tasks keep running. */
+  async #copyLive(
+    { volumeId: id, name, copyId, baseCopyId, images }: TargetAssignment,
+    session: CopySession,
+    onProgress: (progress: TransferProgress) => void,
+  ): Promise<void> {
+    const { signal } = session;
+    const { log } = this.#options;
+    const totalBytes = await measureSource(session, true);
+    const directories = [copyId, baseCopyId].flatMap((id) =>
+      id ? this.#copies.directory(id) : [],
+    );
+    await this.#room.reserve(directories, totalBytes, signal, async () => {
+      for (const image of images) {
+        const onPull = () => onProgress({ pass: 0, bytes: 0 });
+        await this.#options.images.fetch(image, onPull, signal, { kind: "volume", id, scope: id });
+      }
+      if (baseCopyId !== undefined && (await this.#copies.reuse(baseCopyId, copyId))) {
+        log.info({ volume: name }, "a volume moves back; its old copy is updated");
+      }
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return await copyVolume(session, "live", (made) => onProgress({ ...made, totalBytes }));
+        } catch (error) {
+          const isCutOff = error instanceof ShoalError && error.code === "unavailable";
+          if (!isCutOff || signal.aborted || attempt === liveAttemptsMax) throw error;
+          log.warn({ volume: name, error: error.message }, "a copy was interrupted; will retry");
+        }
+      }
+    });
+  }
+
+  #timedFreezer(cause: Parameters<PauseListener>[1]): CopyServerOptions["freezer"] {
+    return timePauses(this.#options.engine.freezer, (name, durationMs) => {
+      for (const listener of this.#pauseListeners) listener(name, cause, durationMs);
+    });
+  }
+
+  async #openSession(
+    { name, copyId }: TargetAssignment | StandbyAssignment,
+    jobId: string,
+    source: CopySource,
+    signal: AbortSignal,
+  ): Promise<CopySession> {
+    const directory = await this.#copies.open(copyId);
+    const link = this.#links.get(source.nodeId) ?? { isFast: false };
+    this.#links.set(source.nodeId, link);
+    const connect = () => this.#options.connect(source);
+    return { name, jobId, directory, corePath: this.#options.corePath, connect, signal, link };
+  }
+
+  #complete({ name, copyId, labels }: TargetAssignment | StandbyAssignment): Promise<void> {
+    const createdAt = this.#options.clock.now();
+    return this.#copies.complete(copyId, {
+      name,
+      labels,
+      options: {},
+      createdAt,
+      containerId: null,
+    });
+  }
+}

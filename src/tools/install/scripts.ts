@@ -1,0 +1,137 @@
+/** The shell scripts that `shoal swarm create` runs on a server as root. Each can run again. */
+import { getFamily } from "../../lib/host-port.ts";
+import { shellQuote } from "../machine/shell-quote.ts";
+import { defaultSocketPath } from "../machine/ssh-destination.ts";
+import type { PackageFormat, ServerFacts } from "./facts.ts";
+
+/** Holds the package between the check and the installation. /tmp often does not allow programs to run. */
+const directory = "/var/cache/shoal-package";
+/** A new server often runs its own package updates for some minutes. */
+const lockWaitSeconds = 600;
+const connectSeconds = 15;
+
+/** Stores the package on standard input, and prints the findings of its `shoal doctor` as JSON. */
+export function checkScript(format: PackageFormat): string {
+  const file = `${directory}/shoal.${format}`;
+  const unpack =
+    format === "deb"
+      ? `dpkg-deb --extract ${file} "$tree"`
+      : `rpm2archive - < ${file} | tar -xz -C "$tree"`;
+  return `set -e
+mkdir -p ${directory}
+cat > ${file}
+tree=$(mktemp -d ${directory}/unpacked.XXXXXX)
+trap 'rm -rf "$tree"' EXIT
+${unpack}
+XDG_CACHE_HOME=$tree "$tree/usr/bin/shoal" doctor --format json > "$tree/findings" || [ -s "$tree/findings" ]
+cat "$tree/findings"`;
+}
+
+export const doctorScript =
+  'findings=$(shoal doctor --format json) || [ -n "$findings" ] && printf %s "$findings"';
+
+export const cleanUpScript: string = `rm -f ${directory}/shoal.deb ${directory}/shoal.rpm ${directory}/log
+rmdir ${directory} 2> /dev/null || true`;
+
+/** The output goes to a file, so that a lost connection does not interrupt the package manager. */
+export function installScript(format: PackageFormat): string {
+  const apt = `export DEBIAN_FRONTEND=noninteractive
+deadline=$(($(date +%s) + ${lockWaitSeconds}))
+until output=$(apt-get -q update 2>&1); do
+  echo "$output"
+  case $output in *"Could not get lock"*) [ "$(date +%s)" -lt $deadline ] || break; sleep 5 ;; *) break ;; esac
+done
+apt-get -q -y -o DPkg::Lock::Timeout=${lockWaitSeconds} --no-remove --no-install-recommends install ${directory}/shoal.deb iptables ca-certificates`;
+  const dnf = `dnf -y install ${directory}/shoal.rpm`;
+  return `(${format === "deb" ? apt : dnf}) > ${directory}/log 2>&1 < /dev/null || { tail -n 12 ${directory}/log >&2; exit 1; }`;
+}
+
+/** Adds the repository at `url`, whose key is on standard input, unless the server has one for Shoal. */
+export function repositoryScript(format: PackageFormat, url: string): string {
+  const [key, source] =
+    format === "deb"
+      ? ["/etc/apt/keyrings/shoal.asc", "/etc/apt/sources.list.d/shoal.sources"]
+      : ["/etc/pki/rpm-gpg/RPM-GPG-KEY-shoal", "/etc/yum.repos.d/shoal.repo"];
+  const lines =
+    format === "deb"
+      ? ["Types: deb", `URIs: ${url}`, "Suites: ./", `Signed-By: ${key}`]
+      : [
+          "[shoal]",
+          "name=Shoal",
+          `baseurl=${url}`,
+          "gpgcheck=1",
+          "repo_gpgcheck=1",
+          `gpgkey=file://${key}`,
+        ];
+  return `set -e
+umask 022
+[ ! -e ${source} ] || exit 0
+mkdir -p "$(dirname ${key})" "$(dirname ${source})"
+[ -e ${key} ] || cat > ${key}
+printf '%s\\n' ${lines.map(shellQuote).join(" ")} > ${source}`;
+}
+
+/** Prints a problem unless a packet gets to the address and back. A closed port is an answer too. */
+export function reachScript(address: string, port: number): string {
+  const connect = shellQuote(`: < /dev/tcp/${address}/${port}`);
+  // Under SSH, bash would read .bashrc, which can take longer than the timeout.
+  return `if output=$(timeout ${connectSeconds} bash --norc -c ${connect} 2>&1); then exit 0; fi
+case $output in *refused*) ;; "") echo "shoal-problem no answer" ;; *) echo "shoal-problem \${output##*: }" ;; esac`;
+}
+
+export interface SwarmPorts {
+  readonly cluster: number;
+  readonly dataPath: number;
+}
+
+/** Allows the swarm's traffic from each peer. UDP on the cluster port carries the mesh, and ESP encrypted networks. No firewall is enabled or reloaded. */
+export function firewallScript(
+  firewall: NonNullable<ServerFacts["firewall"]>,
+  peers: readonly string[],
+  ports: SwarmPorts,
+): string {
+  const traffic = [
+    { protocol: "tcp", port: ports.cluster },
+    { protocol: "udp", port: ports.cluster },
+    { protocol: "udp", port: ports.dataPath },
+    { protocol: "esp", port: null },
+  ];
+  const rules = peers.flatMap((peer) => traffic.map((kind) => ({ peer, ...kind })));
+  if (firewall === "ufw") {
+    const commands = rules.map(
+      ({ peer, protocol, port }) =>
+        `ufw allow proto ${protocol} from ${shellQuote(peer)} to any${port === null ? "" : ` port ${port}`} comment shoal`,
+    );
+    return ["set -e", ...commands].join("\n");
+  }
+  const flags = rules.map(({ peer, protocol, port }) => {
+    const match =
+      port === null ? `protocol value=${protocol}` : `port port=${port} protocol=${protocol}`;
+    const family = getFamily(peer).toLowerCase();
+    return shellQuote(
+      `--add-rich-rule=rule family=${family} source address=${peer} ${match} accept`,
+    );
+  });
+  // The rules belong in the zone of the interface through which the peers are reached.
+  return `set -e
+device=$(ip -o route get ${shellQuote(peers[0] ?? "")} | sed -n 's/.* dev \\([^ ]*\\).*/\\1/p')
+zone=$(firewall-cmd --get-zone-of-interface="$device" 2> /dev/null) || zone=$(firewall-cmd --get-default-zone)
+firewall-cmd --zone="$zone" ${flags.join(" ")}
+firewall-cmd --permanent --zone="$zone" ${flags.join(" ")}`;
+}
+
+/** Docker's clients run `docker system dial-stdio` on the server of an ssh:// context. */
+const dockerStandIn = `#!/bin/sh
+# "shoal swarm create" wrote this file, so that the Docker CLI of another computer can connect over SSH. You can delete it.
+[ ! -x /usr/bin/docker ] || exec /usr/bin/docker "$@"
+if [ "$*" = "system dial-stdio" ]; then
+  if [ -w ${defaultSocketPath} ] || [ "$(id -u)" = 0 ]; then exec shoal -H unix://${defaultSocketPath} "$@"; fi
+  exec sudo -n shoal -H unix://${defaultSocketPath} "$@"
+fi
+echo "docker: The Docker CLI is not installed on this server. Use the shoal command, or install the CLI." >&2
+exit 127`;
+
+export const dockerStandInScript: string = `set -e
+if command -v docker > /dev/null || [ -e /usr/local/bin/docker ] || [ -L /usr/local/bin/docker ]; then exit 0; fi
+printf '%s\\n' ${shellQuote(dockerStandIn)} > /usr/local/bin/docker
+chmod 755 /usr/local/bin/docker`;
