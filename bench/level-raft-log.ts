@@ -1,6 +1,6 @@
 /**
  * A reference implementation of Raft's Storage on LevelDB, against which Shoal's own log is
- * measured and tested (docs/decisions/0006, 0007). Each group of saves is one synced batch. The
+ * measured and tested (design/decisions/0006, 0007). Each group of saves is one synced batch. The
  * head record stores the last index, so that entries that LevelDB silently drops are detected.
  */
 import { Level } from "level";

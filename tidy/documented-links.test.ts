@@ -68,3 +68,11 @@ test("the manual's first page links to every page of the manual", () => {
   expect(pages.length).toBeGreaterThan(0);
   expect(pages.filter((page) => !linked.includes(page))).toEqual([]);
 });
+
+test("the index of the design documents links to every one of them", () => {
+  const index = "design/README.md";
+  const linked = listRelativeLinks(index).map((link) => join("design", link));
+  const pages = listMarkdownFiles("design").filter((page) => page !== index);
+  expect(pages.length).toBeGreaterThan(0);
+  expect(pages.filter((page) => !linked.includes(page))).toEqual([]);
+});

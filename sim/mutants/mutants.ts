@@ -10,7 +10,7 @@
 export interface Mutant {
   readonly name: string;
   /**
-   * The rule that the mutant violates: the number of a pitfall in docs/design/raft.md, or a section
+   * The rule that the mutant violates: the number of a pitfall in design/raft.md, or a section
    * of the Raft paper.
    */
   readonly pitfall: string;

@@ -1,4 +1,4 @@
-//! `shoal-core volume` measures volumes and copies them between nodes. See docs/design/volume-copies.md.
+//! `shoal-core volume` measures volumes and copies them between nodes. See design/volume-copies.md.
 //!
 //! `send` and `receive` talk to each other through their standard input and output, which the
 //! daemons connect. They talk to their own daemon through descriptor 3, in lines.

@@ -1,6 +1,6 @@
 /**
  * Runs `shoal swarm upgrade`. The command drives the upgrade through the Engine API, because the
- * daemons that it upgrades may know nothing of upgrades. See docs/decisions/0028-the-client-drives-upgrades.md.
+ * daemons that it upgrades may know nothing of upgrades. See design/decisions/0028-the-client-drives-upgrades.md.
  */
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import { ignoreStatus, isTransient, pollUntil, retry } from "../../../cli/polling.ts";

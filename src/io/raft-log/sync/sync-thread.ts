@@ -1,7 +1,7 @@
 /**
  * Runs fdatasync on a dedicated thread. The four threads of the Node.js pool also serve DNS
  * lookups, compression and all other files, so a sync that is queued there takes ten times as long
- * (docs/decisions/0007). The two threads signal each other through shared memory, because messages
+ * (design/decisions/0007). The two threads signal each other through shared memory, because messages
  * would add up to 50% to the CPU cost of a sync.
  */
 /// <reference lib="es2024.sharedmemory" />

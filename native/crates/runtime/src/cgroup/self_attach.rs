@@ -5,7 +5,7 @@
 //! thread group lock. If the lock has not been used recently, that costs one RCU grace period (5 to
 //! 20 ms). A task that moves only itself does not need the lock (cgroup_procs_write_start in
 //! kernel/cgroup/cgroup.c). Older kernels without this optimization still wait. See
-//! docs/decisions/0008 for measurements.
+//! design/decisions/0008 for measurements.
 
 use super::files::Files;
 use crate::sys::file;
