@@ -47,7 +47,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   preact: "dashboard",
   re2js: "patterns",
   "reflect-metadata": "io access/node/adapters http/node/adapters http/issuer/adapters",
-  undici: "image alerts/notifier/adapters",
+  undici: "io alerts/notifier/adapters",
   ws: "io",
   yaml: "engine/adapters stacks/files/adapters",
 };

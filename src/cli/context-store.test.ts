@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createContextArchive } from "../features/access/node/adapters/docker-context.ts";
-import { defaultSocketPath } from "../tools/machine/ssh-destination.ts";
+import { defaultSocketPath } from "../io/ssh/ssh-destination.ts";
 import type { Cli } from "./cli.ts";
 import { writeContext } from "./context-store.ts";
 import { contextDirectory, readDockerContext } from "./docker-config.ts";

@@ -2,12 +2,12 @@
 import { readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
-import { errorMessage, failure } from "../lib/errors.ts";
 import {
   defaultSocketPath,
   parseSshDestination,
   type SshDestination,
-} from "../tools/machine/ssh-destination.ts";
+} from "../io/ssh/ssh-destination.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import {
   type DockerContext,
   type Environment,

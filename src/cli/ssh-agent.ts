@@ -2,13 +2,13 @@
 import { spawn } from "node:child_process";
 import { Agent, type ClientRequest } from "node:http";
 import { Duplex } from "node:stream";
-import { failure } from "../lib/errors.ts";
 import {
   dialScript,
   explainSshFailure,
   remoteCommand,
   sshArguments,
-} from "../tools/machine/ssh-destination.ts";
+} from "../io/ssh/ssh-destination.ts";
+import { failure } from "../lib/errors.ts";
 import type { SshEndpoint } from "./host.ts";
 
 /** By default, sshd drops logins when ten are in progress. */

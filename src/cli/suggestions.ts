@@ -1,7 +1,8 @@
 /** Hints for a command or a service that does not exist. */
+
+import { defaultSocketPath } from "../io/ssh/ssh-destination.ts";
 import { closestNames } from "../lib/edit-distance.ts";
 import type { ServiceJson } from "../specs/engine-types.ts";
-import { defaultSocketPath } from "../tools/machine/ssh-destination.ts";
 import type { Cli } from "./cli.ts";
 import { escapeLine } from "./output/escape.ts";
 

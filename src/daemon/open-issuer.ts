@@ -1,5 +1,5 @@
 /** Runs the certificate issuer while this node is the leader. It is loaded with the first route. */
-import { Transport } from "../image/registry-client/http/transport.ts";
+import { Transport } from "../io/http-client/transport.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Manager } from "../manager/manager.ts";

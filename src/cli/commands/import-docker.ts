@@ -3,6 +3,7 @@ import { access as checkAccess, utimes } from "node:fs/promises";
 import { resolve } from "node:path";
 import { text as readText } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
+import { withLock } from "../../io/host/lock.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { importClusterPort, importDataPathPort } from "../../model/defaults.ts";
@@ -17,7 +18,6 @@ import { removeSecretReader } from "../../tools/docker-import/prepare/secret-rea
 import { Session, type Settings } from "../../tools/docker-import/session.ts";
 import * as steps from "../../tools/docker-import/steps.ts";
 import { getLockName, watch, withWatchdog } from "../../tools/docker-import/watchdog.ts";
-import { withLock } from "../../tools/machine/lock.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandContext, CommandSpec, GroupSpec } from "../command.ts";
 import type { FlagSpec, Flags } from "../flag.ts";

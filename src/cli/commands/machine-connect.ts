@@ -2,12 +2,13 @@
  * `shoal machine env`, `config` and `context` print the settings that connect the Docker CLI to a
  * machine.
  */
+
+import { shellQuote } from "../../io/ssh/shell-quote.ts";
 import { failure } from "../../lib/errors.ts";
 import { envText, shellName, unsetText } from "../../tools/machine/env.ts";
 import type { Machines } from "../../tools/machine/provision.ts";
 import { requireProvisioned } from "../../tools/machine/provision.ts";
 import type { MachineRecord } from "../../tools/machine/record.ts";
-import { shellQuote } from "../../tools/machine/shell-quote.ts";
 import { printLine } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";

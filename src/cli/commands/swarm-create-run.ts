@@ -2,6 +2,11 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findProgramPaths } from "../../daemon/program-paths.ts";
+import {
+  defaultSocketPath,
+  formatSshUrl,
+  parseSshDestination,
+} from "../../io/ssh/ssh-destination.ts";
 import { failure } from "../../lib/errors.ts";
 import { applyPlan } from "../../tools/install/apply.ts";
 import { type CheckedPlan, checkServers, type Installation } from "../../tools/install/check.ts";
@@ -15,11 +20,6 @@ import {
   loginOptions,
   type Server,
 } from "../../tools/install/server.ts";
-import {
-  defaultSocketPath,
-  formatSshUrl,
-  parseSshDestination,
-} from "../../tools/machine/ssh-destination.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { EngineClient } from "../client.ts";
 import type { CommandContext } from "../command.ts";

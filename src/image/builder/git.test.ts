@@ -5,7 +5,7 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { Downloader } from "../registry-client/http/download.ts";
+import type { Downloader } from "../../io/http-client/download.ts";
 import { fetchRepository } from "./git.ts";
 
 const downloader = { gitEnvironment: () => ({}) } as unknown as Downloader;

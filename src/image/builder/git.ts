@@ -4,10 +4,10 @@ import { lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { resolveWithin } from "../../io/files/link-free-path.ts";
 import { removeRecursively } from "../../io/files/remove-tree.ts";
+import type { Downloader } from "../../io/http-client/download.ts";
 import { execute } from "../../io/programs/execute.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
-import type { Downloader } from "../registry-client/http/download.ts";
 
 /** Maximum size of the output read from `git`, in bytes. */
 const outputBytesMax: number = 1024 * 1024;

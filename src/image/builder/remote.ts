@@ -1,9 +1,9 @@
 /** Downloads remote build contexts and ADD sources. */
 import { createHash } from "node:crypto";
 import { chmod, open, utimes } from "node:fs/promises";
+import type { Downloader } from "../../io/http-client/download.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
-import type { Downloader } from "../registry-client/http/download.ts";
 
 /** Maximum size of a downloaded file, in bytes. */
 const fileBytesMax: number = 16 * 1024 ** 3;

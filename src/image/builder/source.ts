@@ -5,13 +5,13 @@
 
 import { mkdir } from "node:fs/promises";
 import type { BuildClient, BuildRequest } from "../../backend/builds.ts";
+import type { Downloader } from "../../io/http-client/download.ts";
 import { fileArchive } from "../../io/tar/tar-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import { decodeSourceText } from "../dockerfile/source-text.ts";
 import { detectCompression } from "../format/compression.ts";
-import type { Downloader } from "../registry-client/http/download.ts";
 import { peekStream } from "../store/content/archive-spool.ts";
 import {
   applyDockerignore,

@@ -2,14 +2,14 @@
 
 import type { IncomingMessage } from "node:http";
 import { getBlob } from "../../io/cluster/client.ts";
+import { readBytes } from "../../io/http-client/read.ts";
+import { listConnectionErrors } from "../../io/http-client/transport.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { getFamily } from "../../lib/host-port.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
 import type { BlobSource } from "../format/registry.ts";
-import { readBytes } from "../registry-client/http/read.ts";
-import { listConnectionErrors } from "../registry-client/http/transport.ts";
 import { manifestBytesMax } from "../registry-client/limits.ts";
 import { computeDigest } from "../store/content/content-store.ts";
 import { SourceBusy } from "../store/content/retry-transfer.ts";

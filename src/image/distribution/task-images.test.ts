@@ -7,6 +7,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
+import { connectMs } from "../../io/http-client/limits.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
@@ -16,7 +17,6 @@ import type { ImageStore } from "../format/image-store.ts";
 import type { BlobSource } from "../format/registry.ts";
 import type { TaskImages } from "../format/task-images.ts";
 import { RegistryClient } from "../registry-client/client.ts";
-import { connectMs } from "../registry-client/limits.ts";
 import { sendJson, serveRegistry, type TestServer } from "../registry-client/testing/server.ts";
 import { createTaskImages } from "./task-images.ts";
 

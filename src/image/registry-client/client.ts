@@ -2,17 +2,23 @@
  * A client for the registry HTTP API (distribution-spec). Handles endpoint fallback, authentication
  * and retries.
  */
+
+import { Downloader } from "../../io/http-client/download.ts";
+import {
+  type Body,
+  type HttpResponse,
+  type Method,
+  Transport,
+} from "../../io/http-client/transport.ts";
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
+import { type Access, Authorizations, type OriginChallenge } from "./authorization.ts";
+import { type Challenge, parseChallenges } from "./challenge.ts";
 import { type Endpoint, type RegistrySettings, resolveEndpoints } from "./endpoints.ts";
 import { retryAfterMs } from "./errors.ts";
-import { type Access, Authorizations, type OriginChallenge } from "./http/authorization.ts";
-import { type Challenge, parseChallenges } from "./http/challenge.ts";
-import { Downloader } from "./http/download.ts";
-import { type Body, type HttpResponse, type Method, Transport } from "./http/transport.ts";
 import {
   attemptsMax,
   blobWaitFactorMax,

@@ -1,12 +1,12 @@
 /** Resolves a tag or digest to its manifest descriptor and supported platforms. */
 
+import { readText } from "../../io/http-client/read.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Distribution, Platform } from "../../model/registry.ts";
 import { configBytesMax } from "../dockerfile/image-size.ts";
 import { requireObject, stringOr } from "../format/json.ts";
 import { parseIndex, parseOciManifest } from "../format/manifest.ts";
 import type { BlobSource } from "../format/registry.ts";
-import { readText } from "./http/read.ts";
 import { isIndexType } from "./media-type.ts";
 
 export async function inspectDistribution(

@@ -7,10 +7,11 @@ import { lookup } from "node:dns/promises";
 import { readdir, readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
+import { isInCidr } from "../../io/http-client/proxy.ts";
+import type { EndpointTls } from "../../io/http-client/trust.ts";
 import { failure } from "../../lib/errors.ts";
 import { getHost } from "../../lib/host-port.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import { isInCidr } from "./http/proxy.ts";
 
 export interface RegistrySettings {
   /** The URLs to try before Docker Hub, in order. */
@@ -26,19 +27,6 @@ export interface RegistrySettings {
    * Returns the swarm's root certificate as PEM if `host` is one of its managers, otherwise null.
    */
   readonly swarmRoot?: (host: string) => string | null;
-}
-/** The TLS settings of one endpoint. Certificates and keys are PEM-encoded. */
-export interface EndpointTls {
-  readonly authorities: readonly string[];
-  readonly certificate: string | null;
-  readonly key: string | null;
-  /** If false, the server certificate is not verified. */
-  readonly verify: boolean;
-  /**
-   * A root CA whose certificates are accepted for any host name, because node certificates contain
-   * the node ID and not its address.
-   */
-  readonly swarmRoot?: string;
 }
 export interface Endpoint {
   /** The base URL without a trailing slash. `/v2/…` is appended to it. */

@@ -5,7 +5,7 @@
 
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
-import type { Challenge } from "./http/challenge.ts";
+import type { Challenge } from "./challenge.ts";
 import { retryAfterMsMax } from "./limits.ts";
 
 /** The requested image or repository, in the form that users type. */

@@ -1,7 +1,5 @@
 /** Limits and timeouts of the registry client. */
 
-/** The timeout for opening a connection, including the TLS handshake. */
-export const connectMs = 30_000;
 /** How long a registry may take to resolve a tag for a deployment. */
 export const lookupMs = 20_000;
 /**
@@ -13,10 +11,6 @@ export const localLookupMs = 3_000;
  * How long an unresponsive registry is skipped for images that were built or loaded in the swarm.
  */
 export const unreachableMs = 60_000;
-/** How long one address of a host may take to accept a connection before the next address is tried. */
-export const addressAttemptMs = 2_500;
-/** The timeout for a manifest, a token or any other small response. */
-export const responseMs = 120_000;
 /**
  * The response timeout for a mirror. It is shorter because the client can fall back to the
  * registry.
@@ -29,16 +23,10 @@ export const mirrorResponseMs = 30_000;
 export const blobWaitMs = 180_000;
 /** Attempt N for a blob waits N times `blobWaitMs`, up to this factor. */
 export const blobWaitFactorMax = 5;
-/** The idle timeout for a download by `ADD` or `docker import`. */
-export const downloadIdleTimeoutMs = 300_000;
-/** Maximum number of redirects for a download by `ADD` or `docker import`. */
-export const downloadRedirectsMax = 20;
 /** Maximum size of a manifest or index, in bytes. */
 export const manifestBytesMax: number = 4 * 1024 * 1024;
 /** Maximum size of a token response, tag list or error body, in bytes. */
 export const responseBytesMax: number = 1024 * 1024;
-/** Maximum number of redirects for one registry request. */
-export const redirectsMax = 5;
 /** Maximum number of origins to authenticate with for one request. */
 export const challengesMax = 3;
 /** Maximum number of attempts for a request that keeps getting a Retry-After response. */
@@ -61,5 +49,3 @@ export const authorizationsMax = 1_000;
 export const tagsMax = 100_000;
 /** Maximum number of pages in a list of tags. It allows `tagsMax` tags at 50 on each page. */
 export const tagPagesMax = 2_000;
-/** Maximum number of bytes read from a discarded body so that its connection can be reused. */
-export const droppedBytesMax: number = 64 * 1024;

@@ -1,15 +1,15 @@
 /** Pushes images to one repository of a registry (distribution-spec, "Push"). */
 
+import { readText } from "../../io/http-client/read.ts";
+import { describeRequest, type HttpResponse } from "../../io/http-client/transport.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
 import type { Reference } from "../format/reference.ts";
 import type { ImageTarget, Upload } from "../format/registry.ts";
+import { parseChallenges } from "./challenge.ts";
 import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
 import { toPushError } from "./errors.ts";
-import { parseChallenges } from "./http/challenge.ts";
-import { readText } from "./http/read.ts";
-import { describeRequest, type HttpResponse } from "./http/transport.ts";
 import { responseBytesMax } from "./limits.ts";
 
 /** The URL for the next request of an upload. */

@@ -1,6 +1,8 @@
 /** Pulls manifests and blobs from one repository of a registry. */
 
 import { createHash } from "node:crypto";
+import { readBytes, readText } from "../../io/http-client/read.ts";
+import { connectionError, type HttpResponse } from "../../io/http-client/transport.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
@@ -8,12 +10,10 @@ import { type Digest, isDigest } from "../format/content-store.ts";
 import type { ImageStore } from "../format/image-store.ts";
 import { familiarName, familiarReference, type Reference } from "../format/reference.ts";
 import type { BlobSource } from "../format/registry.ts";
+import { parseChallenges } from "./challenge.ts";
 import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
 import { toPullError, UnknownImage } from "./errors.ts";
-import { parseChallenges } from "./http/challenge.ts";
-import { readBytes, readText } from "./http/read.ts";
-import { connectionError, type HttpResponse } from "./http/transport.ts";
 import { manifestBytesMax, responseBytesMax, tagPagesMax, tagsMax } from "./limits.ts";
 import { detectMediaType, manifestTypes } from "./media-type.ts";
 

@@ -2,13 +2,13 @@
  * Implements `docker search`, using the v1 API for Docker Hub and the catalog for other registries.
  */
 
+import { readText } from "../../io/http-client/read.ts";
 import { failure } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { RegistryCredentials, SearchResult } from "../../model/registry.ts";
 import { familiarName, parseReference } from "../format/reference.ts";
 import type { RegistryClient } from "./client.ts";
 import { hubDomain } from "./endpoints.ts";
-import { readText } from "./http/read.ts";
 import { responseBytesMax } from "./limits.ts";
 
 /** Docker Hub serves searches from a different host than pulls. */

@@ -3,9 +3,9 @@
  * Docker.
  */
 import { describe, expect, test } from "vitest";
+import { isInCidr, proxyFor } from "../../io/http-client/proxy.ts";
+import { parseChallenges } from "./challenge.ts";
 import { retryAfterMs, toPullError } from "./errors.ts";
-import { parseChallenges } from "./http/challenge.ts";
-import { isInCidr, proxyFor } from "./http/proxy.ts";
 
 describe("challenges", () => {
   const cases: readonly (readonly [string, readonly string[], readonly object[]])[] = [

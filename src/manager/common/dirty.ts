@@ -3,6 +3,7 @@
  * manager/orchestrator/task.go).
  */
 
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { publishesIngress } from "../../model/endpoint.ts";
 import { replacingValues } from "../../model/label-effects.ts";
 import type { Node } from "../../model/node.ts";
@@ -109,21 +110,4 @@ function withoutManagedLabels(mount: Mount): Mount {
 /** Returns the placement, treating a missing one as empty. */
 function normalizedPlacement({ placement }: TaskSpec): Placement {
   return placement ?? { constraints: [], spreadOver: [], maxReplicas: 0, platforms: [] };
-}
-
-/** Compares plain values deeply. An undefined field equals an absent one. */
-export function isDeepEqual(a: unknown, b: unknown): boolean {
-  if (a === b) return true;
-  if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return false;
-  if (Array.isArray(a) || Array.isArray(b)) {
-    if (!Array.isArray(a) || !Array.isArray(b) || a.length !== b.length) return false;
-    return a.every((item, index) => isDeepEqual(item, b[index]));
-  }
-  const left = a as Record<string, unknown>;
-  const right = b as Record<string, unknown>;
-  for (const key of Object.keys(left)) if (!isDeepEqual(left[key], right[key])) return false;
-  for (const key of Object.keys(right)) {
-    if (right[key] !== undefined && left[key] === undefined) return false;
-  }
-  return true;
 }

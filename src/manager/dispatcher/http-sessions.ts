@@ -6,10 +6,10 @@ import {
   toProxyService,
   toProxySettings,
 } from "../../features/http/control/routes.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { readRouting } from "../../model/http-routes.ts";
 import type { Change, View } from "../../store/types.ts";
 import type { ProxyHost, ProxyService } from "../../wire/http.ts";
-import { isDeepEqual } from "../common/dirty.ts";
 import type { Session } from "./session.ts";
 
 /** The items that all entry nodes have received, and those that may have changed since. */

@@ -1,8 +1,8 @@
 /** Sends each node the settings of its log archive and the partner that holds its copy. */
 import { hasLogCopies, planLogAssignments } from "../../features/logs/control/assignments.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import type { Change, View } from "../../store/types.ts";
 import { defaultLogAssignment, type LogAssignment } from "../../wire/logs.ts";
-import { isDeepEqual } from "../common/dirty.ts";
 import type { Session } from "./session.ts";
 
 export class LogSessions {

@@ -3,11 +3,11 @@
 import { nameOf } from "../../features/mesh/control/progress.ts";
 import { isMeshReport, isSeenList } from "../../features/mesh/control/validate.ts";
 import { after, type Clock } from "../../lib/clock.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import type { MeshPhase } from "../../model/mesh.ts";
 import { conditionsOf } from "../../model/node-conditions.ts";
 import type { Change, View } from "../../store/types.ts";
 import type { MeshAssignment, MeshPeer, MeshReport, MeshToManager } from "../../wire/mesh.ts";
-import { isDeepEqual } from "../common/dirty.ts";
 import { findCluster } from "../common/lookup.ts";
 import type { Session } from "./session.ts";
 

@@ -1,10 +1,10 @@
 /** Decides what an automatic rollback or an abort of canaries restores. */
 
 import { keepDecidedCount } from "../../features/scaling/model/count.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
-import { isDeepEqual } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { planEndpoint } from "../control/service-ports.ts";
 

@@ -1,6 +1,7 @@
 /** Determines which services must be reconciled after a change. */
 
 import { isClosed, type ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import { isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { isSticky } from "../../model/placement-labels.ts";
@@ -9,7 +10,6 @@ import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { dependentServiceIds } from "../common/dependencies.ts";
-import { isDeepEqual } from "../common/dirty.ts";
 import { nodeLossReason } from "../common/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 

@@ -1,12 +1,12 @@
 /** Runs scripts as root on a server: over SSH, or directly if the server is this computer. */
 import { execute } from "../../io/programs/execute.ts";
-import { failure } from "../../lib/errors.ts";
 import {
   explainSshFailure,
   remoteCommand,
   type SshDestination,
   sshArguments,
-} from "../machine/ssh-destination.ts";
+} from "../../io/ssh/ssh-destination.ts";
+import { failure } from "../../lib/errors.ts";
 
 const defaultTimeoutMs = 300_000;
 const closeTimeoutMs = 5_000;

@@ -2,12 +2,13 @@
  * Reports the swarm's view of a cluster, and performs rolling upgrades while its services keep
  * running.
  */
+
+import { withLock } from "../../io/host/lock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { defaultClusterSpec } from "../../model/defaults.ts";
 import { listMembers } from "./cluster.ts";
 import type { SwarmNode } from "./engine-api.ts";
 import { nodeReadyMs, pollIntervalMs, upgradeHeartbeatNs } from "./limits.ts";
-import { withLock } from "./lock.ts";
 import { pause } from "./process.ts";
 import type { Machines } from "./provision.ts";
 import type { MachineRecord, MachineState } from "./record.ts";

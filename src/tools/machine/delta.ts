@@ -3,10 +3,10 @@
  * only the differences.
  */
 import { spawn } from "node:child_process";
+import { shellQuote } from "../../io/ssh/shell-quote.ts";
 import { failure } from "../../lib/errors.ts";
 import { exitCode, run } from "./process.ts";
 import type { CopyLocation } from "./scp.ts";
-import { shellQuote } from "./shell-quote.ts";
 
 export interface DeltaOptions {
   readonly recursive: boolean;

@@ -24,8 +24,6 @@ export const stopGraceMs = 10_000;
 export const initGraceMs = 1_000;
 /** How long the processes of a killed machine may take to disappear. */
 export const killWaitMs = 15_000;
-/** How long a command waits for a lock that another command holds. */
-export const lockWaitMs = 120_000;
 /** How long PID 1 may take to write its identity file. */
 export const bootTimeoutMs = 15_000;
 /**

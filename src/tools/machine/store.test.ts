@@ -6,6 +6,8 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
+import { withLock } from "../../io/host/lock.ts";
+import { shellQuote } from "../../io/ssh/shell-quote.ts";
 import {
   chooseAddress,
   getGatewayAddress,
@@ -15,12 +17,10 @@ import {
   subnetsOverlap,
 } from "./address-pool.ts";
 import { envText, shellName, unsetText } from "./env.ts";
-import { withLock } from "./lock.ts";
 import { isAlive, parseIdentity } from "./netns/boot.ts";
 import { hierarchies } from "./netns/cgroups.ts";
 import { checkMachineName, type MachineRecord } from "./record.ts";
 import { parseCopyLocation } from "./scp.ts";
-import { shellQuote } from "./shell-quote.ts";
 import { MachineStore, storagePath } from "./store.ts";
 
 const record: MachineRecord = {

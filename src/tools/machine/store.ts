@@ -7,9 +7,9 @@ import { mkdirSync, realpathSync } from "node:fs";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
 import { homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
+import { withLock } from "../../io/host/lock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { socketPathBytesMax } from "./limits.ts";
-import { withLock } from "./lock.ts";
 import { checkMachineName, type MachineRecord, parseRecord } from "./record.ts";
 
 /**

@@ -3,8 +3,8 @@
  * to be committed, so it sees exactly the rows that a request would write.
  */
 
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { ShoalError } from "../../../lib/errors.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { withCurrentFileNames } from "../../../manager/common/file-names.ts";
 import { getTaskLabels, lookUp } from "../../../manager/common/lookup.ts";
 import { findChangedPaths } from "../../../model/changed-paths.ts";

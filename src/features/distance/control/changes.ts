@@ -1,5 +1,5 @@
 /** Recognizes the changes to a node that only record a new round trip. */
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Node } from "../../../model/node.ts";
 import type { Change } from "../../../store/types.ts";
 

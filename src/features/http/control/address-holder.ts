@@ -3,9 +3,9 @@
  * address, so it stays on its node for as long as that node can serve it.
  */
 import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { contains, parseCidr, parseIpv4 } from "../../../lib/ipv4.ts";
 import type { Controller } from "../../../manager/common/controller.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { isShuttingDown, type Node, type SharedAddressStatus } from "../../../model/node.ts";
 import type { View } from "../../../store/types.ts";
 import type { AddressHolder } from "../model/settings.ts";

@@ -1,6 +1,7 @@
 /** Refuses routes that the swarm could not serve, and changes that would break a route. */
+
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import {
   formatRoute,

@@ -4,8 +4,8 @@
  */
 
 import type { InstantMs } from "../../../lib/clock.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { type Controller, type Decision, noChange } from "../../../manager/common/controller.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import { featureLevels } from "../../../model/feature-level.ts";

@@ -1,9 +1,9 @@
 /** Validates changes to the HTTP settings. Their values become part of the proxy's configuration. */
 
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { errorMessage, failure, type ShoalError } from "../../../lib/errors.ts";
 import { getHost, getPort } from "../../../lib/host-port.ts";
 import { parseIpv4 } from "../../../lib/ipv4.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
 import { parseConstraints } from "../../../model/constraint.ts";
 import { featureLevels } from "../../../model/feature-level.ts";

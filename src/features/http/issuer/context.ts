@@ -1,7 +1,7 @@
 /** What the parts of the issuer share during one term of leadership. */
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Log } from "../../../lib/log.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, Store } from "../../../store/types.ts";
 import type { HttpHost } from "../model/host.ts";

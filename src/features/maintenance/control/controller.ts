@@ -1,5 +1,6 @@
 /** Follows the reboot in progress, and begins the next one while the window is open. */
 import { after, type InstantMs } from "../../../lib/clock.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import {
@@ -8,7 +9,6 @@ import {
   inSteps,
   noChange,
 } from "../../../manager/common/controller.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import type { Node } from "../../../model/node.ts";
 import type { View } from "../../../store/types.ts";
 import { pendingRebootsMax, rebootIntervalMsMin, rebootOverdueMs } from "../model/limits.ts";

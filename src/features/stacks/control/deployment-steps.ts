@@ -5,9 +5,9 @@
 
 import type { StackDefinition } from "../../../backend/stacks.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { createNetwork } from "../../../manager/control/networks.ts";
 import { isOnTrial, isUnaccepted } from "../../../manager/control/rollback-target.ts";

@@ -1,8 +1,8 @@
 /** Creates a row for each volume that a service declares with a label, and keeps its labels current. */
 
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Random } from "../../../lib/random.ts";
 import { type Controller, noChange } from "../../../manager/common/controller.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { featureLevels } from "../../../model/feature-level.ts";

@@ -1,7 +1,7 @@
 /** Stores and reads the lists of volumes that the nodes report. */
 
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { type Controller, noChange } from "../../../manager/common/controller.ts";
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Node } from "../../../model/node.ts";

@@ -1,6 +1,6 @@
 /** Warns when the labels of a service's volumes do not protect the data as the user may expect. */
 
-import { isDeepEqual } from "../../../manager/common/dirty.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";

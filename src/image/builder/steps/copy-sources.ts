@@ -6,6 +6,7 @@
 import { lstat, mkdir, open, readdir, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
+import type { Downloader } from "../../../io/http-client/download.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
@@ -17,7 +18,6 @@ import { type HeredocText, heredocContent } from "../../dockerfile/heredoc.ts";
 import { isPathPattern, parseNamePattern, pathBudget } from "../../dockerfile/path-match.ts";
 import { matchesWhole } from "../../dockerfile/pattern.ts";
 import { detectCompression } from "../../format/compression.ts";
-import type { Downloader } from "../../registry-client/http/download.ts";
 import { download } from "../remote.ts";
 
 export interface CopySource {

@@ -5,6 +5,7 @@
 import type { IncomingMessage } from "node:http";
 import { getBlob } from "../../../io/cluster/client.ts";
 import type { TlsIdentity } from "../../../io/cluster/listener.ts";
+import { readBytes } from "../../../io/http-client/read.ts";
 import { abortable } from "../../../lib/abortable.ts";
 import { after, type Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
@@ -12,7 +13,6 @@ import type { NamedImage } from "../../../wire/session.ts";
 import { type Digest, isDigest } from "../../format/content-store.ts";
 import { manifestKind, parseOciManifest } from "../../format/manifest.ts";
 import type { BlobSource, Descriptor } from "../../format/registry.ts";
-import { readBytes } from "../../registry-client/http/read.ts";
 import { computeDigest } from "./content-store.ts";
 import { SourceBusy } from "./retry-transfer.ts";
 

@@ -1,7 +1,7 @@
 /** The operations that the import performs on one node. Arguments and results are JSON values. */
 import { Readable } from "node:stream";
+import { withLock } from "../../../io/host/lock.ts";
 import { failure } from "../../../lib/errors.ts";
-import { withLock } from "../../machine/lock.ts";
 import { withDeadline } from "../deadline.ts";
 import {
   copyTimeoutMs,

@@ -6,6 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, constants, existsSync, openSync, readFileSync } from "node:fs";
 import { access, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { shellQuote } from "../../../io/ssh/shell-quote.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { getReachableAddress } from "../behind.ts";
 import type { Driver, DriverFeatures, SpawnOptions } from "../driver.ts";
@@ -23,7 +24,6 @@ import {
 import { logTail } from "../log-tail.ts";
 import { pause, run, runOrThrow } from "../process.ts";
 import type { MachineRecord, MachineState } from "../record.ts";
-import { shellQuote } from "../shell-quote.ts";
 import { isNotFoundError, type MachineStore } from "../store.ts";
 import {
   bootScript,

@@ -7,9 +7,9 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { withLock } from "../../../io/host/lock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { imageLockWaitMs } from "../limits.ts";
-import { withLock } from "../lock.ts";
 import { run, runOrThrow } from "../process.ts";
 import { type ImageRecipe, minimalRecipe, needsDebianNode } from "./image-scripts.ts";
 

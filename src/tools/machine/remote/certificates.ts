@@ -5,7 +5,7 @@
 import { existsSync } from "node:fs";
 import { mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { withLock } from "../lock.ts";
+import { withLock } from "../../../io/host/lock.ts";
 import { runOrThrow } from "../process.ts";
 
 const caValidityDays = 3650;

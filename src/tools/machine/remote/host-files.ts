@@ -4,8 +4,8 @@
  */
 import { copyFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { shellQuote } from "../../../io/ssh/shell-quote.ts";
 import type { MachineRecord } from "../record.ts";
-import { shellQuote } from "../shell-quote.ts";
 import {
   ensureClientCertificates,
   issueServerCertificate,

@@ -1,8 +1,8 @@
 /** Builds ssh(1) command lines for machines, and manages client and host keys. */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
+import { shellQuote } from "../../../io/ssh/shell-quote.ts";
 import { runOrThrow } from "../process.ts";
-import { shellQuote } from "../shell-quote.ts";
 
 export interface SshTarget {
   readonly address: string;

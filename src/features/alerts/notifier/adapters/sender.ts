@@ -1,6 +1,6 @@
 /** Sends a message in its receiver's format, within the time limit. */
-import { type Environment, proxyFor } from "../../../../image/registry-client/http/proxy.ts";
-import { systemTls, TrustStore } from "../../../../image/registry-client/http/trust.ts";
+import { type Environment, proxyFor } from "../../../../io/http-client/proxy.ts";
+import { systemTls, TrustStore } from "../../../../io/http-client/trust.ts";
 import { abortable } from "../../../../lib/abortable.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { HttpRequest } from "../../../../image/registry-client/http/transport.ts";
+import type { HttpRequest } from "../../../../io/http-client/transport.ts";
 import { silentLog } from "../../../../lib/log.ts";
 import { createControllerLoop } from "../../../../manager/controller-loop.ts";
 import { replicatedJobController } from "../../../../manager/orchestrator/jobs.ts";

@@ -4,9 +4,9 @@
  */
 import "reflect-metadata";
 import HttpClient from "acme-client/src/http.js";
-import { readText } from "../../../../image/registry-client/http/read.ts";
-import type { Method, Transport } from "../../../../image/registry-client/http/transport.ts";
-import { systemTls } from "../../../../image/registry-client/http/trust.ts";
+import { readText } from "../../../../io/http-client/read.ts";
+import type { Method, Transport } from "../../../../io/http-client/transport.ts";
+import { systemTls } from "../../../../io/http-client/trust.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../../../lib/clock.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
 import { shoalVersion } from "../../../../lib/version.ts";

@@ -4,7 +4,7 @@ import {
   type HttpRequest,
   type HttpResponse,
   Transport,
-} from "../../../../image/registry-client/http/transport.ts";
+} from "../../../../io/http-client/transport.ts";
 import { after, type Clock, type InstantMs } from "../../../../lib/clock.ts";
 import { silentLog } from "../../../../lib/log.ts";
 import { createTestProposer, type TestProposer } from "../../../../manager/testing/proposer.ts";

@@ -1,5 +1,5 @@
 /** Reads response bodies with a size limit. */
-import { failure } from "../../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
 
 /** Reads a whole body. If it exceeds `bytesMax`, throws an error that starts with `label`. */
 export async function readBytes(

@@ -4,16 +4,16 @@
  */
 
 import { createHash } from "node:crypto";
-import type { Clock, InstantMs } from "../../../lib/clock.ts";
-import { failure, ShoalError } from "../../../lib/errors.ts";
-import { parseLimitedJson } from "../../../lib/json-limits.ts";
-import type { RegistryCredentials } from "../../../model/registry.ts";
-import type { Endpoint } from "../endpoints.ts";
-import { toLoginError } from "../errors.ts";
-import { authorizationsMax, responseBytesMax, tokenSecondsMin } from "../limits.ts";
+import { readText } from "../../io/http-client/read.ts";
+import { describeRequest, type Transport } from "../../io/http-client/transport.ts";
+import type { Clock, InstantMs } from "../../lib/clock.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
+import { parseLimitedJson } from "../../lib/json-limits.ts";
+import type { RegistryCredentials } from "../../model/registry.ts";
 import type { Challenge } from "./challenge.ts";
-import { readText } from "./read.ts";
-import { describeRequest, type Transport } from "./transport.ts";
+import type { Endpoint } from "./endpoints.ts";
+import { toLoginError } from "./errors.ts";
+import { authorizationsMax, responseBytesMax, tokenSecondsMin } from "./limits.ts";
 
 /**
  * The endpoint, credentials and scope of a request. The scope looks like

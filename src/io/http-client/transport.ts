@@ -1,25 +1,24 @@
 /**
- * Sends HTTP requests to registries. Handles certificates, proxies and timeouts, and words errors
+ * Sends HTTP requests. Handles certificates, proxies and timeouts, and words errors
  * as Go's HTTP client does.
  */
 
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
-import { abortable } from "../../../lib/abortable.ts";
-import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
-import { bracketHost } from "../../../lib/host-port.ts";
-import { maskCredentials } from "../../../lib/url-credentials.ts";
-import type { EndpointTls } from "../endpoints.ts";
+import { abortable } from "../../lib/abortable.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { bracketHost } from "../../lib/host-port.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
 import {
   addressAttemptMs,
   connectMs,
   droppedBytesMax,
   redirectsMax,
   responseMs,
-} from "../limits.ts";
+} from "./limits.ts";
 import { type Environment, proxyFor } from "./proxy.ts";
-import { systemTls, TrustStore } from "./trust.ts";
+import { type EndpointTls, systemTls, TrustStore } from "./trust.ts";
 
 export type Method = "GET" | "HEAD" | "POST" | "PUT";
 /** A request body that is reopened for each attempt. */

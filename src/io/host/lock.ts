@@ -8,7 +8,11 @@
 import { createHash } from "node:crypto";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { failure } from "../../lib/errors.ts";
-import { lockWaitMs, pollIntervalMs } from "./limits.ts";
+
+/** How long a command waits for a lock that another command holds. */
+const lockWaitMs = 120_000;
+/** The pause before a waiting process tries again. */
+const pollIntervalMs = 20;
 
 /**
  * Runs `work` while holding the lock `name`, which may be any string. Throws `unavailable` if the

@@ -5,9 +5,9 @@
 import { unescape as percentDecode } from "node:querystring";
 import { pipeline, Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
-import { errorMessage, failure } from "../../../lib/errors.ts";
-import { maskCredentials } from "../../../lib/url-credentials.ts";
-import { downloadIdleTimeoutMs, downloadRedirectsMax } from "../limits.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
+import { maskCredentials } from "../../lib/url-credentials.ts";
+import { downloadIdleTimeoutMs, downloadRedirectsMax } from "./limits.ts";
 import type { Environment } from "./proxy.ts";
 import type { HttpResponse, Transport } from "./transport.ts";
 import { systemTls } from "./trust.ts";

@@ -10,7 +10,21 @@ import {
   rootCertificates,
   type SecureContext,
 } from "node:tls";
-import type { EndpointTls } from "../endpoints.ts";
+
+/** The TLS settings of one endpoint. Certificates and keys are PEM-encoded. */
+export interface EndpointTls {
+  readonly authorities: readonly string[];
+  readonly certificate: string | null;
+  readonly key: string | null;
+  /** If false, the server certificate is not verified. */
+  readonly verify: boolean;
+  /**
+   * A root CA whose certificates are accepted for any host name, because node certificates contain
+   * the node ID and not its address.
+   */
+  readonly swarmRoot?: string;
+}
+
 import type { Environment } from "./proxy.ts";
 
 /** The CA bundles of Linux distributions, in the order in which Go programs try them. The first that exists is used. */
