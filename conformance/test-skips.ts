@@ -11,7 +11,7 @@ export interface SkipReason {
 
 const longForm: SkipReason = {
   reason: "it runs only with `script/test --long`",
-  condition: /\bisLong\b|SHOAL_LONG_TESTS/,
+  condition: /\b(isLong|isSelected)\b|SHOAL_LONG_TESTS/,
 };
 
 const otherReasons: readonly SkipReason[] = [

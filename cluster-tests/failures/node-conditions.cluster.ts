@@ -2,17 +2,20 @@
  * Gives each node of a swarm each condition, under HTTP load and while an update runs. The short
  * form has one manager and one worker, and gives the worker the conditions that are quick to cause.
  * In the long form, three managers and two workers each keep each condition for two minutes.
+ * A sample gives each condition to one node, for 20 seconds.
  */
 import { copyFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { isLong, must, until } from "../lib/command.ts";
+import { isSampled, selectCases } from "../lib/matrix.ts";
 import { SickSwarm } from "../lib/sick-swarm.ts";
 import { webCommand } from "../lib/swarm.ts";
 import { Visitors } from "../lib/visitors.ts";
 
-const holdMs = isLong ? Number(process.env["SHOAL_CONDITION_SECONDS"] ?? 120) * 1_000 : 0;
+const holdSeconds = Number(process.env["SHOAL_CONDITION_SECONDS"] ?? (isSampled ? 20 : 120));
+const holdMs = isLong ? holdSeconds * 1_000 : 0;
 const port = 8040;
 const replicas = isLong ? 5 : 2;
 const cases = [
@@ -46,12 +49,22 @@ beforeAll(async () => {
 }, 180_000);
 afterAll(() => swarm.destroy(), 180_000);
 
-describe.for(cases)("$kind", ({ kind, fault, cause }) => {
-  const isShort = kind === "disk-full" || kind === "process-ids";
-  test.runIf(isLong || isShort).for(isLong ? swarm.machines : swarm.workers)(
-    "on %s, an update completes, a killed task is replaced, and docker info names the cause",
+const matrix = cases.flatMap((one) =>
+  (isLong ? swarm.machines : swarm.workers).map((sick) => ({
+    ...one,
+    sick,
+    isShort: !isLong && (one.kind === "disk-full" || one.kind === "process-ids"),
+  })),
+);
+
+for (const { kind, fault, cause, sick, isSelected } of selectCases(matrix, (one) => [
+  one.kind,
+  one.sick,
+])) {
+  test.runIf(isSelected)(
+    `with ${kind} on ${sick}, an update completes, a killed task is replaced, and docker info names the cause`,
     { timeout: holdMs + 240_000 },
-    (sick) =>
+    () =>
       swarm.explained(async () => {
         const manager = swarm.managers.find((name) => name !== sick) ?? "";
         const spread = () => swarm.update(manager, "web");
@@ -95,7 +108,7 @@ describe.for(cases)("$kind", ({ kind, fault, cause }) => {
         }
       }),
   );
-});
+}
 
 test(
   "a task stays healthy while its node has no process ID for its health check",

@@ -10,8 +10,7 @@ import { currentPackage, earlierPackage, layeredImage } from "./artifacts.ts";
 import { eventually, Guest, once, removeGuests, storage } from "./guest.ts";
 import { installPackage, ufwCommands, webPort } from "./steps.ts";
 
-/** The last commit of 0.2.0. */
-const lastRelease = "552b713e";
+const lastRelease = "5d212bb8";
 const requestIntervalMs = 1_000;
 const requestMsMax = 30_000;
 const commandMsMax = 3_000_000;

@@ -22,10 +22,7 @@ export const programs: string = process.env["SHOAL_PROGRAMS"] ?? join(checkout, 
 /** True if long-running tests are enabled with `script/test --long`. */
 export const isLong: boolean = process.env["SHOAL_LONG_TESTS"] === "1";
 
-/**
- * The seed of randomized cluster tests. `script/test` sets it, so that a retry uses the same
- * values.
- */
+/** The seed of randomized cluster tests. `script/test --seed` sets it. */
 export const testSeed: number = Number(
   process.env["SHOAL_TEST_SEED"] ?? Math.floor(Math.random() * 1e9),
 );

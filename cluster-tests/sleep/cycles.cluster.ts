@@ -1,17 +1,19 @@
 /**
  * Lets HTTP services and databases sleep and wake 1,000 times, for clients that arrive at random on
- * every path. Meanwhile the leader, a daemon and a core are killed in each state.
+ * every path. Meanwhile the leader, a daemon and a core are killed in each state. A sample has
+ * 200 cycles, and the same kills.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { createRandom } from "../../sim/random.ts";
 import { isLong, testSeed, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
+import { isSampled } from "../lib/matrix.ts";
 import { hasPostgres, loadPostgres } from "../lib/postgres-image.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 import { type Path, type Sleeper, SleepSite, type SleepState } from "./site.ts";
 
-const cyclesWanted = Number(process.env["SLEEP_CYCLES"] ?? 1_000);
+const cyclesWanted = Number(process.env["SLEEP_CYCLES"] ?? (isSampled ? 200 : 1_000));
 const webCount = 36;
 const databaseCount = 6;
 const states = ["awake", "closing", "asleep", "waking"] as const;

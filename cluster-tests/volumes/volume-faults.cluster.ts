@@ -7,9 +7,10 @@ import { existsSync } from "node:fs";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { isLong, must, run, until } from "../lib/command.ts";
+import { must, run, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";
+import { selectCases } from "../lib/matrix.ts";
 import { buildPassGate, PassGate } from "../lib/pass-gate.ts";
 import { Services } from "../lib/services.ts";
 import { Swarm } from "../lib/swarm.ts";
@@ -175,13 +176,14 @@ async function checkRows(name: string, holder: string): Promise<void> {
 }
 
 function listCases<P extends string>(faults: Record<P, readonly string[]>) {
-  return (Object.keys(faults) as P[])
+  const cases = (Object.keys(faults) as P[])
     .flatMap((phase) => faults[phase].map((fault) => ({ phase, fault })))
     .map(({ phase, fault }) => ({
       phase,
       fault,
       isShort: shortForm.includes(`${phase}/${fault}`),
     }));
+  return selectCases(cases, ({ phase, fault }) => [phase, fault]);
 }
 
 /** Returns the pattern of the reason for which the move fails, or null if it must succeed. */
@@ -197,57 +199,51 @@ function expectFailure(phase: Phase, fault: string): RegExp | null {
   return /is down|connect|has not responded for 20s|it was killed/;
 }
 
-for (const { phase, fault, isShort } of listCases(moveFaults)) {
-  test.runIf(isLong || isShort)(
-    `${fault} in the phase ${phase}`,
-    { timeout: 180_000 },
-    async () => {
-      const roles = await findRoles();
-      const { source, target } = roles;
-      const limit = `shoal.volume.max-downtime=${limitOf(phase)}s`;
-      const { name, services, gate } = await startWriter(roles, fault, limit);
-      await holdMoveIn(phase, name, target, gate);
-      const repair = await inject(fault, roles, name);
-      await Promise.all([gate.close(), rm(stopGate, { force: true })]);
-      const reason = expectFailure(phase, fault);
-      const unblock = () => swarm.docker(target, "rm", "-f", `${name}-blocker`);
-      if (phase === "activating" && reason === null) await unblock();
+for (const { phase, fault, isSelected } of listCases(moveFaults)) {
+  test.runIf(isSelected)(`${fault} in the phase ${phase}`, { timeout: 180_000 }, async () => {
+    const roles = await findRoles();
+    const { source, target } = roles;
+    const limit = `shoal.volume.max-downtime=${limitOf(phase)}s`;
+    const { name, services, gate } = await startWriter(roles, fault, limit);
+    await holdMoveIn(phase, name, target, gate);
+    const repair = await inject(fault, roles, name);
+    await Promise.all([gate.close(), rm(stopGate, { force: true })]);
+    const reason = expectFailure(phase, fault);
+    const unblock = () => swarm.docker(target, "rm", "-f", `${name}-blocker`);
+    if (phase === "activating" && reason === null) await unblock();
 
-      const ended = await volumes.until(
-        name,
-        ({ Transfer, State }) => Transfer === null && State !== "activating",
-        120_000,
-      );
-      // A daemon may be back before the leader has missed it.
-      const mayEitherHappen = fault.endsWith("restarts") && phase !== "activating";
-      if (!mayEitherHappen)
-        expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
-      if (ended.Node === source)
-        expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
-      for (const { Seconds } of ended.Pauses ?? [])
-        expect(Seconds).toBeLessThan(limitOf(phase) + 10);
-      const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");
-      if (needsRepair) await repair();
-      await services.placedOn(name, [ended.Node], 60_000);
-      await checkRows(name, ended.Node);
-      if (!needsRepair) await repair();
+    const ended = await volumes.until(
+      name,
+      ({ Transfer, State }) => Transfer === null && State !== "activating",
+      120_000,
+    );
+    // A daemon may be back before the leader has missed it.
+    const mayEitherHappen = fault.endsWith("restarts") && phase !== "activating";
+    if (!mayEitherHappen) expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
+    if (ended.Node === source)
+      expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
+    for (const { Seconds } of ended.Pauses ?? []) expect(Seconds).toBeLessThan(limitOf(phase) + 10);
+    const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");
+    if (needsRepair) await repair();
+    await services.placedOn(name, [ended.Node], 60_000);
+    await checkRows(name, ended.Node);
+    if (!needsRepair) await repair();
 
-      if (phase === "activating" && reason !== null) {
-        await unblock();
-        await swarm.docker(target, "volume", "rm", name);
-      }
-      const other = ended.Node === source ? target : source;
-      await until(
-        "the other copy to be gone",
-        async () => !existsSync(volumes.dataDirectory(other, name)) || null,
-      );
-      await services.remove(name);
-    },
-  );
+    if (phase === "activating" && reason !== null) {
+      await unblock();
+      await swarm.docker(target, "volume", "rm", name);
+    }
+    const other = ended.Node === source ? target : source;
+    await until(
+      "the other copy to be gone",
+      async () => !existsSync(volumes.dataDirectory(other, name)) || null,
+    );
+    await services.remove(name);
+  });
 }
 
-for (const { phase, fault, isShort } of listCases(standbyFaults)) {
-  test.runIf(isLong || isShort)(
+for (const { phase, fault, isSelected } of listCases(standbyFaults)) {
+  test.runIf(isSelected)(
     `${fault} while a standby update is ${phase}`,
     { timeout: 180_000 },
     async () => {
