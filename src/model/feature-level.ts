@@ -4,7 +4,10 @@
  */
 import type { Node, NodeDescription } from "./node.ts";
 
-/** Each level includes the levels below it. Add a level for the first new feature after a release. */
+/**
+ * Each level includes the levels below it. A release has one new level, whatever it adds, so all
+ * features since the last release share the number that follows that release's level.
+ */
 export const featureLevels = {
   /** Commit 52d8ce6: services, tasks and networks. */
   initial: 1,
@@ -39,11 +42,13 @@ export const featureLevels = {
   mesh: 14,
   /** Autoscaling, and services that sleep. */
   scaling: 15,
+  /** The current names of the labels that have an earlier name. */
+  labelNames: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.scaling;
+export const currentLevel: FeatureLevel = featureLevels.labelNames;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {
