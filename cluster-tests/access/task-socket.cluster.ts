@@ -5,20 +5,16 @@
  */
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
-import { readdir, realpath, writeFile } from "node:fs/promises";
+import { readdir, writeFile } from "node:fs/promises";
 import { type IncomingMessage, request } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { isLong, must, programs, run, until } from "../lib/command.ts";
+import { findProgram, isLong, must, programs, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
 import { Swarm, webCommand } from "../lib/swarm.ts";
 import { page } from "../lib/visitors.ts";
 
-const findProgram = async (name: string) => {
-  const path = (await run("sh", ["-c", `command -v ${name}`])).out.trim();
-  return path && (await realpath(path));
-};
 const traefik = await findProgram("traefik");
 const prometheus = await findProgram("prometheus");
 const skipped = [traefik ? "" : "traefik", prometheus ? "" : "prometheus"].join(" ").trim();

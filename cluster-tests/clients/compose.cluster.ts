@@ -4,12 +4,14 @@
  */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { checkout, run, until } from "../lib/command.ts";
+import { checkout, findProgram, run, until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 const file = join(checkout, "cluster-tests/clients/compose-shop.yml");
 /** The timeout for one client command. */
 const commandMaxMs = 60_000;
+/** `script/setup clients` provides the plugin under this name, so that the Docker CLI stays as it is. */
+const plugin = await findProgram("docker-compose-plugin");
 const clients = [
   {
     name: "docker-compose 1",
@@ -19,7 +21,7 @@ const clients = [
   },
   {
     name: "docker compose",
-    command: ["docker", "compose"],
+    command: plugin ? [plugin] : ["docker", "compose"],
     version: /^Docker Compose version /,
     missing: "install docker's compose plugin",
   },

@@ -3,17 +3,19 @@
  * services are created, scaled and removed. Each of three nodes gets one kind of kill. Afterward,
  * the test compares the store, the engines, the kernel state and the exit codes.
  */
+
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { expect, test } from "vitest";
 import { createRandom } from "../../sim/random.ts";
-import { isLong, testSeed, until } from "../lib/command.ts";
+import { testSeed, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
+import { isFullSize } from "../lib/matrix.ts";
 import type { ApiTask } from "../lib/swarm.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
 /** The number of kills of each kind. */
-const kills = isLong ? 40 : 8;
+const kills = isFullSize ? 40 : 8;
 /** The maximum random delay before a kill. */
 const pauseMsMax = 1_500;
 

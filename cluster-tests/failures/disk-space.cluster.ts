@@ -2,19 +2,21 @@
  * Verifies that logs and deployments do not fill disks of 600 MB, and that every revision keeps its
  * image. With SHOAL_LONG_TESTS=1 there are 200 deployments. Otherwise a large file leaves less room.
  */
+
 import { randomBytes } from "node:crypto";
 import { copyFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { diskThresholds } from "../../src/model/disk-level.ts";
 import { isLong, must, type Outcome, programs, run, until } from "../lib/command.ts";
+import { isFullSize } from "../lib/matrix.ts";
 import { isRunning, Services } from "../lib/services.ts";
 import { Swarm } from "../lib/swarm.ts";
 
 const swarm = new Swarm("space", 1, 1);
 const services = new Services(swarm);
 const [manager = "", worker = ""] = swarm.machines;
-const deployments = isLong ? 200 : 18;
+const deployments = isFullSize ? 200 : 18;
 /** No registry listens on this port. */
 const app = "localhost:1/app";
 const megabyte = 1_000_000;
@@ -81,7 +83,7 @@ async function listImages(machine: string): Promise<readonly string[]> {
 test(
   "a task that prints without end and many deployments never fill a disk",
   async ({ annotate }) => {
-    const ballast = `fallocate -l ${isLong ? 1 : 280}M ballast`;
+    const ballast = `fallocate -l ${isFullSize ? 1 : 280}M ballast`;
     await Promise.all(swarm.machines.map((machine) => inDataRoot(machine, ballast)));
     const printing = "while :; do yes $(printf %01000d 0) | head -c 2000000; sleep 0.1; done";
     await services.create("noisy", ["--mode", "global"], "sh", "-c", printing);

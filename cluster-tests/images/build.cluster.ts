@@ -8,7 +8,7 @@ import { mkdir, mkdtemp, readdir, readFile, symlink, writeFile } from "node:fs/p
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { runClientBuild } from "../../src/api/testing/build-client.ts";
-import { must, type Outcome, run, until } from "../lib/command.ts";
+import { findProgram, must, type Outcome, run, until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 let node: LoneNode;
@@ -348,19 +348,24 @@ RUN --mount=from=image,target=/m cat /one /top; echo $A; ls /m/bin/busybox
   expect(lines.join("\n")).toContain("1\ntop\nenv\n/m/bin/busybox");
 }, 60_000);
 
+/** `script/setup clients` puts the plugin on PATH, so that `docker build` stays as it is. */
+const buildx = (await findProgram("docker-buildx"))
+  ? { command: "docker-buildx", args: [] }
+  : { command: "docker", args: ["buildx"] };
+
 /**
  * The commands that use BuildKit's client: the buildx plugin, and the Docker CLI before version 23,
  * which has it built in.
  */
 const clients = [
-  { name: "the buildx plugin", command: "docker", args: ["buildx"], probe: /buildx/ },
+  { name: "the buildx plugin", ...buildx, probe: /buildx/ },
   { name: "docker 20.10", command: "/usr/bin/docker", args: [], probe: /version (19|20)\./ },
 ];
 for (const { name, command, args, probe } of clients) {
-  const found = spawnSync(command, [...args, args.length === 0 ? "--version" : "version"]);
-  const hasClient = found.status === 0 && probe.test(String(found.stdout));
   // Only the buildx plugin has the commands of some tests.
-  const isApplicable = args.length > 0;
+  const isApplicable = command === buildx.command;
+  const found = spawnSync(command, [...args, isApplicable ? "version" : "--version"]);
+  const hasClient = found.status === 0 && probe.test(String(found.stdout));
   describe.skipIf(!hasClient)(
     `${name}${hasClient ? "" : " (SKIPPED: it is not installed)"}`,
     () => {
@@ -437,7 +442,7 @@ RUN --network=none echo said
         expect(code).toBe(1);
         const reason = 'process "/bin/sh -c exit 7" did not complete successfully: exit code: 7';
         expect(err).toContain(reason);
-        if (args.length > 0) expect(err).toContain("   3 | >>> RUN exit 7");
+        if (isApplicable) expect(err).toContain("   3 | >>> RUN exit 7");
       }, 60_000);
     },
   );

@@ -1,5 +1,6 @@
 /** Runs commands for tests, and includes their output in the error when they fail. */
 import { spawn } from "node:child_process";
+import { realpath } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -102,4 +103,10 @@ export async function until<T>(
     }
     await new Promise((next) => setTimeout(next, lookEveryMs));
   }
+}
+
+/** Returns the real path of a program on PATH, or "" if there is none. */
+export async function findProgram(name: string): Promise<string> {
+  const path = (await run("sh", ["-c", `command -v ${name}`])).out.trim();
+  return path && (await realpath(path));
 }

@@ -2,6 +2,7 @@
  * Drains the node of a database under load. `script/test --long` gives PostgreSQL 1 GB of data, and
  * prints the downtime, the duration of the move, the daemons' memory and the pauses of standby updates.
  */
+
 import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,6 +11,7 @@ import type { ManagedVolumeJson } from "../../src/features/volumes/model/volume-
 import { isLong, must, until } from "../lib/command.ts";
 import { pidsOf } from "../lib/kill.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";
+import { isFullSize } from "../lib/matrix.ts";
 import { hasPostgres, loadPostgres } from "../lib/postgres-image.ts";
 import { Services } from "../lib/services.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
@@ -84,7 +86,7 @@ test.skipIf(!hasPostgres)("PostgreSQL keeps every acknowledged row", { timeout }
     });
   const query = (sql: string) => exec(`psql -Atc "${sql}"`);
   await until("PostgreSQL to accept clients", () => query("select 1"), 60_000);
-  await exec(`pgbench -iq -s ${isLong ? 70 : 1}`);
+  await exec(`pgbench -iq -s ${isFullSize ? 70 : 1}`);
   const running = exec(load);
   const countRows = async () => Number(await query("select count(*) from pgbench_history"));
   await until("the first transactions", async () => (await countRows()) > 100 || null);
@@ -112,7 +114,7 @@ test.skipIf(!hasPostgres)("PostgreSQL keeps every acknowledged row", { timeout }
   }
 
   // The standby copy of the busy database is complete, and has what was acknowledged before it.
-  const runCount = isLong ? 5 : 1;
+  const runCount = isFullSize ? 5 : 1;
   const [rowsBefore, loadedAt] = [await countRows(), Date.now()];
   void exec(load).catch(() => {});
   await deploy(stack.replace("follow }", "follow, shoal.volume.standby: 30s }"));

@@ -1,9 +1,11 @@
 /** Moves of many files and many volumes. `script/test --long` uses 200,000 files and 50 volumes. */
+
 import { readdir, readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { isLong, must, until } from "../lib/command.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";
+import { isFullSize } from "../lib/matrix.ts";
 import { Services } from "../lib/services.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
@@ -39,7 +41,7 @@ test(
     await services.placedOn("files", [first]);
     await setAvailability(second, "active");
     const data = (machine: string) => volumes.dataDirectory(machine, "files");
-    const fill = `for d in $(seq ${isLong ? 200 : 2}); do mkdir $d; for f in $(seq 1000); do echo $d$f >$d/$f; done; done`;
+    const fill = `for d in $(seq ${isFullSize ? 200 : 2}); do mkdir $d; for f in $(seq 1000); do echo $d$f >$d/$f; done; done`;
     await must("bash", ["-ec", `cd ${data(first)}; ${fill}`], { timeoutMs: options.timeout });
     const [expected, { ino }] = [
       await fingerprint(data(first)),
@@ -87,7 +89,7 @@ test(
 );
 
 test("two drains at once move every volume with its own data", options, async () => {
-  const count = isLong ? 50 : 4;
+  const count = isFullSize ? 50 : 4;
   await setAvailability(manager, "pause");
   const script = "echo $SLOT >> /data/slot; sleep 1d";
   const flags = [
