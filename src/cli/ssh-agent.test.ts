@@ -52,7 +52,7 @@ process.stdin.pipe(connection).on("close", () => process.stdin.destroy()).pipe(p
 
 test.each([
   [255, "Host key verification failed.", "The SSH host key is unknown"],
-  [1, "shoal: unknown command: shoal system", "Shoal 0.2.0 or later is not installed"],
+  [1, "shoal: unknown command: shoal system", "or its version is 0.1.0"],
   [0, "", "socket hang up"],
 ])("an ssh that exits with code %i fails the request", async (code, output, message) => {
   const { get } = await setUp(`console.error(${JSON.stringify(output)}); process.exit(${code});`);

@@ -83,7 +83,7 @@ function connect({ destination, path, options }: SshEndpoint): Duplex {
 
 function explain(exitCode: number | null, errorOutput: string): string {
   if (/unknown command: shoal system|docker: (command )?not found/.test(errorOutput)) {
-    return "Shoal 0.2.0 or later is not installed on the server.";
+    return "Shoal is not installed on the server, or its version is 0.1.0.";
   }
   return errorOutput.trim() || `ssh ended with exit code ${exitCode}`;
 }

@@ -9,7 +9,7 @@ const requirements = [
     name: "rsync",
     minimum: "3.1.3",
     effect: "Managed volumes cannot move between this node and one that runs Shoal 0.1.0.",
-    advice: "Install rsync 3.1.3 or later, unless all nodes run Shoal 0.2.0 or later.",
+    advice: "Install rsync 3.1.3 or later if a node of the swarm runs Shoal 0.1.0.",
   },
   {
     program: "restic",
