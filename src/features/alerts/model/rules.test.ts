@@ -26,7 +26,7 @@ test("the shipped Prometheus rules are those of the list", async () => {
 });
 
 test("the manual states the time and the severity of every rule", () => {
-  const manual = readFileSync("docs/operate/alerts.md", "utf8");
+  const manual = readFileSync("docs/reference/alerts.md", "utf8");
   const rows = [...manual.matchAll(/^\| `([A-Z]\w+)` \|.*\| ?(\d+ min)? \| (\w+) \|$/gm)];
   expect(
     Object.fromEntries(rows.map(([, name, time = "0 min", level]) => [name, [time, level]])),
