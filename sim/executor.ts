@@ -226,8 +226,10 @@ export class SimMachineExecutor {
   #markExited(container: Container, exitCode: number, isExitCodeKnown: boolean): void {
     const finishedAt: InstantMs = this.#world.now();
     container.state = "exited";
-    const error = container.lease?.hasExpired === true ? leaseExpiredError : "";
-    container.exit = { exitCode, known: isExitCodeKnown, oomKilled: false, finishedAt, error };
+    const exit = { exitCode, known: isExitCodeKnown, oomKilled: false, finishedAt, error: "" };
+    container.exit = container.lease?.hasExpired
+      ? { ...exit, error: leaseExpiredError, leaseExpired: true }
+      : exit;
     const { waiters } = container;
     container.waiters = [];
     for (const wake of waiters) wake();

@@ -24,11 +24,8 @@ export interface CanaryPolicy {
 
 export const canaryRequestsDefault = 20;
 
-/** The status message of an update that waits for an operator begins with this text. */
-export const heldMessagePrefix = "update held";
+/** A leader of an earlier release recognizes a user's abort by this text. */
 export const userAbortReason = "a user requested it";
-/** The status message of an update that `shoal service pause` has stopped begins with this text. */
-export const pausedMessagePrefix: string = `${heldMessagePrefix} by a user`;
 
 /** Returns null if the service does not use canaries. */
 export function readCanaryPolicy({ labels, mode }: ServiceSpec): CanaryPolicy | null {

@@ -7,8 +7,17 @@ import type { Container } from "./container.ts";
 import { nsPerSecond } from "./defaults.ts";
 import type { Network, NetworkSpec } from "./network.ts";
 import type { Node } from "./node.ts";
-import type { Service, ServiceSpec } from "./service.ts";
-import type { ContainerSpec, Task, TaskSpec } from "./task.ts";
+import { isReasonFor } from "./reason.ts";
+import type { Service, ServiceSpec, UpdateStatus } from "./service.ts";
+import {
+  isLeaseExpiryText,
+  isUserAbortText,
+  parseTaskReason,
+  parseUpdateReason,
+} from "./status-text.ts";
+import type { ContainerSpec, Task, TaskSpec, TaskStatus } from "./task.ts";
+import { taskError, taskReasonKinds, withError } from "./task-reason.ts";
+import { updateMessage, updateReasonKinds, withMessage } from "./update-reason.ts";
 
 type WithOptional<T, K extends keyof T> = Omit<T, K> & Partial<Pick<T, K>>;
 
@@ -53,7 +62,27 @@ function completeServiceSpec(spec: ServiceSpec): ServiceSpec {
 }
 
 /** Adds the missing fields to a service from an earlier release. */
-export function completeService<S extends Omit<Service, "meta">>(service: S): S {
+export function completeService<S extends Omit<Service, "meta">>(stored: S): S {
+  let service = completeServiceSpecs(stored);
+  const { updateStatus: status, canary } = service;
+  const updateStatus = status && completeUpdateStatus(status);
+  if (updateStatus !== status) service = { ...service, updateStatus };
+  if (canary == null || canary.isAbortedByUser || !isUserAbortText(canary.abortReason)) {
+    return service;
+  }
+  return { ...service, canary: { ...canary, isAbortedByUser: true } };
+}
+
+/** Derives the reason from the text if it is missing, outdated or of an unknown kind. */
+function completeUpdateStatus(status: UpdateStatus): UpdateStatus {
+  const { message } = status;
+  if (isReasonFor(status.reason, updateReasonKinds, message)) return status;
+  const reason = parseUpdateReason(message);
+  if (reason === undefined && status.reason === undefined) return status;
+  return withMessage(status, updateMessage(message, reason));
+}
+
+function completeServiceSpecs<S extends Omit<Service, "meta">>(service: S): S {
   if ("endpoint" in service) return service;
   const { spec, previousSpec } = service as S;
   return {
@@ -69,6 +98,23 @@ export function completeTask<T extends Pick<Task, "id" | "spec" | "hostPorts">>(
   if ("hostPorts" in task) return task;
   const { spec } = task as T;
   return { ...(task as T), hostPorts: [], genericResources: [], spec: completeTaskSpec(spec) };
+}
+
+/** Like `completeTask`, for a row of the store, which also has a status. */
+export function completeTaskRow<T extends Omit<Task, "meta">>(stored: T): T {
+  const task = completeTask(stored);
+  const status = completeTaskStatus(task.status);
+  return status === task.status ? task : { ...task, status };
+}
+
+/** Derives the reason from the text if it is missing, outdated or of an unknown kind. */
+export function completeTaskStatus(status: TaskStatus): TaskStatus {
+  const { error } = status;
+  if (error === null) return status.reason === undefined ? status : withError(status, null);
+  if (isReasonFor(status.reason, taskReasonKinds, error)) return status;
+  const reason = parseTaskReason(error);
+  if (reason === undefined && status.reason === undefined) return status;
+  return withError(status, taskError(error, reason));
 }
 
 /** Adds the missing fields to a network from an earlier release. */
@@ -94,7 +140,10 @@ export function completeNode<N extends Omit<Node, "meta">>(node: N): N {
 }
 
 /** Adds the missing fields to a container record from an earlier release. */
-export function completeContainer(record: Container): Container {
+export function completeContainer(stored: Container): Container {
+  const record: Container = isLeaseExpiryText(stored.error)
+    ? { ...stored, leaseExpired: true }
+    : stored;
   if ("paused" in record) return record;
   const { mounts, ...rest } = record as WithOptional<Container, AddedRecordField>;
   return {

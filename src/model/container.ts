@@ -74,6 +74,8 @@ export interface Container {
   readonly oomKilled: boolean;
   /** The reason why the container failed to start, or an empty string. */
   readonly error: string;
+  /** True if the monitor stopped the container of a task because its lease was not renewed. */
+  readonly leaseExpired?: true;
   readonly logPath: string;
   /** The directory into which the monitor links the files of a task's log. */
   readonly logArchiveDirectory?: string;

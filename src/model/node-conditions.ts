@@ -4,6 +4,7 @@
  */
 import type { ConditionEffect, Node, NodeCondition } from "./node.ts";
 import type { Task } from "./task.ts";
+import { cannotStartTasks, involvesBlockedNode } from "./task-reason.ts";
 import { isBefore } from "./task-state.ts";
 
 /** The effects, weakest first. */
@@ -41,9 +42,6 @@ const effectTexts: Readonly<Record<ConditionEffect, string>> = {
   block: "The node gets no new tasks, and its running tasks stay.",
 };
 
-/** Every reason for which a task waits for a blocked node contains these words. */
-export const blockedText = "cannot start tasks";
-
 const noConditions: readonly NodeCondition[] = [];
 type Described = Pick<Node, "description"> | undefined;
 
@@ -76,7 +74,7 @@ export function listKinds(conditions: readonly NodeCondition[]): string {
 /** Returns a text such as "node w1 cannot start tasks (disk-full)", which any user may read. */
 export function describeBlocked(node: Node): string {
   const name = node.description?.hostname ?? node.id;
-  return `node ${name} ${blockedText} (${listKinds(conditionsOf(node))})`;
+  return `${cannotStartTasks(`node ${name}`)} (${listKinds(conditionsOf(node))})`;
 }
 
 /** Returns a text such as "disk-full: the disk has 0 B of 600 MB free; the largest use is …". */
@@ -99,7 +97,7 @@ export function conditionWarning(subject: string, condition: NodeCondition): str
 
 /** Returns true if the task has not started because a node is blocked. */
 export function waitsForBlockedNode({ status }: Pick<Task, "status">): boolean {
-  return isBefore(status.state, "running") && status.error?.includes(blockedText) === true;
+  return isBefore(status.state, "running") && involvesBlockedNode(status);
 }
 
 /** Returns the node without the causes of its conditions. */

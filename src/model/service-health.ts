@@ -61,6 +61,8 @@ export interface ServiceHealth {
   readonly summary: string;
   /** The last error of a task or the reason why one waits, or null. */
   readonly error: string | null;
+  /** True if the service waits because the scheduler finds no suitable node for a task. */
+  readonly isUnplaceable?: boolean;
   /** The next step for an operator, or null if none is needed. */
   readonly advice: string | null;
   /** Set while the managers' disks restrict the swarm's state, in which case the verdict may be outdated. */

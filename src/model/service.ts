@@ -1,9 +1,11 @@
 /** A service: its desired state and the progress of its update. */
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
+import type { WithChecksum } from "./reason.ts";
 import { scheduleLabel } from "./schedule.ts";
 import type { Labels, Stored } from "./stored.ts";
 import type { DataLocation, TaskSpec } from "./task.ts";
+import type { UpdateReason } from "./update-reason.ts";
 
 export type ServiceMode =
   | { readonly kind: "replicated"; readonly replicas: number }
@@ -72,7 +74,10 @@ export interface UpdateStatus {
   /** Raft index at which the update began. Absent if an earlier release began it. */
   readonly startedVersion?: number;
   readonly completedAt: InstantMs | null;
+  /** It is for display: decisions use `state` and `reason`. */
   readonly message: string;
+  /** The cause of `message`, if a decision depends on it. The store drops it when that changes. */
+  readonly reason?: WithChecksum<UpdateReason>;
   /**
    * True if the rollback restores a revision or completes an abort. Without rollback settings, it
    * follows those of an update.
@@ -113,6 +118,8 @@ export interface CanaryState {
   readonly check: { readonly iteration: number; readonly hasPassed: boolean } | null;
   /** The reason for the phase `aborting`. It is null if the spec itself was changed back. */
   readonly abortReason: string | null;
+  /** True if a user has requested the abort, which is therefore no failure. */
+  readonly isAbortedByUser?: true;
   /** The error of the canary that caused the abort. Unlike the reason, viewers must not see it. */
   readonly abortError?: string;
   /** Absent until the canaries have answered a request of the HTTP proxies. */

@@ -2,10 +2,6 @@
 import { displaySlot, isSuspended, type Task } from "./task.ts";
 import { describeVolumes, isSeparatedFromData } from "./task-volumes.ts";
 
-/** The reasons for a kill by the kernel's OOM killer, as they appear in a task's error. */
-export const taskOomText = "killed because it ran out of memory at its own limit of";
-export const nodeOomText = "killed because the node ran out of memory";
-
 /**
  * Returns a notice that explains the managers' decisions about the task, or null if there is none.
  */

@@ -5,9 +5,11 @@
 
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
+import type { WithChecksum } from "./reason.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
 import type { SelinuxContext } from "./selinux.ts";
 import { compareCreation, type Labels, type Stored } from "./stored.ts";
+import type { TaskReason } from "./task-reason.ts";
 import { isTerminal, type TaskState } from "./task-state.ts";
 
 export interface Mount {
@@ -204,20 +206,18 @@ export interface TaskSpec {
   } | null;
   readonly forceUpdate: number;
 }
-/** The error of a task that fails its readiness check begins with this text. */
-export const notReadyPrefix = "not ready: ";
-/** The error of a task whose container was gone after a power failure or a reboot ends with this text. */
-export const unknownExitSuffix = ": the actual exit code is unknown";
 /** Returns true if the task has ended with its node, which says nothing about its program. */
 export function hasEndedWithNode({ status }: Pick<Task, "status">): boolean {
-  return status.state === "failed" && status.error?.endsWith(unknownExitSuffix) === true;
+  return status.state === "failed" && status.reason?.kind === "ended-with-node";
 }
 export interface TaskStatus {
   readonly state: TaskState;
   /** The current activity, e.g. "preparing"; shown to the user. */
   readonly message: string;
-  /** The reason why the task failed or is waiting, or null. */
+  /** Why the task failed or is waiting, or null. It is for display: decisions use `reason`. */
   readonly error: string | null;
+  /** The cause of `error`, if a decision depends on it. The store drops it when `error` changes. */
+  readonly reason?: WithChecksum<TaskReason>;
   readonly exitCode: number | null;
   readonly containerId: string | null;
   /** The host PID of the container's main process, or 0 if unknown. */

@@ -1,11 +1,6 @@
 /** The filter that keeps tasks away from nodes with conditions. */
-import {
-  blockedText,
-  conditionsOf,
-  describeBlocked,
-  isAvoided,
-  isBlocked,
-} from "../model/node-conditions.ts";
+import { conditionsOf, describeBlocked, isAvoided, isBlocked } from "../model/node-conditions.ts";
+import { cannotStartTasks } from "../model/task-reason.ts";
 import type { Candidate } from "./candidate.ts";
 import type { TaskRequirements } from "./task-requirements.ts";
 
@@ -18,7 +13,7 @@ export const conditionFilter = {
     skipsAvoidedNodes ? !isAvoided(node) : !isBlocked(node),
   explain: (count: number, _: TaskRequirements, rejected: readonly Candidate[]): string =>
     count > namedNodesMax
-      ? `${count} nodes ${blockedText}`
+      ? cannotStartTasks(`${count} nodes`)
       : rejected.map(({ node }) => describeBlocked(node)).join("; "),
   rejectionReason: (_: TaskRequirements, candidate: Candidate): string =>
     describeConditions(candidate),

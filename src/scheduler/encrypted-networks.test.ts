@@ -25,10 +25,10 @@ test("a task of an encrypted network waits for a node that can encrypt", () => {
   const able = aNode("b", { description: aDescription({ encryptionProblem: null }) });
   const unable = aNode("a", { description: aDescription({ encryptionProblem: "it has no ESP" }) });
   const nodes = [viewOf(unable), viewOf(aNode("c"))];
-  expect(schedule([task], nodes).unplaced).toEqual([
+  expect(schedule([task], nodes).unplaced).toMatchObject([
     {
       taskId: "t",
-      reason: "no suitable node (encrypted networks not supported on 2 nodes)",
+      error: "no suitable node (encrypted networks not supported on 2 nodes)",
     },
   ]);
   expect(explainNodes(task, nodes).map(({ reason }) => reason)).toEqual([

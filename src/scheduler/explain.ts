@@ -1,7 +1,13 @@
 /** Explains placement decisions, as a one-line summary and for each node. */
 import { isAvoided } from "../model/node-conditions.ts";
+import {
+  nodeBlockedError,
+  noSuitableNodeError,
+  type TaskError,
+  taskError,
+} from "../model/task-reason.ts";
 import { type Candidate, createCandidate, getNodeOrder, reservedShare } from "./candidate.ts";
-import { describeConditions } from "./condition-filter.ts";
+import { conditionFilter, describeConditions } from "./condition-filter.ts";
 import { filters, findRejectingFilter, type NodeFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
 import { type TaskRequirements, taskRequirements } from "./task-requirements.ts";
@@ -18,15 +24,14 @@ export interface NodeVerdict {
 }
 
 /**
- * Returns a message such as "no suitable node (scheduling constraints not satisfied on 2 nodes;
+ * Returns an error such as "no suitable node (scheduling constraints not satisfied on 2 nodes;
  * insufficient resources on 1 node)".
  */
 export function noSuitableNode(
   requirements: TaskRequirements,
   candidates: readonly Candidate[],
-): string {
-  const refusals = summarizeRejections(requirements, candidates);
-  return refusals === "" ? "no suitable node" : `no suitable node (${refusals})`;
+): TaskError {
+  return noSuitableNodeError(summarizeRejections(requirements, candidates));
 }
 
 /**
@@ -36,17 +41,18 @@ export function noSuitableNode(
 export function summarizeRejections(
   requirements: TaskRequirements,
   candidates: readonly Candidate[],
-): string {
+): TaskError {
   const byFilter = new Map<NodeFilter, Candidate[]>(filters.map((filter) => [filter, []]));
   for (const candidate of candidates) {
     const filter = findRejectingFilter(requirements, candidate);
     if (filter !== null) byFilter.get(filter)?.push(candidate);
   }
-  return [...byFilter]
+  const summary = [...byFilter]
     .filter(([, rejected]) => rejected.length > 0)
     .sort(([, a], [, b]) => b.length - a.length)
     .map(([filter, rejected]) => filter.explain(rejected.length, requirements, rejected))
     .join("; ");
+  return byFilter.get(conditionFilter)?.length ? nodeBlockedError(summary) : taskError(summary);
 }
 
 /**

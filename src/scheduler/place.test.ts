@@ -147,10 +147,10 @@ describe("a rejected node", () => {
     const nodes = [view(node, tasks)];
     expect(schedule([task], nodes)).toMatchObject({
       placements: [],
-      unplaced: [{ taskId: "t", reason: `no suitable node (${all})` }],
+      unplaced: [{ taskId: "t", error: `no suitable node (${all})` }],
     });
     const preassigned = schedule([{ ...task, nodeId: "n" }], nodes);
-    expect(preassigned.unplaced).toEqual([{ taskId: "t", reason: all }]);
+    expect(preassigned.unplaced).toMatchObject([{ taskId: "t", error: all }]);
     expect(explainNodes(task, nodes)).toMatchObject([{ nodeId: "n", fits: false, reason: one }]);
   });
 });
@@ -202,16 +202,16 @@ describe("the reason for an unplaced task", () => {
       view(aNode("d")),
     ];
     const { unplaced } = schedule([pending("t", { spec: big })], nodes);
-    expect(unplaced[0]?.reason).toBe(
+    expect(unplaced[0]?.error).toBe(
       "no suitable node (scheduling constraints not satisfied on 2 nodes; 1 node not available for new tasks; insufficient resources on 1 node)",
     );
   });
 
   test("is short if there are no nodes, and names a node that was removed", () => {
     const { unplaced } = schedule([pending("a"), pending("b", { nodeId: "gone" })], []);
-    expect(unplaced).toEqual([
-      { taskId: "b", reason: "node gone is no longer in the cluster" },
-      { taskId: "a", reason: "no suitable node" },
+    expect(unplaced).toMatchObject([
+      { taskId: "b", error: "node gone is no longer in the cluster" },
+      { taskId: "a", error: "no suitable node" },
     ]);
   });
 
@@ -222,8 +222,8 @@ describe("the reason for an unplaced task", () => {
       view(aNode("b")),
     ]);
     expect(placements).toHaveLength(2);
-    expect(unplaced).toEqual([
-      { taskId: "t002", reason: "no suitable node (max replicas per node limit exceed)" },
+    expect(unplaced).toMatchObject([
+      { taskId: "t002", error: "no suitable node (max replicas per node limit exceed)" },
     ]);
   });
 });
@@ -239,7 +239,7 @@ test("a host-mode port is used only once per node, even within a group, and is r
   ];
   const { placements, unplaced } = schedule(many(3, { hostPorts }), nodes);
   expect(placements.map(({ nodeId }) => nodeId).sort()).toEqual(["b", "c"]);
-  expect(unplaced[0]?.reason).toBe("no suitable node (host-mode port already in use on 3 nodes)");
+  expect(unplaced[0]?.error).toBe("no suitable node (host-mode port already in use on 3 nodes)");
   const anyNumber = [{ ...port, published: 0 }];
   expect(schedule(many(6, { hostPorts: anyNumber }), nodes).unplaced).toEqual([]);
 });
@@ -520,7 +520,7 @@ describe("generic resources", () => {
       gpus("a"),
       gpus("c"),
     ]);
-    expect(unplaced[0]?.reason).toBe("no suitable node (insufficient resources on 1 node)");
+    expect(unplaced[0]?.error).toBe("no suitable node (insufficient resources on 1 node)");
   });
 
   test("counted resources are assigned by amount", () => {
@@ -589,7 +589,7 @@ describe("services with affinity rules", () => {
 
   test("report which rule is not met", () => {
     const task = pending("t", of("api", { "shoal.affinity": "cache" }));
-    expect(schedule([task], nodes).unplaced[0]?.reason).toBe(
+    expect(schedule([task], nodes).unplaced[0]?.error).toBe(
       "no suitable node (service affinity not satisfied on 3 nodes)",
     );
     expect(explainNodes(task, nodes)[0]?.reason).toBe("it has no task of cache");

@@ -6,6 +6,7 @@ import { isAvoided } from "../model/node-conditions.ts";
 import { parseAffinityRules } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
+import type { TaskError } from "../model/task-reason.ts";
 import { orderByAffinity } from "./affinity-order.ts";
 import { type Candidate, createCandidate, isFirstChoice, withTask } from "./candidate.ts";
 import { buildDecisionTree } from "./decision-tree.ts";
@@ -22,9 +23,12 @@ export interface Placement {
   /** The node's generic resources that are assigned to the task. */
   readonly genericResources: readonly GenericResource[];
 }
+export interface Unplaced extends TaskError {
+  readonly taskId: string;
+}
 export interface ScheduleResult {
   readonly placements: readonly Placement[];
-  readonly unplaced: readonly { readonly taskId: string; readonly reason: string }[];
+  readonly unplaced: readonly Unplaced[];
 }
 
 /**
@@ -91,7 +95,7 @@ function servicesInAffinityRules(
 
 class Plan implements ScheduleResult {
   readonly placements: Placement[] = [];
-  readonly unplaced: { readonly taskId: string; readonly reason: string }[] = [];
+  readonly unplaced: Unplaced[] = [];
   /**
    * The nodes, including the placements made so far. Their `tasksByService` maps are not updated.
    */
@@ -113,7 +117,7 @@ class Plan implements ScheduleResult {
   placeOnAssignedNode(task: Task, nodeId: string): void {
     const view = this.#nodes.get(nodeId);
     if (view === undefined) {
-      this.unplaced.push({ taskId: task.id, reason: `node ${nodeId} is no longer in the cluster` });
+      this.unplaced.push({ taskId: task.id, error: `node ${nodeId} is no longer in the cluster` });
       return;
     }
     const requirements = taskRequirements(task);
@@ -123,7 +127,7 @@ class Plan implements ScheduleResult {
     } else {
       this.unplaced.push({
         taskId: task.id,
-        reason: summarizeRejections(requirements, [candidate]),
+        ...summarizeRejections(requirements, [candidate]),
       });
     }
   }
@@ -161,8 +165,8 @@ class Plan implements ScheduleResult {
     const unplaced = rest.length === 0 ? rest : yield* this.#placeEach(rest, requirements);
     if (unplaced.length === 0) return;
     // No further task of the group can be placed, so the reason is the same for all of them.
-    const reason = noSuitableNode(requirements, this.#candidates(requirements));
-    yield* eachInSteps(unplaced, (task) => this.unplaced.push({ taskId: task.id, reason }));
+    const error = noSuitableNode(requirements, this.#candidates(requirements));
+    yield* eachInSteps(unplaced, (task) => this.unplaced.push({ taskId: task.id, ...error }));
   }
 
   /** Places the tasks that fit, and returns the others. */

@@ -7,10 +7,17 @@ import type { InstantMs } from "../lib/clock.ts";
 import { eachInSteps, type Steps } from "../lib/steps.ts";
 import type { Node } from "../model/node.ts";
 import { compareAge, type Task } from "../model/task.ts";
+import { type TaskError, taskError } from "../model/task-reason.ts";
 import { createCandidate } from "./candidate.ts";
 import { findRejectingFilter } from "./filters.ts";
 import { buildNodeView, groupKey, isActive, type NodeView, occupiesNode } from "./node-view.ts";
-import { type Placement, type ScheduleResult, schedule, scheduleInSteps } from "./place.ts";
+import {
+  type Placement,
+  type ScheduleResult,
+  schedule,
+  scheduleInSteps,
+  type Unplaced,
+} from "./place.ts";
 import { taskRequirements } from "./task-requirements.ts";
 
 /**
@@ -24,7 +31,7 @@ export interface Eviction {
   readonly task: Task;
   readonly victims: readonly Task[];
   /** Why there was no room. */
-  readonly reason: string;
+  readonly cause: TaskError;
 }
 export interface PrioritySchedule extends ScheduleResult {
   readonly evictions: readonly Eviction[];
@@ -77,7 +84,7 @@ interface PlannedNode {
 
 class PriorityPlan implements PrioritySchedule {
   readonly placements: Placement[] = [];
-  readonly unplaced: { readonly taskId: string; readonly reason: string }[] = [];
+  readonly unplaced: Unplaced[] = [];
   readonly evictions: Eviction[] = [];
   readonly #input: PriorityInput;
   readonly #upcomingIds: ReadonlySet<string>;
@@ -108,7 +115,7 @@ class PriorityPlan implements PrioritySchedule {
     }
     // If one task of a group cannot be placed, the others cannot either.
     const unplaceableGroups = new Set<string>();
-    for (const { taskId, reason } of result.unplaced) {
+    for (const { taskId, ...cause } of result.unplaced) {
       yield;
       const task = byId.get(taskId);
       if (task === undefined) continue;
@@ -116,7 +123,8 @@ class PriorityPlan implements PrioritySchedule {
       const isReserved = !unplaceableGroups.has(key) && this.#reserveAfterStops(task);
       if (this.#upcomingIds.has(taskId)) continue;
       if (isReserved) {
-        this.unplaced.push({ taskId, reason: task.status.error ?? reason });
+        const { error, reason } = task.status;
+        this.unplaced.push({ taskId, ...(error === null ? cause : taskError(error, reason)) });
         continue;
       }
       // A replacement for a task that is still running is not urgent enough to evict others.
@@ -126,10 +134,10 @@ class PriorityPlan implements PrioritySchedule {
           : yield* this.#findVictims(task, priority);
       if (victims === null) {
         unplaceableGroups.add(key);
-        this.unplaced.push({ taskId, reason });
+        this.unplaced.push({ taskId, ...cause });
         continue;
       }
-      this.evictions.push({ task, victims, reason });
+      this.evictions.push({ task, victims, cause });
       this.#markStopping(victims);
       this.#reserveAfterStops(task);
       if (this.evictions.length === evictionsPerDecisionMax) return false;

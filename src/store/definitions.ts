@@ -3,7 +3,12 @@
  * levels are derived from it. To add a table, add it to `Tables` and `Indexes` in types.ts; the
  * compiler then requires a definition here.
  */
-import { completeNetwork, completeNode, completeService, completeTask } from "../model/complete.ts";
+import {
+  completeNetwork,
+  completeNode,
+  completeService,
+  completeTaskRow,
+} from "../model/complete.ts";
 import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
 import { taskName } from "../model/task.ts";
 import { type TableIndexes, tableIndexes } from "./indexes.ts";
@@ -56,7 +61,7 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     feature: "tasks",
     indexes: tableIndexes.tasks,
     name: taskName,
-    complete: completeTask,
+    complete: completeTaskRow,
   },
   networks: {
     noun: "network",

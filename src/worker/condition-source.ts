@@ -1,7 +1,9 @@
 /** The agent's view of the node's conditions. */
-import { errorMessage, ShoalError } from "../lib/errors.ts";
+import { ShoalError } from "../lib/errors.ts";
+import { isDiskFull } from "../lib/system-errors.ts";
 import type { NodeCondition } from "../model/node.ts";
-import { blockedText, listKinds } from "../model/node-conditions.ts";
+import { listKinds } from "../model/node-conditions.ts";
+import { cannotStartTasks, nodeBlockedError, type TaskError } from "../model/task-reason.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
 export interface ConditionSource {
@@ -15,10 +17,10 @@ export interface ConditionSource {
 }
 
 /** Returns the reason why this node starts no task, or null. */
-export function blockedReason(source: ConditionSource | undefined): string | null {
+export function blockedReason(source: ConditionSource | undefined): TaskError | null {
   const conditions = source?.current() ?? [];
   if (!conditions.some(({ effect }) => effect === "block")) return null;
-  return `this node ${blockedText} (${listKinds(conditions)})`;
+  return blockedError(`(${listKinds(conditions)})`);
 }
 
 /**
@@ -29,8 +31,8 @@ export async function findNodeFault(
   source: ConditionSource | undefined,
   task: Pick<AssignedTask, "nodeId" | "withdrawnFrom">,
   error: unknown,
-): Promise<string | null> {
-  const didNotFit = /no space left on device/i.test(errorMessage(error));
+): Promise<TaskError | null> {
+  const didNotFit = isDiskFull(error);
   // A task that waits for something else is retried often, and the periodic measurement covers it.
   const isWaiting = error instanceof ShoalError && error.code === "unavailable" && !didNotFit;
   if (source === undefined || isWaiting) return null;
@@ -38,7 +40,9 @@ export async function findNodeFault(
   if (!didNotFit) return blockedReason(source);
   if (task.withdrawnFrom?.includes(task.nodeId) === true) return null;
   const isLow = source.current().some(({ kind }) => kind === "disk-full");
-  return (
-    blockedReason(source) ?? (isLow ? `this node ${blockedText} of this size (disk-full)` : null)
-  );
+  return blockedReason(source) ?? (isLow ? blockedError("of this size (disk-full)") : null);
+}
+
+function blockedError(detail: string): TaskError {
+  return nodeBlockedError(`${cannotStartTasks("this node")} ${detail}`);
 }

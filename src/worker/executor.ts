@@ -18,6 +18,8 @@ export interface TaskExit {
   readonly finishedAt: InstantMs;
   /** The reason why the task failed to start or was terminated, or an empty string. */
   readonly error: string;
+  /** True if the monitor stopped the container because its lease was not renewed. */
+  readonly leaseExpired?: true;
 }
 export interface ExecutedTask {
   readonly taskId: string;

@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { leaseExpiredError } from "../engine/containers/exit.ts";
 import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
 import { Semaphore } from "../lib/semaphore.ts";
@@ -65,9 +64,9 @@ test("a deadline counts from the request, and is set before the container starts
     "wait t1",
     "deadline 14000 grace 4000",
   ]);
-  executor.end("t1", { ...anExit(0), error: leaseExpiredError });
+  executor.end("t1", { ...anExit(0), error: "any text", leaseExpired: true });
   await clock.advance(0);
-  expect(runner.status).toMatchObject({ state: "shutdown", error: leaseExpiredError });
+  expect(runner.status).toMatchObject({ state: "shutdown", error: "any text" });
 });
 
 test("a task without a lease needs permission only to start", async () => {

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
+import { exitError } from "../model/task-reason.ts";
 import { aTaskSpec } from "../model/testing/rows.ts";
-import { describeOomKill, oomScore } from "./out-of-memory.ts";
+import { classifyOomKill, oomScore } from "./out-of-memory.ts";
 
 test.for([
   [0, 0, 0, 0],
@@ -28,6 +29,8 @@ test.for([
   "with a limit of %i MiB that is reached: %s, the task was %s",
   ([limit, isAtLimit, text]) => {
     const spec = aTaskSpec({ limits: { nanoCpus: 0, memoryBytes: limit * 1024 ** 2, pids: 0 } });
-    expect(describeOomKill({ spec }, isAtLimit)).toBe(text);
+    expect(exitError(137, classifyOomKill({ spec }, isAtLimit)).error).toBe(
+      `task: non-zero exit (137): ${text}`,
+    );
   },
 );

@@ -1,6 +1,6 @@
 /** Decides which tasks the kernel kills first when memory runs out, and explains such a kill. */
 import { servicePriority } from "../model/placement-labels.ts";
-import { nodeOomText, taskOomText } from "../model/task-notice.ts";
+import type { ExitCause } from "../model/task-reason.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
 /** A reservation never outweighs a priority. */
@@ -22,12 +22,11 @@ export function oomScore(
 }
 
 /** `isAtLimit` is absent if the container's monitor is of an earlier release. */
-export function describeOomKill(
+export function classifyOomKill(
   { spec }: Pick<AssignedTask, "spec">,
   isAtLimit: boolean | undefined,
-): string {
+): ExitCause {
   const limitBytes = spec.limits?.memoryBytes ?? 0;
-  if (limitBytes === 0 || isAtLimit === false) return nodeOomText;
-  const limit = `${Number((limitBytes / 1024 ** 2).toFixed(1))} MiB`;
-  return isAtLimit ? `${taskOomText} ${limit}` : "killed because it ran out of memory";
+  if (limitBytes === 0 || isAtLimit === false) return { kind: "node-out-of-memory" };
+  return isAtLimit ? { kind: "task-out-of-memory", limitBytes } : { kind: "out-of-memory" };
 }

@@ -3,19 +3,26 @@
  * between any two steps. If a step has to wait, the task status contains the reason.
  */
 
-import { leaseExpiredError } from "../engine/containers/exit.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { VolumeReconciler } from "../features/volumes/node/reconciler.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, nsPerMs } from "../lib/clock.ts";
-import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
+import { errorMessage, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { isRouted } from "../model/http-routes.ts";
 import { readReadinessProbe } from "../model/probes.ts";
-import { notReadyPrefix, type TaskStatus, taskName, unknownExitSuffix } from "../model/task.ts";
+import { type TaskStatus, taskName } from "../model/task.ts";
+import {
+  exitError,
+  notReadyError,
+  type TaskError,
+  taskError,
+  withDetail,
+  withError,
+} from "../model/task-reason.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -23,7 +30,7 @@ import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";
 import { moveDrainMsMax, retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
-import { describeOomKill } from "./out-of-memory.ts";
+import { classifyOomKill } from "./out-of-memory.ts";
 import { waitWithReadiness } from "./readiness.ts";
 import type { TaskContent } from "./task-content.ts";
 
@@ -38,9 +45,12 @@ export interface RunnerOptions {
   readonly volumes: Pick<VolumeReconciler, "checkTask" | "isMoving">;
   readonly resolveContent: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared or started, or null. */
-  readonly getWaitReason?: (task: AssignedTask, step: "prepare" | "start") => string | null;
+  readonly getWaitReason?: (
+    task: AssignedTask,
+    step: "prepare" | "start",
+  ) => TaskError | string | null;
   /** Returns the condition of the node that explains why a task did not start, or null. */
-  readonly findNodeFault?: (error: unknown) => Promise<string | null>;
+  readonly findNodeFault?: (error: unknown) => Promise<TaskError | null>;
   /** Returns the task's ports that its service publishes on every node. */
   readonly listPublishedPorts?: () => readonly number[];
   readonly report: (taskId: string, status: TaskStatus) => void;
@@ -242,8 +252,7 @@ export class TaskRunner {
   async #waitUntilUsable(signal: AbortSignal): Promise<boolean> {
     const { executor } = this.#options;
     if (!(await executor.waitUntilHealthy(this.#task.id, signal))) return false;
-    const onWait = (reason: string) =>
-      this.#report("starting", "starting", { error: notReadyPrefix + reason });
+    const onWait = (reason: string) => this.#report("starting", "starting", notReadyError(reason));
     const published = this.#options.listPublishedPorts?.();
     return (await executor.waitUntilListening?.(this.#task, onWait, signal, published)) ?? true;
   }
@@ -254,7 +263,7 @@ export class TaskRunner {
     const probe = readReadinessProbe(serviceLabels);
     if (probe === null) return null;
     const onChange = (reason: string | null) => {
-      if (reason !== null) this.#report("starting", "starting", { error: notReadyPrefix + reason });
+      if (reason !== null) this.#report("starting", "starting", notReadyError(reason));
       return reason === null;
     };
     return await this.#runAbortable((signal) =>
@@ -268,8 +277,8 @@ export class TaskRunner {
     const { id, serviceLabels } = this.#task;
     const probe = readReadinessProbe(serviceLabels);
     const onChange = (reason: string | null) => {
-      const error = reason === null ? null : notReadyPrefix + reason;
-      this.#report("running", "started", { error, isUnready: error !== null });
+      const error = reason === null ? null : notReadyError(reason);
+      this.#report("running", "started", { ...error, isUnready: error !== null });
       return false;
     };
     const exit = probe && (await waitWithReadiness(executor, id, probe, onChange, signal));
@@ -278,7 +287,7 @@ export class TaskRunner {
 
   #throwIfBlocked(step: "prepare" | "start"): void {
     const waitReason = this.#options.getWaitReason?.(this.#task, step) ?? null;
-    if (waitReason !== null) throw failure("unavailable", waitReason);
+    if (waitReason !== null) throw new WaitError(waitReason);
   }
 
   /**
@@ -308,7 +317,7 @@ export class TaskRunner {
 
   #reportExit(exit: TaskExit): void {
     this.#options.networks.release(this.#task.id);
-    if (exit.error === leaseExpiredError) {
+    if (exit.leaseExpired) {
       // The task did not fail or complete, so it is replaced like a task whose node was lost.
       this.#report("shutdown", "shutdown", { error: exit.error, exitCode: exit.exitCode, pid: 0 });
       return;
@@ -317,15 +326,13 @@ export class TaskRunner {
       this.#report("complete", "finished", { exitCode: 0, pid: 0 });
       return;
     }
-    const detail = !exit.known
-      ? unknownExitSuffix
-      : exit.oomKilled
-        ? `: ${describeOomKill(this.#task, exit.atMemoryLimit)}`
-        : "";
-    const error = exit.error || `task: non-zero exit (${exit.exitCode})${detail}`;
+    const oomKill = exit.oomKilled ? classifyOomKill(this.#task, exit.atMemoryLimit) : null;
+    const cause = exit.known ? oomKill : ({ kind: "ended-with-node" } as const);
+    const failed = exit.error === "" ? exitError(exit.exitCode, cause) : taskError(exit.error);
+    const { error } = failed;
     const names = { task: this.#task.id, taskName: taskName(this.#task) };
     this.#options.log.warn({ ...names, exitCode: exit.exitCode, error }, "task failed");
-    this.#report("failed", "started", { error, exitCode: exit.exitCode, pid: 0 });
+    this.#report("failed", "started", { ...failed, exitCode: exit.exitCode, pid: 0 });
   }
 
   async #handleStepError(step: Step, error: unknown, seenChangeCount: number): Promise<void> {
@@ -336,7 +343,10 @@ export class TaskRunner {
     const isStart = step === "prepare" || step === "start";
     const nodeFault = isStart ? await this.#options.findNodeFault?.(error) : null;
     if (this.#stopped) return;
-    const errorText = nodeFault ? `${nodeFault}: ${errorMessage(error)}` : errorMessage(error);
+    const cause = nodeFault
+      ? withDetail(nodeFault, `: ${errorMessage(error)}`)
+      : toTaskError(error);
+    const errorText = cause.error;
     const isTransient =
       Boolean(nodeFault) || (error instanceof ShoalError && error.code === "unavailable");
     const isRetried = isTransient || step === "shutdown" || step === "remove";
@@ -349,7 +359,7 @@ export class TaskRunner {
         );
       }
       if (!isTerminal(this.#status.state)) {
-        this.#report(this.#status.state, this.#status.message, { error: errorText });
+        this.#report(this.#status.state, this.#status.message, cause);
       }
       // The leader needs time to withdraw the task, and a retry would pull its image again.
       await this.#pause(seenChangeCount, nodeFault ? retryMsMax : this.#retryMs);
@@ -392,9 +402,8 @@ export class TaskRunner {
       `the state of task ${this.#task.id} does not move backward (from ${last.state} to ${state})`,
     );
     const next: TaskStatus = {
-      ...last,
+      ...withError(last, null),
       containerId: isBefore(state, "starting") ? null : taskContainerId(this.#task.id),
-      error: null,
       ...overrides,
       // A task in a terminal state has no reachable ports.
       ...(isTerminal(state) && last.ports !== undefined && { ports: [] }),
@@ -448,6 +457,20 @@ export class TaskRunner {
       };
     });
   }
+}
+
+/** Interrupts a step that has to wait, and carries the error for the task's status. */
+class WaitError extends ShoalError {
+  readonly taskError: TaskError;
+  constructor(reason: TaskError | string) {
+    const error = typeof reason === "string" ? taskError(reason) : reason;
+    super("unavailable", error.error);
+    this.taskError = error;
+  }
+}
+
+function toTaskError(error: unknown): TaskError {
+  return error instanceof WaitError ? error.taskError : taskError(errorMessage(error));
 }
 
 function isAbort(error: unknown): boolean {

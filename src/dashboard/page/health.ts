@@ -33,8 +33,8 @@ export function healthCell(health: HealthRow | undefined): ComponentChild {
 }
 
 /** Names what keeps each node from running a task that cannot be placed, such as a constraint. */
-export function placementReasons({ id, state, error }: HealthRow): ComponentChild {
-  if (state !== "waiting" || !error?.startsWith("no suitable node")) return null;
+export function placementReasons({ id, error, isUnplaceable }: HealthRow): ComponentChild {
+  if (isUnplaceable !== true) return null;
   return loader("placement", {
     load: () => apiRequest<{ Tasks: ExplanationJson[] }>("GET", `/shoal/v1/services/${id}/explain`),
     dependencies: [error],

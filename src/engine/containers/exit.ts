@@ -16,7 +16,7 @@ export function toExitedFields(exit: NativeExit): Partial<Container> {
     exitCode: exit.exitCode,
     oomKilled: exit.oomKilled,
     finishedAt: exit.finishedAtMs as InstantMs,
-    ...(exit.leaseExpired && { error: leaseExpiredError }),
+    ...(exit.leaseExpired && { error: leaseExpiredError, leaseExpired: true }),
   };
 }
 
@@ -29,6 +29,7 @@ export function toContainerExit(exit: NativeExit, error: string): ContainerExit 
     ...(exit.atMemoryLimit !== undefined && { atMemoryLimit: exit.atMemoryLimit }),
     finishedAt: exit.finishedAtMs as InstantMs,
     error: exit.leaseExpired ? leaseExpiredError : error,
+    ...(exit.leaseExpired && { leaseExpired: true }),
   };
 }
 

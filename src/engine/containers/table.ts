@@ -16,6 +16,8 @@ export interface ContainerExit {
   readonly finishedAt: InstantMs;
   /** The reason why the container failed to start, or an empty string if it started. */
   readonly error: string;
+  /** True if the monitor stopped the container because its lease was not renewed. */
+  readonly leaseExpired?: true;
 }
 export interface Entry {
   container: Container;
@@ -47,6 +49,7 @@ export class ContainerTable {
             oomKilled: container.oomKilled,
             finishedAt: container.finishedAt ?? container.createdAt,
             error: container.error,
+            ...(container.leaseExpired && { leaseExpired: true }),
           }
         : null;
     const entry: Entry = {

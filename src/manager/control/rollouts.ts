@@ -6,6 +6,7 @@ import { readCanaryPolicy, userAbortReason, usesCanaryLabels } from "../../model
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import type { RolloutOperation, Service, ServiceSpec } from "../../model/service.ts";
+import { withMessage } from "../../model/update-reason.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../common/feature-levels.ts";
@@ -89,7 +90,7 @@ function promoteCanaries({ service, now, refuse }: Request): Partial<Service> {
   return {
     canary: promote(canary, policy, now),
     isUpdatePaused: false,
-    updateStatus: { ...updateStatus, message: describePromotion(service, policy) },
+    updateStatus: withMessage(updateStatus, describePromotion(service, policy)),
   };
 }
 
@@ -109,7 +110,7 @@ function abortCanaries(request: Request): Partial<Service> {
   }
   const status = { startedAt: now, startedVersion: view.index, completedAt: null, ...updateStatus };
   return {
-    canary: enterPhase(canary, "aborting", now, userAbortReason),
+    canary: { ...enterPhase(canary, "aborting", now, userAbortReason), isAbortedByUser: true },
     updateStatus: { ...status, state: "updating", message: "aborting the canaries" },
   };
 }

@@ -10,7 +10,14 @@ import type { ConditionEffect, NodeDescription } from "../../model/node.ts";
 import { otherAddressesMax } from "../../model/node.ts";
 import { conditionEffects } from "../../model/node-conditions.ts";
 import type { PublishedPort } from "../../model/port.ts";
+import { isReasonFor } from "../../model/reason.ts";
 import type { Task, TaskStatus } from "../../model/task.ts";
+import {
+  type TaskError,
+  type TaskReason,
+  taskError,
+  taskReasonKinds,
+} from "../../model/task-reason.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
@@ -76,7 +83,7 @@ export function parseStatusReport(report: unknown): StatusReport | null {
     status: {
       state: state as TaskState,
       message: message.slice(0, statusTextLengthMax),
-      error: error === null ? null : error.slice(0, statusTextLengthMax),
+      ...(error === null ? { error } : parseTaskError(error, status["reason"])),
       exitCode,
       containerId,
       pid,
@@ -86,6 +93,18 @@ export function parseStatusReport(report: unknown): StatusReport | null {
       ...(state === "running" && status["isUnready"] === true && { isUnready: true }),
     },
   };
+}
+
+/**
+ * Truncates a reported error, and keeps only the known fields of its reason. The store derives a
+ * reason from the text if the node has sent none that is valid.
+ */
+function parseTaskError(error: string, reported: unknown): TaskError {
+  const text = error.slice(0, statusTextLengthMax);
+  if (!isReasonFor(reported, taskReasonKinds, error)) return taskError(text);
+  const { kind } = reported as TaskReason;
+  const isFromScheduler = kind === "no-suitable-node" || kind === "volume-node-unsuitable";
+  return isFromScheduler ? taskError(text) : taskError(text, { kind });
 }
 
 /** Returns whether the value is a valid node description. */

@@ -21,7 +21,7 @@ import { findVolume, taskVolumes } from "../common/task-volumes.ts";
 import type { TaskSurvey } from "./task-survey.ts";
 
 /** The advice if the service does not wait for one particular node. */
-export const conditionAdvice =
+const conditionAdvice =
   'The service continues by itself when the condition ends. An admin sees its cause in "docker info" on a manager.';
 
 export function adviseOnCondition(

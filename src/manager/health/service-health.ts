@@ -9,17 +9,16 @@ import { hasAllowFrom } from "../../features/policy/model/network-policy.ts";
 import { describeAbsentData } from "../../features/sleep/control/absent-data.ts";
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
-import { heldMessagePrefix } from "../../model/canary.ts";
 import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
-import { isJob, type Service } from "../../model/service.ts";
+import { isJob, type Service, type UpdateStatus } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
 import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
-import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
+import { findHoldReason } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
-import { adviseOnCondition, conditionAdvice } from "./condition-advice.ts";
+import { adviseOnCondition } from "./condition-advice.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 import { explainVolumeWait } from "./volume-advice.ts";
@@ -32,7 +31,10 @@ const scheduleHorizonMs = 32 * 24 * 60 * 60_000;
 const waitToleranceMs = 10_000;
 
 type Verdict = Pick<ServiceHealth, "state" | "summary"> &
-  Partial<Pick<ServiceHealth, "error" | "advice">>;
+  Partial<Pick<ServiceHealth, "error" | "advice">> & {
+    /** True if the service waits for a blocked node. Its advice then depends on that node. */
+    readonly awaitsCondition?: true;
+  };
 
 const verdicts = new WeakMap<Service, { stamp: object; at: InstantMs; health: ServiceHealth }>();
 const nextRuns = new WeakMap<Service, { from: InstantMs; at: InstantMs | null }>();
@@ -64,17 +66,26 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
       ? Math.max(0, (isAsleep(service) ? 0 : mode.replicas) - survey.completed)
       : survey.live + survey.abandonedSlots;
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
-  const verdict = isJob(service.spec)
+  const { awaitsCondition, ...verdict }: Verdict = isJob(service.spec)
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
     : withPolicy(judgeService(service, survey, wanted, view, now), service, view);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
   const blocked = verdict.state === "waiting" ? survey.blocked : null;
   const explained = { ...verdict, ...(blocked && explainVolumeWait(blocked, view, now)) };
-  if (verdict.advice === conditionAdvice) {
+  if (awaitsCondition) {
     explained.advice = adviseOnCondition(service, survey, view, now);
   }
   const advised = withHoldAdvice(explained, service);
-  const health = { error: null, advice: null, ...advised, ...counts, skippedRuns, nextRunAt };
+  const placement = blocked?.status.reason?.kind === "no-suitable-node" && { isUnplaceable: true };
+  const health = {
+    error: null,
+    advice: null,
+    ...advised,
+    ...placement,
+    ...counts,
+    skippedRuns,
+    nextRunAt,
+  };
   verdicts.set(service, { stamp, at: now, health });
   return health;
 }
@@ -82,8 +93,8 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
 /** A held update does not replace a task that fails or waits because of an earlier spec. */
 function withHoldAdvice(verdict: Verdict, { updateStatus: update }: Service): Verdict {
   if (verdict.state === "held" || update?.state !== "updating") return verdict;
-  const [message = "", commands] = update.message.split("; run ");
-  if (!message.startsWith(heldMessagePrefix) || commands === undefined) return verdict;
+  const commands = findHoldReason(update)?.commands ?? null;
+  if (commands === null) return verdict;
   const hold = `The update is held, and the tasks beside the canaries keep their spec until you run ${commands}.`;
   return { ...verdict, advice: verdict.advice == null ? hold : `${verdict.advice} ${hold}` };
 }
@@ -133,12 +144,12 @@ function judgeService(
   const trouble = findTrouble(name, survey, count, now);
   if (trouble !== null) return trouble;
   if (update?.state === "updating" || update?.state === "rollback_started") {
-    const [message = "", advice] = update.message.split("; run ");
-    if (message.startsWith(heldMessagePrefix)) {
+    const hold = findHoldReason(update);
+    if (hold !== null) {
       return {
         state: "held",
-        summary: `${message}, ${count}`,
-        advice: advice ? `Run ${advice}.` : null,
+        summary: `${hold.summary}, ${count}`,
+        advice: hold.commands === null ? null : `Run ${hold.commands}.`,
       };
     }
     const canary = survey.blockedCanary?.status;
@@ -150,14 +161,15 @@ function judgeService(
         advice: `Run "shoal service abort ${name}", or correct the spec and update the service again.`,
       };
     }
-    if (service.canary != null) return { state: "updating", summary: `${message}, ${count}` };
+    if (service.canary != null)
+      return { state: "updating", summary: `${update.message}, ${count}` };
     const subject = update.state === "updating" ? "an update" : "a rollback";
     if (survey.awaitedNode !== null) {
       return {
         state: "waiting",
         summary: `${subject} keeps a running task until its replacement can start, ${count}`,
         error: describeBlocked(survey.awaitedNode),
-        advice: conditionAdvice,
+        awaitsCondition: true,
       };
     }
     return { state: "updating", summary: `${subject} is in progress, ${count}` };
@@ -170,7 +182,7 @@ function judgeService(
   if (running < wanted) return { state: "starting", summary: count };
   if (wanted === 0) return { state: "stopped", summary: describeIdle(service, survey) };
   const notes = [
-    ...(update?.state === "rollback_completed" ? [describeRollback(update.message)] : []),
+    ...(update?.state === "rollback_completed" ? [describeRollback(update)] : []),
     ...(survey.failures > 0 ? [describeFailures(survey, now)] : []),
   ];
   const summary = [count, ...notes].join("; ");
@@ -243,10 +255,10 @@ function findTrouble(
   if (blocked === null) return null;
   if (waitsForBlockedNode(blocked)) {
     const summary = `a task waits for a node with a condition, ${count}`;
-    return { state: "waiting", summary, error: blocked.status.error, advice: conditionAdvice };
+    return { state: "waiting", summary, error: blocked.status.error, awaitsCondition: true };
   }
   if (isUnready(blocked)) return judgeReadiness(name, survey, blocked, now);
-  const isUnplaceable = blocked.status.error?.startsWith("no suitable node") === true;
+  const isUnplaceable = blocked.status.reason?.kind === "no-suitable-node";
   if (!isUnplaceable && isRecent(blocked.status, now)) return null;
   return {
     state: "waiting",
@@ -299,8 +311,8 @@ function formatMinutes(minutes: number): string {
     : `${Math.floor(minutes / 1_440)} days`;
 }
 
-function describeRollback(message: string): string {
-  return message.startsWith("canaries") ? message : "the last update was rolled back";
+function describeRollback({ message, reason }: UpdateStatus): string {
+  return reason?.kind === "canaries-aborted" ? message : "the last update was rolled back";
 }
 
 function describeNextStart(at: InstantMs | null, now: InstantMs): string {
@@ -327,11 +339,11 @@ function describeEnd(task: Task | null): string | null {
 }
 
 function failureAdvice(task: Task | null, name: string): string {
-  const error = task?.status.error ?? "";
-  if (error.includes(taskOomText)) {
+  const kind = task?.status.reason?.kind;
+  if (kind === "task-out-of-memory") {
     return `Raise the limit with "docker service update --limit-memory SIZE ${name}", or reduce the program's use.`;
   }
-  if (error.includes(nodeOomText)) {
+  if (kind === "node-out-of-memory") {
     return `Reserve what it needs with "docker service update --reserve-memory SIZE ${name}", and limit the other services on its node.`;
   }
   return task?.status.state === "rejected" || task?.status.exitCode === null

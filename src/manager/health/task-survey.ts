@@ -3,7 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import { isJob, type Service } from "../../model/service.ts";
-import { notReadyPrefix, type Task } from "../../model/task.ts";
+import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
@@ -192,7 +192,7 @@ function noteFailures(
 }
 
 export function isUnready({ status }: Task): boolean {
-  return status.error?.startsWith(notReadyPrefix) === true;
+  return status.reason?.kind === "not-ready";
 }
 
 function earliest(current: InstantMs | null, at: InstantMs): InstantMs {

@@ -1,6 +1,5 @@
 /** Explains the wait of a task for a managed volume. */
 
-import { withVolumeLocation } from "../../features/volumes/control/placement.ts";
 import { unavailableReason } from "../../features/volumes/control/status.ts";
 import {
   chooseTarget,
@@ -29,7 +28,7 @@ export function explainVolumeWait(
   }
   const placed = volumes.find(({ nodeId }) => nodeId !== null);
   if (placed === undefined) return {};
-  const isNodeUnsuitable = task.status.error?.startsWith(withVolumeLocation("", volumes)) === true;
+  const isNodeUnsuitable = task.status.reason?.kind === "volume-node-unsuitable";
   if (!isNodeUnsuitable || !canMove(placed, view, now)) return {};
   return {
     advice: `Run "shoal volume move ${placed.name}" to move the volume to a node that can run the task.`,

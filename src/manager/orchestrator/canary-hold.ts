@@ -2,15 +2,16 @@
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
-import {
-  type CanaryPolicy,
-  currentTraffic,
-  findCheckJob,
-  heldMessagePrefix,
-} from "../../model/canary.ts";
+import { type CanaryPolicy, currentTraffic, findCheckJob } from "../../model/canary.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { type CanaryState, isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
+import {
+  heldAtCanaries,
+  heldForRequests,
+  heldWithoutCheck,
+  type UpdateMessage,
+} from "../../model/update-reason.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
@@ -25,9 +26,8 @@ export const requestsWaitMs = 60_000;
 /** How long the old tasks stay after a blue-green switch, so that a rollback takes effect immediately. */
 export const keepOldTasksMs = 30_000;
 
-export interface HoldDecision {
+export interface HoldDecision extends UpdateMessage {
   readonly state: CanaryState;
-  readonly message: string;
   /** The write that starts the check job. It belongs in the same group as the new state. */
   readonly startsCheck?: Action;
 }
@@ -92,8 +92,7 @@ export function decideHold(
   }
   const { promoteAfterMs } = policy;
   if (promoteAfterMs === null || service.isUpdatePaused === true) {
-    const advice = holdAdvice(service.spec.name);
-    return { state: held, message: `${heldMessagePrefix} at ${countCanaries(policy)}; ${advice}` };
+    return { state: held, ...heldAtCanaries(service.spec.name, countCanaries(policy)) };
   }
   const promoteAt = after(held.phaseStartedAt, promoteAfterMs);
   if (promoteAt <= now) return decidePromotion(context, held, policy, promoteAt);
@@ -119,12 +118,9 @@ function decidePromotion(
       ? `the canaries have served ${served} of the ${requestsMin} requests that a promotion needs`
       : `${comparison}, which is not conclusive yet`;
   const holdAt = after(dueAt, requestsWaitMs);
-  if (holdAt > now) builder.requeueAt(holdAt);
-  const message =
-    holdAt > now
-      ? `waiting for requests: ${reason}`
-      : `${heldMessagePrefix}: ${reason}; send more, or ${holdAdvice(service.spec.name)}`;
-  return { state, message };
+  if (holdAt <= now) return { state, ...heldForRequests(service.spec.name, reason) };
+  builder.requeueAt(holdAt);
+  return { state, message: `waiting for requests: ${reason}` };
 }
 
 /** A job that is missing or has not finished is no verdict, so the canaries stay held. */
@@ -138,8 +134,8 @@ function decideCheck(
     [...view.table("services").by("name", name)].find((candidate) => isJob(candidate.spec)),
   );
   if (service?.job === undefined) {
-    const message = `${heldMessagePrefix}: its check ${reference} is not a job, or does not exist; ${holdAdvice(spec.name)}`;
-    return { state: state.check === null ? state : { ...state, check: null }, message };
+    const held = heldWithoutCheck(spec.name, reference);
+    return { state: state.check === null ? state : { ...state, check: null }, ...held };
   }
   const jobName = service.spec.name;
   const message = `waiting for the check job ${jobName}`;
@@ -168,10 +164,6 @@ function hasCompleted({ spec: { mode } }: Service, tasks: readonly Task[]): bool
 function abort(state: CanaryState, reason: string, now: InstantMs): HoldDecision {
   const message = `aborting the canaries: ${reason}`;
   return { state: enterPhase(state, "aborting", now, reason), message };
-}
-
-function holdAdvice(name: string): string {
-  return `run "shoal service promote ${name}" or "shoal service abort ${name}"`;
 }
 
 function countCanaries({ count }: CanaryPolicy): string {

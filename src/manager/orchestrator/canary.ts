@@ -4,7 +4,7 @@
  */
 
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
-import { type CanaryPolicy, readCanaryPolicy, userAbortReason } from "../../model/canary.ts";
+import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
 import { withTaskLabelsOf } from "../../model/label-effects.ts";
 import {
   type CanaryState,
@@ -13,6 +13,7 @@ import {
   type UpdateStatus,
 } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
+import { canariesAborted, type UpdateMessage, withMessage } from "../../model/update-reason.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
@@ -115,12 +116,12 @@ function hold(
 ): OtherSlots {
   const { service } = context;
   const canaries = slots.canaries.filter((slot) => slot.live.length > 0 || isFinished(slot));
-  const { state: canary, message, startsCheck } = decideHold(context, state, policy, canaries);
+  const { state: canary, startsCheck, ...next } = decideHold(context, state, policy, canaries);
   const status = service.updateStatus;
-  if (canary !== state || status?.message !== message) {
+  if (canary !== state || status?.message !== next.message) {
     // The time of the hold does not count toward the deadlines of the rolling update.
     const isFresh = status === null || canary.phase === "promoted";
-    const updateStatus = isFresh ? updateInProgress(context, message) : { ...status, message };
+    const updateStatus = isFresh ? updateInProgress(context, next) : withMessage(status, next);
     return write(context, { canary, updateStatus }, startsCheck);
   }
   removeSlots(context, canaries.slice(policy.count));
@@ -201,7 +202,7 @@ function adopt(context: ReconcileContext, canaries: readonly Slot[]): OtherSlots
  */
 function finishAbort(
   context: ReconcileContext,
-  { stableSpec, abortReason, abortError }: CanaryState,
+  { stableSpec, abortReason, abortError, isAbortedByUser }: CanaryState,
   canaries: readonly Slot[],
 ): OtherSlots {
   const { service, now } = context;
@@ -217,23 +218,27 @@ function finishAbort(
   const status = service.updateStatus;
   // A user has changed the spec since, so it is kept.
   if (abortReason === null || status?.state !== "updating") return write(context, { canary: null });
-  const message = `canaries aborted: ${abortReason}`;
+  const { message } = canariesAborted(abortReason);
   const blocker = rollbackBlocker({
     ...context,
     service: { ...service, previousSpec: { ...stableSpec, mode: service.spec.mode } },
   });
   if (blocker !== null) {
-    const updateStatus = { ...status, state: "paused", message: `${message}; ${blocker}` } as const;
+    const updateStatus = {
+      ...withMessage(status, canariesAborted(`${abortReason}; ${blocker}`)),
+      state: "paused",
+    } as const;
     return write(context, { canary: null, updateStatus });
   }
   const spec = { ...stableSpec, mode: service.spec.mode };
-  const { changes, remark } = restoreSpec(context.view, service, spec);
+  const { changes, keepsNewPorts } = restoreSpec(context.view, service, spec);
+  const aborted = canariesAborted(abortReason, keepsNewPorts);
   const restored = { ...changes, specVersion: specVersionOfThisWrite };
   const failure = abortError === undefined ? message : `${message}: ${abortError}`;
-  const cause = abortReason === userAbortReason ? null : { failure };
+  const cause = isAbortedByUser ? null : { failure };
   const rollback: UpdateStatus = {
     ...cause,
-    ...updateInProgress(context, message + remark),
+    ...updateInProgress(context, aborted),
     state: "rollback_started",
     restoresRevision: true,
   };
@@ -245,7 +250,7 @@ function finishAbort(
     previousSpecVersion: null,
     updateStatus: hasOutdatedTasks(context.view, { ...service, ...restored })
       ? rollback
-      : endUpdate({ ...status, ...cause }, "rollback_completed", message + remark, now),
+      : endUpdate({ ...status, ...cause }, "rollback_completed", aborted, now),
   });
 }
 
@@ -283,10 +288,12 @@ function keepOthers(
 function endUpdate(
   status: UpdateStatus | null,
   state: UpdateStatus["state"],
-  message: string,
+  message: UpdateMessage | string,
   completedAt: InstantMs,
 ): UpdateStatus | null {
-  return status?.state === "updating" ? { ...status, state, message, completedAt } : status;
+  return status?.state === "updating"
+    ? { ...withMessage(status, message), state, completedAt }
+    : status;
 }
 
 function write(

@@ -8,13 +8,10 @@ import type { View } from "../../store/types.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { planEndpoint } from "../control/service-ports.ts";
 
-export const keptPortsRemark =
-  "; the service keeps its new ports, because the earlier ones are not available";
-
 export interface RestoredSpec {
   readonly changes: Pick<Service, "spec" | "endpoint">;
-  /** The end of the update's message. It is empty if all of the spec is restored. */
-  readonly remark: string;
+  /** True if the earlier ports are not available. */
+  readonly keepsNewPorts: boolean;
 }
 
 /**
@@ -24,15 +21,19 @@ export interface RestoredSpec {
 export function restoreSpec(view: View, service: Service, earlier: ServiceSpec): RestoredSpec {
   const spec = keepDecidedCount(withCurrentFileNames(view, earlier), service);
   const { endpoint, spec: current } = service;
-  if (isDeepEqual(spec.ports, current.ports)) return { changes: { spec, endpoint }, remark: "" };
+  if (isDeepEqual(spec.ports, current.ports))
+    return { changes: { spec, endpoint }, keepsNewPorts: false };
   try {
-    return { changes: { spec, endpoint: planEndpoint(view, { ...service, spec }) }, remark: "" };
+    return {
+      changes: { spec, endpoint: planEndpoint(view, { ...service, spec }) },
+      keepsNewPorts: false,
+    };
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
     const { ports, endpointMode } = current;
     return {
       changes: { spec: { ...spec, ports, endpointMode }, endpoint },
-      remark: keptPortsRemark,
+      keepsNewPorts: true,
     };
   }
 }

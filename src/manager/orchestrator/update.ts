@@ -9,7 +9,7 @@ import { awaitsVolumeMove } from "../../features/volumes/control/lookup.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
-import { pausedMessagePrefix, readCanaryPolicy } from "../../model/canary.ts";
+import { readCanaryPolicy } from "../../model/canary.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
@@ -22,6 +22,13 @@ import {
 } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import {
+  pausedByUser,
+  rollbackCompleted,
+  rolledBack,
+  type UpdateMessage,
+  withMessage,
+} from "../../model/update-reason.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { blockedSlotPollMs, progressDeadlineMs } from "../common/limits.ts";
@@ -30,7 +37,7 @@ import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../c
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, endedAt } from "./restart.ts";
-import { keptPortsRemark, restoreSpec } from "./restored-spec.ts";
+import { restoreSpec } from "./restored-spec.ts";
 import { canStartFirst } from "./start-first.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
 
@@ -139,8 +146,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   }
   const isRollback = status.state === "rollback_started";
   const state = isRollback ? "rollback_completed" : "completed";
-  const remark = status.message.endsWith(keptPortsRemark) ? keptPortsRemark : "";
-  const message = isRollback ? `rollback completed${remark}` : "update completed";
+  const message = isRollback ? rollbackCompleted(status) : "update completed";
   return { ...emptyPlan, service: setUpdateState(service, status, state, message, now) };
 }
 
@@ -370,7 +376,7 @@ function applyFailureAction(
     const message = `update paused ${cause}: ${blocker}`;
     return { ...emptyPlan, service: setUpdateState(service, status, "paused", message, now) };
   }
-  const { changes, remark } = restoreSpec(context.view, service, service.previousSpec);
+  const { changes, keepsNewPorts } = restoreSpec(context.view, service, service.previousSpec);
   const action = updateRow("services", service, {
     ...changes,
     // Use a new version. With the old one, only timestamps would distinguish this rollback's tasks
@@ -383,7 +389,7 @@ function applyFailureAction(
       startedAt: now,
       startedVersion: context.view.index,
       completedAt: null,
-      message: `update rolled back ${cause}${remark}`,
+      ...rolledBack(cause, keepsNewPorts),
       failure: abbreviate(
         last.failed.status.error ?? `task ${last.failed.id} ended too early`,
         2_000,
@@ -434,14 +440,14 @@ function startUpdate(context: ReconcileContext): Action {
 
 export function updateInProgress(
   { view, now }: Pick<ReconcileContext, "view" | "now">,
-  message: string,
+  message: UpdateMessage | string,
 ): UpdateStatus {
   return {
     state: "updating",
     startedAt: now,
     startedVersion: view.index,
     completedAt: null,
-    message,
+    ...(typeof message === "string" ? { message } : message),
   };
 }
 
@@ -452,13 +458,13 @@ export function updateInProgress(
 function planPause(context: ReconcileContext): UpdatePlan | null {
   const { service } = context;
   const status = service.updateStatus;
-  const message = `${pausedMessagePrefix}; run "shoal service resume ${service.spec.name}"`;
-  const isShownAsPaused = status?.message === message;
+  const message = pausedByUser(service.spec.name);
+  const isShownAsPaused = status?.reason?.kind === "paused-by-user";
   if (service.isUpdatePaused !== true && !isShownAsPaused) return null;
   if (service.isUpdatePaused === true && isShownAsPaused) return emptyPlan;
   const active = status ?? updateInProgress(context, message);
   const changes = isInProgress(active)
-    ? { updateStatus: { ...active, message: isShownAsPaused ? progressMessage : message } }
+    ? { updateStatus: withMessage(active, isShownAsPaused ? progressMessage : message) }
     : { isUpdatePaused: false };
   return { ...emptyPlan, service: updateRow("services", service, changes) };
 }
@@ -467,12 +473,12 @@ function setUpdateState(
   service: Service,
   status: UpdateStatus,
   state: UpdateState,
-  message: string,
+  message: UpdateMessage | string,
   now: InstantMs,
 ): Action {
   const done = state === "completed" || state === "rollback_completed";
   const completedAt = done ? now : null;
   return updateRow("services", service, {
-    updateStatus: { ...status, state, message, completedAt },
+    updateStatus: { ...withMessage(status, message), state, completedAt },
   });
 }

@@ -8,6 +8,7 @@ import { isShuttingDown, type Node } from "../../model/node.ts";
 import { describeBlocked, isBlocked } from "../../model/node-conditions.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { displaySlot, isSuspended, type Task } from "../../model/task.ts";
+import { nodeBlockedError, type TaskError, taskError } from "../../model/task-reason.ts";
 import { describeVolumes } from "../../model/task-volumes.ts";
 import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
@@ -19,7 +20,7 @@ import { exclusiveWaitReason } from "./exclusive-hold.ts";
 
 export type Hold =
   /** The task must not be placed yet. */
-  | { readonly kind: "wait"; readonly reason: string }
+  | { readonly kind: "wait"; readonly cause: TaskError }
   /** The task may be placed only on this node, while its predecessor is still stopping there. */
   | { readonly kind: "pin"; readonly nodeId: string };
 
@@ -97,9 +98,8 @@ function holdForData(
     const advice = hasUsableNode(task, view)
       ? `; to start elsewhere without the data, run "docker node update --availability drain ${name}"`
       : "";
-    return waitHold(
-      `${describeBlocked(node)}, and it has ${volumes}; the task starts when the node recovers${advice}`,
-    );
+    const text = `${describeBlocked(node)}, and it has ${volumes}; the task starts when the node recovers${advice}`;
+    return { kind: "wait", cause: nodeBlockedError(text) };
   }
   const predecessorOnNode = predecessors.find(({ nodeId }) => nodeId === node.id);
   if (predecessorOnNode === undefined) return null;
@@ -127,8 +127,8 @@ function hasUsableNode(task: Task, view: View): boolean {
   return false;
 }
 
-function waitHold(reason: string): Hold {
-  return { kind: "wait", reason };
+export function waitHold(text: string): Hold {
+  return { kind: "wait", cause: taskError(text) };
 }
 
 function nodeName(node: Node): string {

@@ -20,6 +20,7 @@ import type { Node } from "../../model/node.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import { compareAge, isSuspended, type Task } from "../../model/task.ts";
+import { type TaskError, taskError, withDetail, withError } from "../../model/task-reason.ts";
 import { isBefore } from "../../model/task-state.ts";
 import { isActive, occupiesNode } from "../../scheduler/node-view.ts";
 import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
@@ -30,7 +31,7 @@ import { nodeViewsInSteps } from "../common/node-views.ts";
 import { isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
 import { waitsDiffer } from "../silence-policy.ts";
-import { findHold } from "./holds.ts";
+import { findHold, waitHold } from "./holds.ts";
 import {
   hasPriorities,
   priorityDiffers,
@@ -144,10 +145,10 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     tasks.set(task.id, task);
     const plan = planVolumePlacement(task, view);
     const candidate = withCurrentPolicy(view, plan?.kind === "bind" ? plan.task : task);
-    const hold = plan?.kind === "wait" ? plan : findHold(candidate, view);
-    const reason = hold?.kind === "wait" ? hold.reason : passQuota(task);
-    if (reason !== null) {
-      if (task.status.error !== reason) groups.push([setPendingReason(task, reason, now)]);
+    const hold = plan?.kind === "wait" ? waitHold(plan.reason) : findHold(candidate, view);
+    const cause = hold?.kind === "wait" ? hold.cause : toCause(passQuota(task));
+    if (cause !== null) {
+      if (task.status.error !== cause.error) groups.push([setPendingReason(task, cause, now)]);
       return;
     }
     if (plan?.kind === "bind") volumesByTask.set(task.id, plan.volumes);
@@ -167,17 +168,17 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     const assignment = assignTask(task, placement, volumes, now);
     groups.push([assignment, ...bindVolumes(volumes, placement.nodeId, view)]);
   });
-  yield* eachInSteps(unplaced, ({ taskId, reason: schedulerReason }) => {
+  yield* eachInSteps(unplaced, ({ taskId, ...rejection }) => {
     const task = tasks.get(taskId);
-    const reason = withVolumeLocation(schedulerReason, volumesByTask.get(taskId) ?? []);
-    if (task !== undefined && task.status.error !== reason)
-      groups.push([setPendingReason(task, reason, now)]);
+    const cause = withVolumeLocation(rejection, volumesByTask.get(taskId) ?? []);
+    if (task !== undefined && task.status.error !== cause.error)
+      groups.push([setPendingReason(task, cause, now)]);
   });
   for (const eviction of prioritySchedule?.evictions ?? []) {
     const names = eviction.victims.map(shortTaskName).join(", ");
-    const reason = `${eviction.reason}; evicting ${names} to make room`;
+    const cause = withDetail(eviction.cause, `; evicting ${names} to make room`);
     const task = tasks.get(eviction.task.id) ?? eviction.task;
-    groups.push([setPendingReason(task, reason, now), ...stopVictims(view, eviction)]);
+    groups.push([setPendingReason(task, cause, now), ...stopVictims(view, eviction)]);
   }
   return groups;
 }
@@ -204,13 +205,12 @@ function assignTask(
   now: InstantMs,
 ): Action {
   const status = {
-    ...task.status,
+    ...withError(task.status, null),
     state: "assigned",
     message:
       task.nodeId === null
         ? "scheduler assigned task to node"
         : "scheduler confirmed task can run on preassigned node",
-    error: null,
     at: now,
     appliedAt: now,
   } as const;
@@ -219,12 +219,16 @@ function assignTask(
   return updateRow("tasks", task, { nodeId, genericResources, status, ...bindings, ...waited });
 }
 
+function toCause(text: string | null): TaskError | null {
+  return text === null ? null : taskError(text);
+}
+
 /**
  * Records why a task is still pending. `status.at` is not updated, so it still shows when the task
  * became pending.
  */
-function setPendingReason(task: Task, reason: string, now: InstantMs): Action {
+function setPendingReason(task: Task, cause: TaskError, now: InstantMs): Action {
   const message = "pending task scheduling";
-  const status = { ...task.status, message, error: reason, appliedAt: now };
+  const status = { ...withError(task.status, cause), message, appliedAt: now };
   return updateRow("tasks", task, { status });
 }

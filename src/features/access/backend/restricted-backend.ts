@@ -179,7 +179,11 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
       return new Map(
         [...verdicts].map(([id, health]) => [
           id,
-          { ...health, error: health.error && redact(health.error) },
+          {
+            ...health,
+            error: health.error && redact(health.error),
+            ...(isViewer && { isUnplaceable: false }),
+          },
         ]),
       );
     },

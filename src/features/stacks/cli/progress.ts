@@ -1,7 +1,6 @@
 /** Computes the progress of a stack's services for `stack deploy --wait`. */
-import { heldMessagePrefix, pausedMessagePrefix } from "../../../model/canary.ts";
 import { scheduleLabel } from "../../../model/schedule.ts";
-import { notReadyPrefix } from "../../../model/task.ts";
+import { parseTaskReason, parseUpdateReason } from "../../../model/status-text.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 
 export interface ServiceProgress {
@@ -13,6 +12,8 @@ export interface ServiceProgress {
   readonly state: "done" | "open" | "failed";
   /** A status line, such as `1 of 2 running: no suitable node`. */
   readonly text: string;
+  /** True if canaries wait for an operator. */
+  readonly isHeld?: true;
 }
 
 /** What a wait accepts as the end of a service's update. */
@@ -35,12 +36,13 @@ export function computeProgress(
 ): ServiceProgress {
   const name = service.Spec.Name ?? service.ID;
   const { State: updateState = "", Message: message = "" } = service.UpdateStatus ?? {};
-  const isPaused = updateState.endsWith("paused") || message.startsWith(pausedMessagePrefix);
+  const updateReason = parseUpdateReason(message)?.kind;
+  const isPaused = updateState.endsWith("paused") || updateReason === "paused-by-user";
   if (isPaused || (updateState.startsWith("rollback_") && !acceptsRollback)) {
     return { name, state: "failed", text: message || updateState };
   }
-  if (message.startsWith(heldMessagePrefix)) {
-    return { name, state: acceptsHold ? "done" : "open", text: message };
+  if (updateReason === "held") {
+    return { name, state: acceptsHold ? "done" : "open", text: message, isHeld: true };
   }
   if (service.Spec.Labels?.[scheduleLabel] !== undefined) {
     return { name, state: "done", text: "scheduled" };
@@ -59,7 +61,7 @@ export function computeProgress(
     (state === "running" &&
       desiredState === "running" &&
       !isJob &&
-      !error.startsWith(notReadyPrefix));
+      parseTaskReason(error)?.kind !== "not-ready");
   const converged = newest.filter(isConverged);
   const desiredCount =
     mode.Replicated === undefined && mode.ReplicatedJob === undefined

@@ -5,7 +5,7 @@ import { type Cli, printLine } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
-import { findCheckJob, heldMessagePrefix } from "../../../model/canary.ts";
+import { findCheckJob } from "../../../model/canary.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 import { stackLabel } from "../files/stack.ts";
 import type { DeploymentJson, RevisionJson } from "../model/stack-plan.ts";
@@ -63,7 +63,7 @@ export async function waitForStack(
     const pending = progress.filter(({ state }) => state === "open");
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
     if (convergedAt !== null && cli.now() - convergedAt >= stableMs) {
-      const isHeld = progress.some(({ text }) => text.startsWith(heldMessagePrefix));
+      const isHeld = progress.some((service) => service.isHeld);
       if (!quiet) printLine(cli, `Stack ${stack} ${isHeld ? "has a held update" : "converged"}`);
       return;
     }

@@ -60,5 +60,5 @@ function hasFailed(task: Task, { spec }: Service): boolean {
 }
 
 function isUnplaceable({ status, desired }: Task): boolean {
-  return !isTerminal(desired) && status.error?.startsWith("no suitable node") === true;
+  return !isTerminal(desired) && status.reason?.kind === "no-suitable-node";
 }

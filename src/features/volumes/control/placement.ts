@@ -4,6 +4,7 @@ import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
 import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Task, VolumeBinding } from "../../../model/task.ts";
+import { type TaskError, volumeNodeError } from "../../../model/task-reason.ts";
 import { hasManagedLabel, mountedVolumes } from "../../../model/volume-declarations.ts";
 import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
@@ -69,11 +70,9 @@ export function toBindings(volumes: readonly ManagedVolume[]): readonly VolumeBi
 }
 
 /** Adds the location of the volumes to the scheduler's reason for not placing a task. */
-export function withVolumeLocation(reason: string, volumes: readonly ManagedVolume[]): string {
+export function withVolumeLocation(cause: TaskError, volumes: readonly ManagedVolume[]): TaskError {
   const placed = volumes.find(({ nodeId }) => nodeId !== null);
-  return placed === undefined
-    ? reason
-    : `volume ${placed.name} is on ${placed.nodeName}, which cannot run the task: ${reason}`;
+  return placed === undefined ? cause : volumeNodeError(placed.name, placed.nodeName ?? "", cause);
 }
 
 /**

@@ -120,7 +120,7 @@ export function targetProblem(
   const task =
     arriving.find(({ id }) => unplaced.some(({ taskId }) => taskId === id)) ?? arriving[0];
   const beside = expected.length === 0 ? "" : " beside the tasks of other moves";
-  return `a task of service ${task?.serviceName} does not fit there${beside} (${unplaced[0]?.reason})`;
+  return `a task of service ${task?.serviceName} does not fit there${beside} (${unplaced[0]?.error})`;
 }
 
 /** Returns the best node for a group among those that `isAllowed` accepts, or null. */
