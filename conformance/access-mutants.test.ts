@@ -47,7 +47,7 @@ const mutants: readonly (readonly [string, string, Change])[] = [
   [
     "an unknown label",
     "label-rules.ts",
-    { find: 'findLabel(key)?.key ?? "")', replace: 'findLabel(key)?.key ?? "") ?? "free"' },
+    { find: "findLabel(key);", replace: "findLabel(key) ?? shoalLabels.affinity;" },
   ],
   ["a field without a rule", "rule.ts", { find: '?? "admin"', replace: '?? "free"' }],
   ["a task that may run on a manager", "check.ts", skip("checkPlacement(spec, context)")],

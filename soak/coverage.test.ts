@@ -44,7 +44,7 @@ function findCommands(code: string, commands: readonly string[]): ReadonlySet<st
   );
 }
 
-/** Returns the labels of generated stack files, and those that verbs pass as `KEY=VALUE`. */
+/** Returns the labels of generated stack files, and those that verbs pass as `KEY=VALUE` or by a flag. */
 function findLabels(): ReadonlySet<string> {
   const random = createRandom(1, "coverage");
   const themes = new Set(allThemes);
@@ -59,6 +59,7 @@ function findLabels(): ReadonlySet<string> {
   const keys = [
     ...(files.join("").match(/shoal\.[\w.-]+(?=:)/g) ?? []),
     ...(source.match(/shoal\.[\w.-]+(?==)/g) ?? []),
+    ...allLabels.flatMap(({ key, flag }) => (flag && source.includes(`--${flag}`) ? key : [])),
   ];
   return new Set(keys.map((key) => findLabel(key)?.key ?? key));
 }
@@ -88,7 +89,7 @@ test("the operator uses every command that is not listed with a reason", async (
 });
 
 test("the operator uses every label that is not listed with a reason", () => {
-  const labels = allLabels.map(({ key }) => key);
+  const labels = allLabels.flatMap(({ key, isInternal }) => (isInternal ? [] : key));
   expect(findProblems(labels, findLabels(), Object.keys(unusedLabels))).toEqual([]);
 });
 

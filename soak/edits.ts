@@ -1,5 +1,6 @@
 /** Generates a team's first stack file, and the changes that the team makes to it. */
 import type { SimRandom } from "../sim/random.ts";
+import { allLabels } from "../src/model/labels.ts";
 import {
   backupSecret,
   type Database,
@@ -52,15 +53,7 @@ function drawServerLabels({ random, team }: EditContext): Labels {
   const other = team.stack === "blog" ? "shop" : "blog";
   return drawSome(random, [
     { "shoal.allow-from": random.pick([`${other}_web:80`, `${team.stack}_*`, `${other}_*:81`]) },
-    { "shoal.health": "tcp://:80" },
-    { "shoal.placement": "binpack" },
-    { "shoal.rebalance": "auto" },
-    { "shoal.restart.delay_max": "2s" },
-    { "shoal.node-grace": "20s" },
-    { "shoal.publish": "keep" },
-    { "shoal.balance": "nearest" },
-    { "shoal.drain": "start-first" },
-    { "shoal.reboot": "allow" },
+    ...allLabels.flatMap(({ key, soakValue }) => (soakValue ? [{ [key]: soakValue }] : [])),
     team.user === "root" ? { "shoal.api": "discover" } : { "shoal.api": `user:${team.user}` },
   ]);
 }

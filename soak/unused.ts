@@ -16,10 +16,5 @@ export const unusedCommands: Readonly<Record<string, string>> = {
   "system dial-stdio": "Clients run it over SSH, which the nodes of the harness do not have.",
 };
 
-export const unusedLabels: Readonly<Record<string, string>> = {
-  "shoal.alert.calm": "The operator sets it with a flag of the swarm.",
-  "shoal.alert.delay": "The operator sets it with a flag of the swarm.",
-  "shoal.build": "Shoal sets it on the containers of a build.",
-  "shoal.mesh": "The operator sets it with a flag of the swarm.",
-  "shoal.volume.stacks": "Shoal sets it on the mounts that a deployer writes.",
-};
+/** The labels that Shoal sets itself need no entry. */
+export const unusedLabels: Readonly<Record<string, string>> = {};

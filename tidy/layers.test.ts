@@ -183,7 +183,10 @@ test("no files import each other in a cycle, not even for types", () => {
 });
 
 test("no rows of the table import each other in a cycle, not even for types", () => {
-  const graph = groupImports((file) => locate(file)?.unit ?? file);
+  // The model joins the labels of the features, so all models count as one row.
+  const graph = groupImports((file) =>
+    isIn(file, "*/model") ? "model" : (locate(file)?.unit ?? file),
+  );
   expect(graph.get("manager")).toContain("volumes/control");
   expect(findCycles(graph)).toEqual([]);
 });

@@ -1,19 +1,27 @@
 /** The size limits and timeouts of the Engine API. */
 
 /**
- * The maximum size of a JSON request body. It is slightly larger than the largest Raft log entry
- * (1.5 MiB).
+ * It is slightly larger than the largest Raft log entry (1.5 MiB).
+ * @limit API requests: JSON body, in bytes. Archives are streamed and do not count as JSON bodies.
  */
 export const jsonBodyBytesMax: number = 2 * 1024 * 1024;
-/** The maximum size of the request that plans or deploys a whole stack. */
+/**
+ * @limit Stacks and revisions: Request that plans or deploys a stack, in bytes. Includes secrets
+ * and configs in base64.
+ */
 export const stackBodyBytesMax: number = 32 * 1024 * 1024;
-/** The maximum number of services, networks, secrets or configs in that request. */
+/**
+ * @limit Stacks and revisions: Services, networks, secrets or configs in the request of a stack.
+ */
 export const stackObjectsMax = 2_000;
-/** The maximum length of a path parameter, in characters. */
+/** @limit API requests: Name or ID in a path, in characters. */
 export const pathParameterLengthMax = 4096;
-/** The maximum combined size of the URL and headers. Filters are sent in the URL. */
+/**
+ * @limit API requests: URL and headers, in bytes. Status 431. Filters and build arguments are part
+ * of the URL.
+ */
 export const headerBytesMax: number = 64 * 1024;
-/** How long a client may take to send the request headers. */
+/** @limit API requests: Time to send the headers, in milliseconds. The connection is closed. */
 export const headersTimeoutMs = 60_000;
 /** How long an idle connection is kept open. */
 export const idleConnectionMs = 120_000;
@@ -30,15 +38,21 @@ export const socketProbeMs = 1_000;
  */
 export const firstOutputMs = 20;
 /**
- * The maximum number of entries in a string map, such as labels. The cluster state encoding
- * supports at most 65,535.
+ * The cluster state encoding supports at most 65,535.
+ * @limit API requests: Entries of a map of strings. Labels, options and sysctls.
  */
 export const mapEntriesMax = 20_000;
-/** The maximum number of objects in a list in a request. */
+/** @limit API requests: Objects in one list. Also the entries of `PortBindings`. */
 export const listObjectsMax = 65_535;
-/** The maximum number of ports that a container can expose: every port for both TCP and UDP. */
+/**
+ * The maximum number of ports that a container can expose: every port for both TCP and UDP.
+ * @limit Containers: Exposed ports.
+ */
 export const containerPortsMax: number = 2 * 65_535;
-/** The maximum number of values in one filter. Each value is compared with every listed object. */
+/**
+ * Each value is compared with every listed object.
+ * @limit API requests: Values of one filter.
+ */
 export const filterValuesMax = 2_000;
 /** After a piece of an archive that is smaller than this, the next read waits for more to arrive. */
 export const smallPieceBytes: number = 16 * 1024;

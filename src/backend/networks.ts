@@ -1,7 +1,7 @@
 /** The backend contract for networks. */
 
+import type { PolicyPort } from "../features/policy/model/allow-from.ts";
 import type { Ipv4 } from "../lib/ipv4.ts";
-import type { PolicyPort } from "../model/allow-from.ts";
 import type { LocalNetworkSpec, Network, NetworkSpec } from "../model/network.ts";
 
 /** A node-local network: `bridge`, `host`, `none`, or one that a user created. */

@@ -18,26 +18,26 @@ export const linkRefreshIntervalMs: number = 5 * 60_000;
  * full overview.
  */
 export const unsentBytesMax: number = 32 * 1024 * 1024;
-/** The maximum number of connected browsers. */
+/** @limit Dashboard: Live views. Status 503. */
 export const viewersMax: number = 200;
 /** The maximum size of a sign-in request. */
 export const signInBytesMax: number = 4096;
-/**
- * The maximum size of a request that contains a stack file and the base64-encoded files that it
- * references.
- */
+/** @limit Dashboard: Stack file with its secrets and configs, in bytes. Measured in base64. */
 export const stackBytesMax: number = 8 * 1024 * 1024;
-/** The maximum length of a stack file, in characters. */
+/** @limit Dashboard: Stack file, in characters. `shoal stack deploy` has no such limit. */
 export const stackTextLengthMax: number = 1024 * 1024;
-/** The maximum length of a stack plan as JSON, in characters. */
+/** @limit Dashboard: Objects of a stack, as JSON, in characters. */
 export const stackPlanLengthMax: number = 16 * 1024 * 1024;
-/** The timeout for planning one stack. */
+/**
+ * @limit Dashboard: Time to read a stack file, in milliseconds. The file is read on a separate
+ * thread.
+ */
 export const stackPlanTimeoutMs = 20_000;
-/** The heap limit of the thread that plans a stack. */
+/** @limit Dashboard: Memory to read a stack file, in bytes. */
 export const stackPlanHeapBytesMax: number = 384 * 1024 * 1024;
-/** The maximum number of stack plans that are running or queued. */
+/** @limit Dashboard: Stack files that wait to be read. Status 503; try again. */
 export const stackPlansMax = 8;
-/** The maximum number of events on the events page. */
+/** @limit Dashboard: Events on the events page. The newest are shown. */
 export const eventRowsMax: number = 500;
 /** The maximum age of the events on the events page. */
 export const eventWindowMs: number = 3_600_000;

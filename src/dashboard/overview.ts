@@ -14,13 +14,13 @@ import {
   formatTarget,
   formatTasks,
 } from "../features/http/model/format.ts";
+import { isWildcard } from "../features/http/model/label-parsers.ts";
 import type { RouteStatus } from "../features/http/model/status.ts";
 import { readUpgradeRecord, upgradeConfigName } from "../features/maintenance/model/upgrade.ts";
 import { volumeCheckIntervalMs } from "../features/volumes/model/managed-volume.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import { currentTraffic } from "../model/canary.ts";
 import { describedLevel } from "../model/feature-level.ts";
-import { isWildcard } from "../model/http-labels.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";

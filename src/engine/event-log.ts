@@ -3,7 +3,10 @@ import type { Clock, InstantMs } from "../lib/clock.ts";
 import type { Container } from "../model/container.ts";
 import type { EngineEvent } from "../model/event.ts";
 
-/** The number of recent events to keep, the same as in Docker. */
+/**
+ * The number of recent events to keep, the same as in Docker.
+ * @limit Containers: Past events that a node keeps. Older events are dropped.
+ */
 const eventsMax = 256;
 /**
  * The maximum number of queued events for one subscriber. A subscriber that falls further behind is

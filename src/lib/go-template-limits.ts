@@ -1,23 +1,29 @@
 /** Limits for Go templates, and the error type for invalid templates. */
 import { WorkBudget } from "./work-budget.ts";
 
-/** Maximum template length, in characters. It is large enough for the largest config. */
+/**
+ * It is large enough for the largest config.
+ * @limit Templates: Length of a template, in characters.
+ */
 export const templateLengthMax: number = 1024 * 1024;
 /**
- * Maximum combined nesting depth of blocks, `else if` branches, parentheses and pipeline stages.
+ * @limit Templates: Nesting of a template, in levels. Blocks, `else if` branches, parentheses and
+ * pipeline stages count together.
  */
 export const templateDepthMax = 250;
 /**
  * Maximum number of steps for all templates that share a budget. Parsing a word or evaluating an
  * action or operand is one step.
+ * @limit Templates: Template steps. For all templates of a spec, or all files of a task. A simple
+ * action takes four steps.
  */
 export const templateStepsMax = 250_000;
 /**
- * Maximum number of characters produced by all templates that share a budget, including function
- * arguments.
+ * @limit Templates: Template output, in characters. Shared like the template steps. Arguments and
+ * results of functions count.
  */
 export const templateOutputMax: number = 8 * 1024 * 1024;
-/** Maximum sum of the widths in one `printf` format, in characters. */
+/** @limit Templates: Widths in one `printf`, in characters. */
 export const printfWidthMax = 65_536;
 
 /** An error in a template. `location` is null until the error's location is known. */

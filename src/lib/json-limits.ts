@@ -5,11 +5,12 @@
 import { failure } from "./errors.ts";
 
 /**
- * Maximum nesting depth of arrays and objects. Deeper values would overflow the stack in recursive
- * code.
+ * Deeper values would overflow the stack in recursive code.
+ * @limit API requests: JSON nesting, in levels. Also applies to JSON in query parameters, and to
+ * manifests and image configurations.
  */
 export const jsonDepthMax = 100;
-/** Maximum number of array elements and object members in one document. */
+/** @limit API requests: Values in a JSON document. Array elements and object members count. */
 export const jsonValuesMax = 300_000;
 
 /**

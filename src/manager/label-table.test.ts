@@ -1,4 +1,4 @@
-// Checks that the control plane does for each label what its row in the label table says.
+// Checks that the control plane does for each label what its declaration says.
 import { expect, test } from "vitest";
 import { currentLevel, featureLevels } from "../model/feature-level.ts";
 import { withTaskLabelsOf } from "../model/label-effects.ts";
@@ -14,26 +14,14 @@ import { isDirty } from "./common/dirty.ts";
 import { checkServiceLabels } from "./control/service-labels.ts";
 import { serviceLabelWarnings } from "./label-warnings.ts";
 
-const candidates = [
-  ...["30s", "5", "5%", "discover", "tcp://:80", "A=b", "7d", "one", "web"],
-  ...["keep", "binpack", "start-first", "replace", "gpu:1", "skip", "live", "follow", "::1"],
-  ...["1-2", "http://stats"],
-];
-const switchValues: Labels = {
-  "shoal.sticky": "true",
-  "shoal.alert": "off",
-  "shoal.reboot": "allow",
-  "shoal.rebalance": "auto",
-  "shoal.logs": "off",
-  "shoal.balance": "nearest",
-  "shoal.http.sticky": "true",
-};
-
-/** Returns the label with a valid value other than its default. */
-function sample({ key, parser, fallback }: LabelDefinition): Labels {
-  const value = candidates.find((text) => ![undefined, fallback].includes(parser.parse(text)));
-  expect(value ?? switchValues[key], `a value for ${key}`).toBeDefined();
-  return { [key]: value ?? switchValues[key] ?? "" };
+/** Returns the label with the first of its documented values that differs from its default. */
+function sample({ key, parser, fallback, values, taskPart }: LabelDefinition): Labels {
+  const examples = [...values.matchAll(/`(.*?)`/g)].map(([, text = ""]) => text);
+  const value = examples.find(
+    (text) => parser.parse(text) !== fallback && taskPart?.(parser.parse(text)) !== null,
+  );
+  expect(value, `a value for ${key}`).toBeDefined();
+  return { [key]: value ?? "" };
 }
 
 function specWith(definition: LabelDefinition, labels = sample(definition)): ServiceSpec {
@@ -66,7 +54,7 @@ const labels = allLabels.filter(
     isInternal !== true && (targets.includes("service") || targets.includes("volume")),
 );
 
-test.each(labels)("$key follows its row", (definition) => {
+test.each(labels)("$key follows its declaration", (definition) => {
   const { key, change, level, nodeLevel, withOlderManager } = definition;
   const [without, spec] = [specWith(definition, {}), specWith(definition)];
   expect(replacesTask(without, spec)).toBe(change === "replaces-task");

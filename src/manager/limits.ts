@@ -34,9 +34,13 @@ export const proposeResendMs = 1_000;
 /** How long a linearizable read waits for a leader with a quorum. */
 export const readTimeoutMs = 5_000;
 export const readRetryMs = 300;
-/** Maximum number of proposals in flight on one manager. */
+/** @limit Services and the swarm: Writes in progress on a manager. Status 503; try again. */
 export const proposalsMax = 4_096;
-/** Maximum size of one log entry. */
+/**
+ * Maximum size of one log entry.
+ * @limit Services and the swarm: Stored size of one change, in bytes. An updated service holds its
+ * previous spec too.
+ */
 export const entryBytesMax: number = 1_500_000;
 /** A learner becomes a voter when its log is within this many entries of the leader's. */
 export const learnerLagMax = 64;

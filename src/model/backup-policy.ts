@@ -1,7 +1,8 @@
 /** The backup policy that the labels of a volume define. */
+
+import type { BackupRetention } from "../features/volumes/model/backup-retention.ts";
 import { after, type InstantMs } from "../lib/clock.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
-import type { BackupRetention } from "./backup-retention.ts";
 import { invalidLabel, labelText, readLabel, shoalLabels } from "./labels.ts";
 import { nextDueTime, parseSchedule, type Schedule, scheduleLabel } from "./schedule.ts";
 import type { Labels } from "./stored.ts";

@@ -23,7 +23,7 @@ export const gpuKinds: ReadonlyMap<string, string> = new Map([
 export const gpuCapabilities: ReadonlySet<string> = new Set([
   ...["gpu", "nvidia", "compute", "compat32", "graphics", "utility", "video", "display"],
 ]);
-/** The maximum number of devices that a node reports, and of entries in a reservation. */
+/** @limit Containers: Reservable devices of a node. Also the entries of a reservation. */
 export const nodeDevicesMax = 128;
 
 /** A task's devices are stored with its generic resources, under this kind. */

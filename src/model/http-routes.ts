@@ -1,5 +1,9 @@
 /** Reads and validates the HTTP routes of a service, and identifies the network that carries them. */
-import { type HttpRoute, isWildcard, listRoutedPorts } from "./http-labels.ts";
+import {
+  type HttpRoute,
+  isWildcard,
+  listRoutedPorts,
+} from "../features/http/model/label-parsers.ts";
 import { invalidLabel, type LabelDefinition, labelText, readLabel, shoalLabels } from "./labels.ts";
 import type { NetworkSpec } from "./network.ts";
 import { isJob, type ServiceSpec } from "./service.ts";

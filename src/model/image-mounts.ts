@@ -3,7 +3,10 @@ import { failure } from "../lib/errors.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import type { ContainerSpec, Mount } from "./task.ts";
 
-/** The maximum number of image mounts of one container. Each one costs a pull and a host mount. */
+/**
+ * Each one costs a pull and a host mount.
+ * @limit Containers: Image mounts of a container.
+ */
 const imageMountsMax = 32;
 /** The characters of an image name. A template is not one, because managers must know every image. */
 const referencePattern = /^[\w[][\w.:/@[\]-]{0,511}$/;

@@ -1,5 +1,9 @@
-/** What a row of the table of labels states. */
-import { type FeatureLevel, featureLevels } from "./feature-level.ts";
+/**
+ * The declaration of a label. It alone decides whether a change replaces tasks, which managers and
+ * nodes can apply the label, who may set it, and what the reference says about it.
+ */
+import { assert } from "../lib/assert.ts";
+import type { FeatureLevel } from "./feature-level.ts";
 import type { LabelParser } from "./label-parsers.ts";
 
 /** The kinds of objects that carry labels. */
@@ -21,13 +25,14 @@ export type LabelTarget =
  */
 export type LabelChange = "replaces-task" | "next-task" | "live";
 
-interface LabelRow<T> {
+interface LabelDeclaration<T> {
+  /** In every key, `_` and `-` are interchangeable. */
   readonly key: string;
   /** The objects on which the label has an effect. */
   readonly targets: readonly LabelTarget[];
   readonly parser: LabelParser<NonNullable<T>>;
-  /** The value of an absent label. Null means that the code that reads the label decides. */
-  readonly fallback: T;
+  /** The text that an absent label stands for. Null means that the code that reads the label decides. */
+  readonly default: string | null;
   /** Never change this to `replaces-task` for a released label, or an upgrade would replace tasks. */
   readonly change: LabelChange;
   /** Returns the part of the value that `change` applies to. The rest of the value is live. */
@@ -46,34 +51,46 @@ interface LabelRow<T> {
   readonly hasPortSuffix?: true;
   /** Shoal sets the label itself. */
   readonly isInternal?: true;
+  /**
+   * Who may set the label.
+   * - `free`: Every deployer. No value may be able to reach the node or affect another stack.
+   * - `admin`: Only admins. Use this if in doubt.
+   * - `checked`: A rule in features/access/control/label-rules.ts decides. Without one, only admins.
+   */
+  readonly access: "free" | "admin" | "checked";
+  /** The flag of `shoal swarm update` that sets the label on the swarm. */
+  readonly flag?: string;
+  /** A value that any replicated service can have without further setup. The soak test uses it. */
+  readonly soakValue?: string;
+  /** The values, as Markdown for the reference. Each code span is a valid value, and tests use them. */
+  readonly values: string;
+  /** The effect, as Markdown for docs/reference/labels.md. */
+  readonly effect: string;
 }
-export interface LabelDefinition<T = unknown> extends LabelRow<T> {
+export interface LabelDefinition<T = unknown> extends LabelDeclaration<T> {
+  /** The value of an absent label. */
+  readonly fallback: T;
   /** All accepted spellings, starting with `key`. */
   readonly spellings: readonly string[];
 }
 
-/** Defines a label that only the HTTP proxies and the managers apply. */
-export function routeOption<T>(
-  key: string,
-  parser: LabelParser<NonNullable<NoInfer<T>>>,
-  fallback: NoInfer<T>,
+/** A label has a default exactly if its type excludes null. */
+export function label<T>(
+  declaration: LabelDeclaration<NoInfer<T>> & {
+    readonly default: null extends NoInfer<T> ? null : string;
+  },
 ): LabelDefinition<T> {
-  const support = {
-    level: featureLevels.http,
-    withOlderManager: "refused",
-    nodeLevel: null,
-  } as const;
-  return label<T>({ key, targets: ["service"], parser, fallback, change: "live", ...support });
+  const { key, parser, default: text }: LabelDeclaration<T> = declaration;
+  const fallback = text === null ? null : parser.parse(text);
+  assert(fallback !== undefined, `the default of ${key} is a valid value`);
+  return { ...declaration, fallback: fallback as T, spellings: listSpellings(key) };
 }
 
-export function label<T>(row: LabelRow<NoInfer<T>>): LabelDefinition<T> {
-  const [first = "", ...rest] = row.key.split(/[-_]/);
+function listSpellings(key: string): string[] {
+  const [first = "", ...rest] = key.split(/[-_]/);
   const variants = rest.reduce(
     (prefixes, word) => prefixes.flatMap((prefix) => [`${prefix}-${word}`, `${prefix}_${word}`]),
     [first],
   );
-  return {
-    ...row,
-    spellings: [...new Set([row.key, ...variants])],
-  };
+  return [...new Set([key, ...variants])];
 }

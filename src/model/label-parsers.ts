@@ -1,5 +1,6 @@
 /** Parsers for the values of `shoal.*` labels. */
 
+import { assert } from "../lib/assert.ts";
 import { nsPerMs } from "../lib/clock.ts";
 import { goDurationNs, longDurationNs } from "../lib/go-duration.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
@@ -89,18 +90,18 @@ export const positiveDurationMs: LabelParser<number> = {
   parse: (value) => toMs(goDurationNs(value)) || undefined,
 };
 
-export const responseTimeoutMs: LabelParser<number> = {
-  expected: "a duration from 1s to 24h, such as 10m",
-  parse(value) {
-    const ms = durationMs.parse(value) ?? 0;
-    return ms >= 1_000 && ms <= 86_400_000 ? ms : undefined;
-  },
-};
-
-export const networkPolicy: LabelParser<"stack" | "http"> = {
-  ...oneOf("stack", "http"),
-  valueLevel: (value) => (value === "http" ? featureLevels.http : undefined),
-};
+/** Parses a duration from `min` to `max` into milliseconds. */
+export function durationBetween(min: string, max: string, example: string): LabelParser<number> {
+  const [msMin, msMax] = [durationMs.parse(min), durationMs.parse(max)];
+  assert(msMin !== undefined && msMax !== undefined, "the bounds of a duration are durations");
+  return {
+    expected: `a duration from ${min} to ${max}, such as ${example}`,
+    parse(value) {
+      const ms = durationMs.parse(value);
+      return ms !== undefined && ms >= msMin && ms <= msMax ? ms : undefined;
+    },
+  };
+}
 
 const leaseMsMin = 10_000;
 const leaseMsMax = 3_600_000;
@@ -113,21 +114,6 @@ export const waitOrLeaseMs: LabelParser<"wait" | number> = {
     const leaseMs = toMs(goDurationNs(value)) ?? 0;
     return leaseMs >= leaseMsMin && leaseMs <= leaseMsMax ? leaseMs : undefined;
   },
-};
-
-export const standbyIntervalMs: LabelParser<number> = {
-  expected: "a duration of at least 5s, such as 5m",
-  parse(value) {
-    const ms = durationMs.parse(value);
-    return ms !== undefined && ms >= 5_000 ? ms : undefined;
-  },
-  valueLevel: longDurationLevel,
-};
-
-export const taskApi: LabelParser<string> = {
-  expected: "discover or user:NAME",
-  parse: (value) =>
-    /^(discover|user:[a-z0-9][a-z0-9_.@-]{0,63})$/.test(value) ? value : undefined,
 };
 
 export interface SecretEnvEntry {
@@ -187,11 +173,6 @@ export const manualOrDurationMs: LabelParser<"manual" | number> = {
   expected: "manual, or a duration such as 10m",
   parse: (value) => (value === "manual" ? value : durationMs.parse(value)),
   valueLevel: longDurationLevel,
-};
-
-export const backupSecretName: LabelParser<string> = {
-  expected: "the name of a secret that sets RESTIC_REPOSITORY and RESTIC_PASSWORD",
-  parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,63}$/.test(text) ? text : undefined),
 };
 
 export const runtimeName: LabelParser<string> = {

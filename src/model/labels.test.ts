@@ -1,35 +1,18 @@
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { labelWarnings } from "./label-warnings.ts";
 import { allLabels, labelText, readLabel, shoalLabels, validateLabelValues } from "./labels.ts";
 
-const changeNames = {
-  "replaces-task": "replaces tasks",
-  "next-task": "new tasks",
-  live: "immediate",
-};
-
-test("docs/reference/labels.md lists every label with its targets, values, default and effects", () => {
-  const page = readFileSync(new URL("../../docs/reference/labels.md", import.meta.url), "utf8");
-  const rows = page
-    .split("\n")
-    .filter((line) => line.startsWith("| `shoal."))
-    .map((line) => line.split("|").map((cell) => cell.trim()));
-  const documented = allLabels.filter(({ isInternal }) => isInternal !== true);
-  expect(rows.map(([, key]) => key).sort()).toEqual(
-    documented.map(({ key }) => `\`${key}\``).sort(),
-  );
-  for (const { key, targets, parser, fallback, change, withOlderManager } of documented) {
-    const [, , on, values = "", shown = "", onChange, onUpgrade] =
-      rows.find((row) => row[1] === `\`${key}\``) ?? [];
-    expect(on, key).toBe(targets.join(", "));
-    expect(onChange, key).toBe(changeNames[change]);
-    expect(onUpgrade, key).toBe(withOlderManager);
+test("every documented value of a label is valid", () => {
+  for (const { key, parser, values } of allLabels) {
     for (const [, value = ""] of values.matchAll(/`(.*?)`/g)) {
       expect(parser.parse(value), `${key}=${value}`).toBeDefined();
     }
-    if (fallback !== null) expect(parser.parse(shown.replaceAll("`", "")), key).toEqual(fallback);
   }
+});
+
+test("no two labels share a spelling", () => {
+  const spellings = allLabels.flatMap((definition) => definition.spellings);
+  expect([...new Set(spellings)]).toEqual(spellings);
 });
 
 test.each([

@@ -3,6 +3,7 @@ import { errorMessage, failure } from "../lib/errors.ts";
 import { parseLimitedJson } from "../lib/json-limits.ts";
 import { type PluginConfig, type PluginItem, volumeDriverType } from "./plugin.ts";
 
+/** @limit Containers: Configuration of a plugin, in bytes. */
 export const pluginConfigBytesMax: number = 1024 * 1024;
 
 /** Reads a JSON object as Go does: field names are case-insensitive, and null means absent. */

@@ -1,10 +1,10 @@
 /** Reads and validates the policy by which the leader decides the replica count of a service. */
 
+import type { QueueAddress, ScaleRange } from "../features/scaling/model/labels.ts";
 import { isClusterNetwork } from "./endpoint.ts";
 import { isExclusive } from "./exclusive.ts";
 import { isRouted } from "./http-routes.ts";
 import { invalidLabel, type LabelDefinition, labelText, readLabel, shoalLabels } from "./labels.ts";
-import type { QueueAddress, ScaleRange } from "./scale-labels.ts";
 import type { ServiceSpec } from "./service.ts";
 import { findSleepConflict } from "./sleep-conflicts.ts";
 import { isPerSlot, localVolumes } from "./task-volumes.ts";

@@ -19,7 +19,10 @@ export interface ExpiringId {
 }
 
 export const noSignIns: SignInRecord = { generation: 0, usedLinks: [], signedOut: [] };
-/** The maximum number of entries in each list of the record. */
+/**
+ * The maximum number of entries in each list of the record.
+ * @limit Dashboard: Sign-ins in 20 minutes. Status 503.
+ */
 export const signInEntriesMax = 1_000;
 
 export function withAllSignedOut({ generation }: SignInRecord): SignInRecord {

@@ -7,24 +7,32 @@ import { shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 
 /**
- * Maximum number of spread preferences of a service. Each one adds a level to the scheduler's tree
- * of nodes.
+ * Each one adds a level to the scheduler's tree of nodes.
+ * @limit Services and the swarm: Placement preferences.
  */
 export const preferencesMax = 64;
 /**
- * Maximum length of each of these lists: constraints, platforms, generic resources and networks.
+ * @limit Services and the swarm: Constraints, platforms, generic resources or networks. Each kind
+ * counts separately.
  */
 export const placementEntriesMax = 1_000;
 /**
  * Maximum total number of mounts, secrets and configs. The core accepts 4,096 mounts, including the
  * ones that it adds.
+ * @limit Containers: Mounts. The secrets and configs of a service count too.
  */
 export const mountsMax = 4_000;
-/** Maximum number of ports that a service can publish. */
+/**
+ * @limit Services and the swarm: Published ports of a service. Ports that Shoal chooses come from
+ * 30000 to 32767; when none is free, the status is 503.
+ */
 export const servicePortsMax = 16_384;
-/** Maximum length of the value of a service's `shoal.*` label, in characters. */
+/** @limit Services and the swarm: Value of a service's `shoal.*` label, in characters. */
 export const shoalLabelLengthMax = 8_192;
-/** Maximum length of `shoal.allow-from`, which can list many clients. */
+/**
+ * @limit Services and the swarm: Value of `shoal.allow-from`, in characters. It replaces the limit
+ * for other labels.
+ */
 export const allowFromLengthMax = 65_536;
 
 /** Throws ShoalError("invalid") if there are more than `limit` entries of a kind. */

@@ -2,9 +2,12 @@
 
 export const usageSampleIntervalMs: number = 15_000;
 export const usageRetentionMs: number = 3_600_000;
-/** The maximum number of tasks whose samples one node keeps. */
+/**
+ * @limit Dashboard: Tasks with usage samples on one node. The task with the oldest reading is
+ * evicted.
+ */
 export const usageTasksMax: number = 1_000;
-/** The maximum number of tasks in one response. */
+/** @limit Dashboard: Tasks on a usage page. Running tasks come first. */
 export const usageResponseTasksMax: number = 50;
 
 /** The CPUs are the average since the previous sample. */

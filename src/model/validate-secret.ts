@@ -10,7 +10,7 @@ import type { FileReference } from "./task.ts";
 /** The noun that error messages use for the object. */
 export type FileNoun = "secret" | "config";
 
-/** Maximum name length, in characters. */
+/** @limit Services and the swarm: Name of a secret or config, in characters. */
 const nameLengthMax = 64;
 const namePattern = /^[a-zA-Z0-9]+(?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$/;
 /** The data must be smaller than this number of bytes. */

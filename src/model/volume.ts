@@ -53,7 +53,10 @@ export interface CopyHistory {
 export const anonymousLabel = "com.docker.volume.anonymous";
 
 const namePattern = /^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/;
-/** Maximum name length, in characters. The name is used as a directory name. */
+/**
+ * The name is used as a directory name.
+ * @limit Containers: Name of a volume, in characters.
+ */
 const nameLengthMax = 255;
 const knownOptions = ["type", "device", "o", "size"];
 /** Maps each option to the other options that it requires (moby volume/local). */

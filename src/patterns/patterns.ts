@@ -4,16 +4,21 @@ import { abbreviate } from "../lib/abbreviate.ts";
 import { failure } from "../lib/errors.ts";
 import { TimeSlices } from "../lib/time-slices.ts";
 
-/** Maximum length of a regular expression, in characters. Literal text has no limit. */
+/** @limit Regular expressions: Length of an expression, in characters. Plain text has no limit. */
 export const patternLengthMax = 1_024;
 /**
- * Maximum number of instructions in a compiled pattern. A counted repetition such as `a{100}` is
- * expanded.
+ * @limit Regular expressions: Size of a compiled expression, in instructions. A repetition such as
+ * `a{100}` counts 100 times.
  */
 export const patternInstructionsMax = 4_000;
-/** Maximum number of steps (instructions times characters) for one pattern and one value. */
+/**
+ * @limit Regular expressions: Matching one name, in steps. Steps are instructions times characters.
+ */
 export const valueStepsMax = 4_000_000;
-/** Maximum number of steps for all patterns and values in one call. */
+/**
+ * Maximum number of steps for all patterns and values in one call.
+ * @limit Regular expressions: Matching one filter against a list, in steps.
+ */
 export const matchStepsMax = 200_000_000;
 /** A pattern whose estimated size exceeds this limit is rejected without being compiled. */
 const estimatedSizeMax = 100_000;

@@ -1,9 +1,9 @@
 /** The parts of the volume messages that concern backups, and the request for a list of snapshots. */
 
 import type { BackupOwner } from "../features/volumes/model/backup-owner.ts";
+import type { BackupRetention } from "../features/volumes/model/backup-retention.ts";
 import type { BackupProgress, BackupSnapshot } from "../features/volumes/model/backup-snapshot.ts";
 import type { BackupJob, CheckedPart } from "../features/volumes/model/volume-backup.ts";
-import type { BackupRetention } from "../model/backup-retention.ts";
 
 /** The secret that describes a repository. A node keeps it only in memory. */
 export interface RepositorySecret {

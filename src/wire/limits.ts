@@ -3,8 +3,8 @@
 /** Maximum size of a WebSocket message in a session. */
 export const messageBytesMax: number = 256 * 1024 * 1024;
 /**
- * Maximum number of unsent bytes on a channel. Beyond this, the peer is not reading and the channel
- * is closed.
+ * @limit Connections: Session messages that wait for one node, in bytes. The node's connection is
+ * closed.
  */
 export const channelBufferedBytesMax: number = 64 * 1024 * 1024;
 /** Maximum body size of a join or renew request. */
@@ -93,7 +93,11 @@ export const raftSnapshotWindowBytesMax: number = 4 * 1024 * 1024;
  * heartbeats by about this long.
  */
 export const raftSnapshotAckMsGoal = 50;
-/** Maximum size of a snapshot from a peer. A buffer in Node.js 20 holds at most 4 GiB. */
+/**
+ * A buffer in Node.js 20 holds at most 4 GiB.
+ * @limit Services and the swarm: Snapshot that a manager sends to another, in bytes. The leader
+ * logs an error, and the other manager stays behind. Earlier releases accept 512 MiB.
+ */
 export const raftSnapshotBytesMax: number = 4_000 * 1024 * 1024;
 /**
  * A snapshot transfer fails if it makes no progress for this long, whether or not the peer is

@@ -1,5 +1,5 @@
 /** The operations of the native core that enforce network policy. All of them are idempotent. */
-import type { PolicyPort } from "../model/allow-from.ts";
+import type { PolicyPort } from "../features/policy/model/allow-from.ts";
 
 export type PolicyOp =
   /**

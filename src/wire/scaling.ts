@@ -1,5 +1,5 @@
 /** What the nodes and the leader tell each other about the load of services with `shoal.scale`. */
-import type { QueueAddress } from "../model/scale-labels.ts";
+import type { QueueAddress } from "../features/scaling/model/labels.ts";
 
 /** The traffic that nodes count on the way to a service. */
 export type TrafficKind = "connections" | "requests";

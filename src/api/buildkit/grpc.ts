@@ -30,8 +30,9 @@ const windowBytes: number = 8 * 1024 * 1024;
  */
 const headerBytesMax: number = 4 * 1024 * 1024;
 /**
- * The maximum length of an error message, in characters. Errors are sent in trailers, which some
- * clients limit to 64 KiB.
+ * Errors are sent in trailers, which some clients limit to 64 KiB.
+ * @limit Builds: Error message for a BuildKit client, in characters. Longer messages are truncated
+ * in the middle.
  */
 const errorLengthMax = 4_096;
 /**

@@ -3,10 +3,10 @@
 import type { Backend } from "../../backend/backend.ts";
 import type { NetworkName } from "../../backend/containers.ts";
 import type { LocalNetwork } from "../../backend/networks.ts";
+import { parsePolicyPort } from "../../features/policy/model/allow-from.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
-import { parsePolicyPort } from "../../model/allow-from.ts";
 import type { Container } from "../../model/container.ts";
 import { isHttpNetwork, isRouted } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";

@@ -14,6 +14,7 @@ import type { RouteTable } from "../route-table.ts";
 import { sendLines } from "../stream-lines.ts";
 
 const defaultSearchLimit = 25;
+/** @limit API requests: Search results. */
 const searchLimitMax = 100;
 
 export function registryRoutes(routes: RouteTable, context: ApiContext): void {

@@ -28,7 +28,10 @@ import type { Flags } from "../flag.ts";
 import { packageFile } from "../machine-package.ts";
 import { renderTable } from "../output/table.ts";
 
-/** Each server gets firewall rules for every other one. Larger swarms join from cloud-init. */
+/**
+ * Each server gets firewall rules for every other one. Larger swarms join from cloud-init.
+ * @limit Services and the swarm: Servers in one `shoal swarm create`.
+ */
 const serversMax = 50;
 /** This name, without a user or a port, stands for this computer and needs no SSH. */
 const localName = "localhost";

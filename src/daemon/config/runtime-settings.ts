@@ -4,7 +4,10 @@ import { failure } from "../../lib/errors.ts";
 import { isBuiltInRuntime, nvidiaRuntime, type OciRuntime } from "../../model/runtimes.ts";
 import type { Settings } from "./settings.ts";
 
-/** The maximum number of runtimes. Every manager stores their names. */
+/**
+ * Every manager stores their names.
+ * @limit Containers: Runtimes of a node.
+ */
 const runtimesMax = 64;
 /** Earlier releases accepted these as the default without an entry in `runtimes`. */
 const runcAlternatives = ["crun", "youki"];

@@ -9,6 +9,7 @@ import { type SearchableRow, SearchableTable } from "./table.ts";
 import { toFieldTime, toUnixSeconds, toUrlTime } from "./time-range.ts";
 
 const defaultSince = "24h";
+/** @limit Dashboard: Entries on the audit page. The newest that match the search are shown. */
 const shownEntriesMax = 200;
 const refreshIntervalMs = 60_000;
 

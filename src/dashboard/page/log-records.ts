@@ -2,6 +2,10 @@
 import type { LogLineRecord, LogRecord } from "../../features/logs/model/search.ts";
 import { stripEscapes } from "./log-lines.ts";
 
+/**
+ * @limit Dashboard: Lines on the logs page. At most 1,048,576 characters. The newest are shown,
+ * with a link to earlier ones.
+ */
 export const keptLinesMax = 1_000;
 const keptCharactersMax = 1024 * 1024;
 const warningsMax = 20;

@@ -55,7 +55,10 @@ export interface CdiDevices {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** The maximum number of names in one spec. All names of a kind are compared with each other. */
+/**
+ * All names of a kind are compared with each other.
+ * @limit Containers: Names in a CDI specification. The specification can have 512 KiB.
+ */
 const specDevicesMax = 512;
 const fileKeys = ["cdiVersion", "kind", "annotations", "devices", "containerEdits"];
 const deviceKeys = ["name", "annotations", "containerEdits"];

@@ -24,7 +24,10 @@ export const pluginStartMs = 30_000;
 export const pluginStopMs = 10_000;
 /** The longest delay before a managed plugin that has exited is started again. */
 export const pluginRestartMsMax = 30_000;
-/** The maximum number of plugins that a node reports to the managers. */
+/**
+ * @limit Containers: Volume plugins that a node reports. Tasks that need another one are not placed
+ * on the node.
+ */
 export const reportedDriversMax = 32;
 /** The maximum length of an error message from a plugin. */
 export const pluginErrorLengthMax = 1_000;

@@ -10,7 +10,7 @@ import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Digest } from "../format/content-store.ts";
 
-/** Maximum number of cached steps. Beyond that, the least recently used step is evicted. */
+/** @limit Builds: Steps in the build cache. The least recently used step is dropped. */
 const stepsMax = 10_000;
 /**
  * Maximum length of a stored step description, in characters. It is limited because the whole cache

@@ -17,7 +17,7 @@ import { decodeSourceText } from "../dockerfile/source-text.ts";
 import { detectCompression } from "../format/compression.ts";
 import { peekStream } from "../store/content/archive-spool.ts";
 
-/** Maximum size of a Dockerfile or `.dockerignore` file, in bytes. */
+/** @limit Builds: Dockerfile or `.dockerignore`, in bytes. */
 export const textBytesMax: number = 4 * 1024 * 1024;
 
 /**

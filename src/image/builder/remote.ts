@@ -5,7 +5,7 @@ import type { Downloader } from "../../io/http-client/download.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 
-/** Maximum size of a downloaded file, in bytes. */
+/** @limit Builds: File that `ADD` downloads, in bytes. */
 const fileBytesMax: number = 16 * 1024 ** 3;
 
 /** Returns true if a source is an HTTP or HTTPS URL rather than a path. */

@@ -20,7 +20,10 @@ import { tryLogins } from "../registry-client/logins.ts";
 import { Repository } from "../registry-client/repository.ts";
 import type { RelayRequest } from "./relay-source.ts";
 
-/** The maximum number of blobs that a manager relays at the same time. Further nodes wait. */
+/**
+ * @limit Images and archives: Layers that a manager pulls for other nodes at a time. Further nodes
+ * wait.
+ */
 const relayedBlobsMax = 16;
 /** How long a stalled transfer may hold its slot. The node resumes from its offset. */
 const stalledMsMax = 60_000;

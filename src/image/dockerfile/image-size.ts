@@ -2,7 +2,10 @@
 import { failure } from "../../lib/errors.ts";
 import type { Image, ImageConfig } from "../../model/image.ts";
 
-/** Maximum size of an image configuration, including its history, in bytes. */
+/**
+ * @limit Images and archives: Image configuration, in bytes. Includes the history. Also applies to
+ * images that are built, committed or imported.
+ */
 export const configBytesMax: number = 8 * 1024 * 1024;
 /** The overhead of a variable, label, port or argument in addition to its text, in bytes. */
 const entryBytes = 32;

@@ -1,37 +1,51 @@
 /** Limits on Dockerfiles and ignore files. */
 
-/** Maximum number of lines in a Dockerfile, including comments and heredocs. */
+/**
+ * Maximum number of lines in a Dockerfile, including comments and heredocs.
+ * @limit Builds: Lines of a Dockerfile.
+ */
 export const linesMax = 200_000;
-/** Maximum length of a line, in characters. */
+/** @limit Builds: Line of a Dockerfile, in characters. The same as in Docker. */
 export const lineCharactersMax = 65_535;
-/** Maximum number of instructions in a Dockerfile, and of ONBUILD triggers in a base image. */
+/** @limit Builds: Instructions. The `ONBUILD` triggers of a base image have the same limit. */
 export const instructionsMax = 5_000;
-/** Maximum total length of all instructions in characters, excluding comments and heredocs. */
+/** @limit Builds: Text of all instructions, in characters. Comments and heredocs do not count. */
 export const instructionCharactersMax = 1_000_000;
-/** Maximum number of stages in a Dockerfile. */
+/** @limit Builds: Stages. */
 export const stagesMax = 1_000;
 /**
- * Maximum length of a word after expansion. Variables that refer to each other can double in size
- * with each line.
+ * Variables that refer to each other can double in size with each line.
+ * @limit Builds: Word after variable expansion, in characters.
  */
 export const wordCharactersMax = 1_000_000;
-/** Maximum length of the pattern in `${name#pattern}`, in characters. */
+/** @limit Builds: Pattern in `${name#pattern}`, in characters. */
 export const patternCharactersMax = 256;
-/** Maximum nesting depth of `${name:-${other:-…}}`. */
+/**
+ * Maximum nesting depth of `${name:-${other:-…}}`.
+ * @limit Builds: Nesting of substitutions, in levels.
+ */
 export const expansionDepthMax = 100;
 /**
  * Maximum work to expand the variables of one instruction, in steps. Copying a character costs one
  * step, and matching it costs more.
+ * @limit Builds: Variable expansion in one instruction, in steps. Copying a character is one step.
+ * All `FROM` lines and the `ARG` lines before them count as one instruction.
  */
 export const expansionStepsMax = 16_000_000;
-/** Maximum number of names that one ENV, LABEL or ARG can set. */
+/** @limit Builds: Names in one `ENV`, `LABEL` or `ARG`. */
 export const namesMax = 20_000;
-/** Maximum number of ports in one EXPOSE, enough for every TCP and UDP port. */
+/**
+ * Maximum number of ports in one EXPOSE, enough for every TCP and UDP port.
+ * @limit Builds: Ports in one `EXPOSE`.
+ */
 export const exposedPortsMax: number = 2 * 65_535;
 /**
- * Maximum total length in characters of the patterns in an ignore file, or in the `--exclude` flags
- * of one instruction.
+ * @limit Builds: Patterns of `.dockerignore` or `--exclude`, in characters. BuildKit clients apply
+ * `.dockerignore` themselves, without this limit.
  */
 export const ignoreCharactersMax = 250_000;
-/** Maximum work to match one path against all patterns, in steps. */
+/**
+ * @limit Builds: Matching one path against patterns, in steps. A step compares one character or
+ * name.
+ */
 export const pathStepsMax = 4_000_000;

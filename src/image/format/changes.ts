@@ -12,7 +12,11 @@ import { readInstruction } from "../dockerfile/instructions.ts";
 import { type Node, type ParsedFile, parseFile } from "../dockerfile/parser.ts";
 import { stageVariables } from "../dockerfile/stage-state.ts";
 
-/** Maximum number of entries copied for one request. Each change copies the whole configuration. */
+/**
+ * Each change copies the whole configuration.
+ * @limit Images and archives: Entries that `--change` copies. The number of changes times the
+ * image's variables, labels, ports and volumes.
+ */
 const copiedEntriesMax = 400_000;
 
 const allowedInstructions: ReadonlySet<string> = new Set([

@@ -23,7 +23,10 @@ import { type Platform, platformName, platformRank } from "./platform.ts";
 /** An image without the fields that only the store knows, such as its ID, tags and size. */
 export type ConfigFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes" | "parentId">;
 
-/** Maximum number of layers in an image. This is close to the limits of overlayfs and Docker. */
+/**
+ * This is close to the limits of overlayfs and Docker.
+ * @limit Images and archives: Layers of an image.
+ */
 export const layersMax = 127;
 /** The field that holds the inline build cache. Other tools ignore it. */
 const stepsField = "shoal.build.steps.v1";

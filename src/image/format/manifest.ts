@@ -32,7 +32,7 @@ export interface OciManifest {
 export const documentBytesMax: number = 8 * 1024 * 1024;
 /** Maximum nesting depth of indexes. */
 export const indexDepthMax = 3;
-/** Maximum number of images in one archive. */
+/** @limit Images and archives: Images in an archive or index. */
 const imagesMax = 1_000;
 
 /**

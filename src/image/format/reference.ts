@@ -19,6 +19,7 @@ const defaultTag = "latest";
 /**
  * Maximum length of a path without its domain, in characters (distribution/reference
  * RepositoryNameTotalLengthMax).
+ * @limit Images and archives: Name of an image, in characters.
  */
 const nameLengthMax = 255;
 

@@ -23,7 +23,7 @@ export const mirrorResponseMs = 30_000;
 export const blobWaitMs = 180_000;
 /** Attempt N for a blob waits N times `blobWaitMs`, up to this factor. */
 export const blobWaitFactorMax = 5;
-/** Maximum size of a manifest or index, in bytes. */
+/** @limit Images and archives: Manifest or index, in bytes. */
 export const manifestBytesMax: number = 4 * 1024 * 1024;
 /** Maximum size of a token response, tag list or error body, in bytes. */
 export const responseBytesMax: number = 1024 * 1024;
@@ -45,7 +45,10 @@ export const retryAfterMsMax = 60_000;
 export const tokenSecondsMin = 60;
 /** Maximum number of cached authorizations. */
 export const authorizationsMax = 1_000;
-/** Maximum number of tags in a repository when pulling all tags. */
+/** @limit Images and archives: Tags for `docker pull --all-tags`. */
 export const tagsMax = 100_000;
-/** Maximum number of pages in a list of tags. It allows `tagsMax` tags at 50 on each page. */
+/**
+ * It allows `tagsMax` tags at 50 on each page.
+ * @limit Images and archives: Pages of a registry's list of tags.
+ */
 export const tagPagesMax = 2_000;

@@ -1,10 +1,10 @@
 /** Limits and timeouts of this node's registry. */
 
-/** Maximum size of a manifest or index, in bytes. */
+/** @limit Built-in registry: Pushed manifest, in bytes. */
 export const manifestBytesMax: number = 4 * 1024 * 1024;
-/** Maximum size of a blob, in bytes. */
+/** @limit Built-in registry: Pushed blob, in bytes. */
 export const blobBytesMax: number = 64 * 1024 ** 3;
-/** Maximum number of concurrent uploads. */
+/** @limit Built-in registry: Open uploads. */
 export const uploadsMax = 1_000;
 /** How long stalled uploads and unreferenced blobs are retained for a later push. */
 export const retentionMs: number = 24 * 3_600_000;
@@ -22,11 +22,14 @@ export const copyRetentionMs: number = 7 * 24 * 3_600_000;
 export const lastUsedResolutionMs: number = 24 * 3_600_000;
 /** The delay before retrying to copy another manager's images. */
 export const copyRetryMs = 30_000;
-/** Maximum number of names in one page of results. */
+/** @limit Built-in registry: Names in one page of a list. The response links to the next page. */
 export const pageSizeMax = 1_000;
 /** Maximum size of the password file, in bytes. */
 export const passwordsBytesMax: number = 1024 * 1024;
 /** Maximum number of cached successful password checks. */
 export const verifiedPasswordsMax = 1_000;
-/** The maximum number of requests that wait for their password to be hashed. */
+/**
+ * @limit Connections: Registry requests that wait for a password check. Further ones get status
+ * 429. A password that was verified before does not wait.
+ */
 export const pendingPasswordsMax = 64;

@@ -28,7 +28,10 @@ import { identityFromSubject } from "./certificates.ts";
 import { waitForDrain } from "./drained.ts";
 import { OpenGrants, type PeerAccess, type RequiredRight } from "./open-grants.ts";
 
-/** A connection without an authorized request in progress is closed after this time. */
+/**
+ * @limit Connections: Time without an authorized request on the cluster port, in milliseconds. The
+ * connection is closed.
+ */
 const unauthorizedMsMax = 60_000;
 
 /** The node's own certificate and key, and the CA that it trusts. */

@@ -21,11 +21,22 @@ export interface ListenerCap {
   readonly max: number;
 }
 
+/** @limit Connections: Connections to the cluster port. At most 40% of the open files. */
 const clusterConnectionsMax = 20_000;
+/**
+ * @limit Connections: Connections to API sockets. At most 15%. Includes sockets that systemd
+ * passes.
+ */
 const unixApiConnectionsMax = 8_192;
+/**
+ * @limit Connections: Connections to the TCP API. At most 8%. Includes the connections of users.
+ */
 const tcpApiConnectionsMax = 4_096;
+/** @limit Connections: Connections to the registry. At most 6%. */
 const registryConnectionsMax = 4_096;
+/** @limit Connections: Connections to the dashboard. At most 4%. */
 const dashboardConnectionsMax = 1_024;
+/** @limit Connections: Connections to the metrics endpoint. At most 2%. */
 const metricsConnectionsMax = 256;
 
 /**
@@ -41,7 +52,7 @@ export const listenerCaps: Readonly<Record<ListenerKind, ListenerCap>> = {
   metrics: { name: "the metrics endpoint", share: 0.02, max: metricsConnectionsMax },
 };
 
-/** A connection without a request in progress is closed after this time. */
+/** @limit Connections: Time without a request, in milliseconds. The connection is closed. */
 const idleMsDefault = 120_000;
 /** If an address has more idle connections than this, its connections are evicted first. */
 const idlePerAddressThreshold = 8;

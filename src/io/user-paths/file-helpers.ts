@@ -16,7 +16,11 @@ const idleMs = 5_000;
 const blockedMs = 60_000;
 /** After a blocked helper was killed, the next one has this long to confirm the hang. */
 const confirmationMs = 30_000;
-/** The maximum number of helpers, including those that are blocked in the kernel. */
+/**
+ * The maximum number of helpers, including those that are blocked in the kernel.
+ * @limit Containers: File systems of mounts that a node accesses at once. Those that [do not
+ * respond](node-conditions.md#when-a-mount-stops-responding) count too. Further tasks wait.
+ */
 export const helpersMax = 64;
 
 /** A function of node:fs/promises, `isEmpty`, or `size`, which adds up the files below a directory. */

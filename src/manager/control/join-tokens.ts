@@ -10,7 +10,8 @@ import { createToken } from "../ca/join-token.ts";
 import { requireCluster } from "../common/lookup.ts";
 
 /**
- * The maximum number of tokens. At this limit, expired and used-up tokens are dropped to make room.
+ * At this limit, expired and used-up tokens are dropped to make room.
+ * @limit Services and the swarm: Join tokens that were created.
  */
 const tokensMax = 100;
 

@@ -4,16 +4,29 @@ import { readCanaryPolicy } from "../../model/canary.ts";
 import type { Service } from "../../model/service.ts";
 import { progressDeadlineMs } from "../common/limits.ts";
 
-/** The maximum number of tasks that one rehearsal creates. */
+/**
+ * @limit Stacks and revisions: New tasks in one prediction. A larger [prediction](predictions.md)
+ * is refused. The deployment itself has no such limit.
+ */
 export const rehearsedTasksMax = 50_000;
-/** The maximum number of batches in which an update or a job is rehearsed. */
+/**
+ * @limit Stacks and revisions: Batches in which an update or a job is predicted. It falls to 10 as
+ * a plan grows from 1,000 to 10,000 tasks. A longer update is predicted in larger batches, and a
+ * longer job only this far. The plan shows a warning.
+ */
 export const batchesMax = 100;
 const batchesMin = 10;
 /** Each batch of an update reads all of its tasks. This limits the product of the two numbers. */
 const batchTasksMax = 100_000;
-/** The maximum real time of one rehearsal. */
+/**
+ * @limit Stacks and revisions: Time to compute one prediction, in milliseconds. It is then refused.
+ */
 export const rehearsalMsMax: number = 60_000;
-/** The maximum number of concurrent rehearsals. Each one holds a copy of the store. */
+/**
+ * Each one holds a copy of the store.
+ * @limit Stacks and revisions: Predictions that are computed at a time. Further requests are
+ * queued.
+ */
 export const concurrentRehearsalsMax = 2;
 
 /** Returns the number of batches in which the updates of this many tasks are rehearsed. */

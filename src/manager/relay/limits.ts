@@ -35,7 +35,7 @@ export const frameOverheadBytes = 64;
 /** Maximum number of bytes that are sent but not yet acknowledged. */
 export const windowBytes: number = 1024 * 1024;
 /**
- * Maximum number of queued bytes across all streams. Above it, the stream with the longest queue is
- * closed.
+ * @limit Connections: Session messages that wait between a follower and the leader, in bytes. The
+ * session with the longest queue is closed.
  */
 export const queuedBytesMax: number = 128 * 1024 * 1024;

@@ -17,7 +17,10 @@ import {
   encodeWithBytesInSteps,
 } from "../../wire/codec.ts";
 
-/** The maximum size of the content. Node.js reads files of up to 2 GiB. */
+/**
+ * Node.js reads files of up to 2 GiB.
+ * @limit Services and the swarm: State in a swarm backup, in bytes. The backup fails.
+ */
 export const backupBytesMax: number = 2_000 * 1024 * 1024;
 
 export interface BackupContent {

@@ -9,6 +9,7 @@ import { readText, requireResponsive } from "../../../io/user-paths/user-paths.t
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import type { PluginAddress, PluginResponse, PluginTransport } from "../../plugins/plugin-host.ts";
 
+/** @limit Containers: Response of a volume plugin, in bytes. */
 const responseBytesMax: number = 4 * 1024 * 1024;
 const specBytesMax: number = 64 * 1024;
 const mediaType = "application/vnd.docker.plugins.v1.2+json";

@@ -22,6 +22,10 @@ import { forwardableHeaders, tunnelRequest } from "../../../api/task-container-p
 import { returnBodyToSocket } from "../../../api/upgrade-body.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../../../lib/errors.ts";
 
+/**
+ * @limit Connections: Requests per second on the socket of one task. Further requests are delayed.
+ * A request that would wait for more than a second gets status 503.
+ */
 const taskRequestsPerSecondMax = 50;
 /** The time that a manager has to start its response to a read, before the next manager is tried. */
 const responseTimeoutMs = 6_000;

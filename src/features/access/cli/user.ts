@@ -9,7 +9,7 @@ import { inspectAll } from "../../../cli/output/inspect.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { readUserFile } from "../../../cli/user-file.ts";
 import { failure } from "../../../lib/errors.ts";
-import { parseHostName } from "../../../model/http-labels.ts";
+import { parseHostName } from "../../http/model/label-parsers.ts";
 import { userCa } from "./user-ca.ts";
 
 type ListField = "Stacks" | "Shares" | "Ports" | "Grants";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { lookUp } from "../../../manager/common/lookup.ts";
-import { allLabels } from "../../../model/labels.ts";
+import { allLabels, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { aMount, aNetwork, aService, aTask, instant } from "../../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
@@ -13,7 +13,7 @@ import {
   checkTaskAccess,
   prepareServiceSpec,
 } from "./check.ts";
-import { checkLabels } from "./label-rules.ts";
+import { checkLabels, findLabelRule } from "./label-rules.ts";
 import {
   allowedSpec,
   ana,
@@ -173,19 +173,30 @@ test("a table without a rule is reserved for admins", () => {
   expect(() => checkActions(ana, view, [action])).toThrow("role admin");
 });
 
-test("every label has a rule", () => {
+test("each label has the kind of rule that it declares", () => {
+  const kinds = allLabels.map(findLabelRule).map((x) => (typeof x === "function" ? "checked" : x));
+  expect(kinds).toEqual(allLabels.map(({ access }) => access));
+});
+
+test("a label whose rule is missing is reserved for admins", () => {
+  expect(findLabelRule({ ...shoalLabels.affinity, access: "checked" })).toBe("admin");
+});
+
+test("every spelling of a label has the same rule", () => {
   const context = { user: ana, view: createSwarmView(), stack: "shop", name: "shop_web" };
-  const unclassified = allLabels.flatMap(({ spellings }) =>
-    spellings.filter((key) => {
-      try {
-        checkLabels({ [key]: "1" }, context);
-        return false;
-      } catch (error) {
-        return String(error).includes("unknown label");
-      }
-    }),
-  );
-  expect(unclassified).toEqual([]);
+  const isAllowed = (key: string) => {
+    try {
+      checkLabels({ [key]: "1" }, context);
+      return true;
+    } catch (error) {
+      expect(String(error)).not.toContain("unknown label");
+      return false;
+    }
+  };
+  for (const { key, spellings, access } of allLabels) {
+    const expected = access === "checked" ? isAllowed(key) : access === "free";
+    expect(spellings.filter((spelling) => isAllowed(spelling) !== expected)).toEqual([]);
+  }
 });
 
 test.each([

@@ -1,11 +1,11 @@
 /** Decides which host names, secrets and jobs the HTTP labels of a user's service may name. */
 import { findChangedPaths } from "../../../model/changed-paths.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
-import { isWildcard, parseHostName } from "../../../model/http-labels.ts";
 import { shoalLabels } from "../../../model/labels.ts";
 import { isJob } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { Action, View } from "../../../store/types.ts";
+import { isWildcard, parseHostName } from "../../http/model/label-parsers.ts";
 import {
   deny,
   describeSharing,

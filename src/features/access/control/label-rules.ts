@@ -2,7 +2,7 @@
 
 import { findCheckJob } from "../../../model/canary.ts";
 import { nearestLabel } from "../../../model/label-warnings.ts";
-import { findLabel, shoalLabels } from "../../../model/labels.ts";
+import { findLabel, type LabelDefinition, shoalLabels } from "../../../model/labels.ts";
 import { nvidiaRuntime } from "../../../model/runtimes.ts";
 import { isJob } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
@@ -11,56 +11,16 @@ import { checkPasswordSecret, checkRedirects, checkRoutes, checkTlsChoice } from
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
 import { ownsLabels } from "./visibility.ts";
 
-/**
- * One rule for each label. When you add a label, the compiler requires a rule for it. Use `free`
- * only if no value can reach the node or affect another stack, and `admin` if in doubt.
- */
-const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
-  affinity: "free",
-  alert: "free",
-  alertCalm: "admin",
-  alertDelay: "admin",
-  // The label decides only which clients reach the user's own service.
-  allowFrom: "free",
+/** The rules of the labels that are declared as `checked`. */
+const labelRules: { readonly [N in keyof typeof shoalLabels]?: Rule<string> } = {
   antiAffinity: checkAntiAffinity,
   api: checkTaskApi,
-  // A backup secret names a directory of the node, or a server to which the node connects.
-  backup: "admin",
-  backupCheck: "admin",
-  backupKeep: "admin",
-  backupMode: "admin",
-  backupSchedule: "admin",
-  backupTimeZone: "admin",
-  balance: "free",
-  build: "admin",
-  canary: "free",
   canaryCheck: checkCanaryJob,
-  canaryHeader: "free",
-  canaryPromote: "free",
-  canaryRequests: "free",
-  canaryTraffic: "free",
-  dataWait: "free",
-  dependsOn: "free",
   devices: (_text, context) => requireGrant(context, "devices", "use the label shoal.devices"),
-  drain: "free",
-  exclusive: "free",
-  // Probes connect only to the task's own loopback interface.
-  health: "free",
   http: checkRoutes,
-  httpAllow: "free",
   httpAuth: checkPasswordSecret,
   httpRedirect: checkRedirects,
-  httpSticky: "free",
-  httpTimeout: "free",
   httpTls: checkTlsChoice,
-  logs: "free",
-  logCopies: "admin",
-  logPartners: "admin",
-  logRetention: "admin",
-  mesh: "admin",
-  logSpace: "admin",
-  nodeGrace: "free",
-  placement: "free",
   policy: (text, context) => {
     if (text === "http") requireAdmin(context, "create the network of the HTTP proxy");
   },
@@ -68,51 +28,23 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
     if ((shoalLabels.priority.parser.parse(text) ?? 0) <= 0) return;
     requireGrant(context, "priority", "set shoal.priority above 0");
   },
-  publish: "free",
-  ready: "free",
-  readyInterval: "free",
-  rebalance: "free",
-  reboot: "free",
-  renew: "free",
   reserveDevices: (_text, context) => requireGrant(context, "devices", "reserve devices"),
-  restartDelayMax: "free",
   // The runtime decides how a container is isolated, and the nvidia runtime adds GPUs.
   runtime: (name, context) =>
     requireGrant(context, name === nvidiaRuntime ? "devices" : "unconfined", "select a runtime"),
-  // Quotas count the maximum of the range.
-  scale: "free",
-  scaleConnections: "free",
-  scaleCpu: "free",
-  scaleDownAfter: "free",
-  scaleIdle: "free",
-  scaleIgnore: "free",
-  scalePerTask: "free",
-  // The address is read from a task's network namespace, so it reaches only what the task reaches.
-  scaleQueue: "free",
-  scaleRequests: "free",
-  schedule: "free",
-  scheduleMissed: "free",
-  scheduleOverlap: "free",
-  scheduleTimeZone: "free",
-  // The label can name only the secrets of its service, which have their own rule.
-  secretEnv: "free",
-  sticky: "free",
-  timeout: "free",
-  volumeMaxDowntime: "free",
-  volume: "free",
-  // The label only restricts a mount, and the managers replace the value that a user sends.
-  volumeStacks: "free",
-  volumeStandby: "free",
-  volumeWriters: "free",
-  zone: "admin",
 };
 
-const rulesByKey: ReadonlyMap<string, Rule<string>> = new Map(
-  Object.entries(shoalLabels).map(([name, { key }]) => [
-    key,
-    labelRules[name as keyof typeof shoalLabels],
+const rulesByLabel: ReadonlyMap<LabelDefinition, Rule<string>> = new Map(
+  Object.entries(labelRules).map(([name, rule]) => [
+    shoalLabels[name as keyof typeof shoalLabels],
+    rule,
   ]),
 );
+
+/** Returns the rule of a label. One that is declared as `checked` but has no rule is reserved for admins. */
+export function findLabelRule(definition: LabelDefinition): Rule<string> {
+  return rulesByLabel.get(definition) ?? (definition.access === "free" ? "free" : "admin");
+}
 
 /** Throws AccessDenied for the first label that the user may not set. */
 export function checkLabels(labels: Labels, context: RuleContext): void {
@@ -128,11 +60,12 @@ export function checkLabels(labels: Labels, context: RuleContext): void {
     if (key.startsWith("com.docker.swarm.")) requireAdmin(context, `set the label ${key}`);
     if (!key.startsWith("shoal.")) continue;
     // A later release may give an unknown label a meaning that this user must not have.
-    const rule = rulesByKey.get(findLabel(key)?.key ?? "");
-    if (rule === undefined) {
+    const definition = findLabel(key);
+    if (definition === undefined) {
       const hint = `the most similar label is ${nearestLabel(key).key}`;
       requireAdmin(context, `set the unknown label ${key} (${hint})`);
     }
+    const rule = findLabelRule(definition);
     if (rule === "admin") requireAdmin(context, `set the label ${key}`);
     if (rule !== "free") rule(text, context);
   }

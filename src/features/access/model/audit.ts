@@ -61,7 +61,10 @@ export interface AuditPage {
   readonly Unreachable: readonly { readonly Node: string; readonly Error: string }[];
 }
 
-/** The maximum number of entries in a response. The newest entries are kept. */
+/**
+ * @limit API requests: Entries that `shoal audit` returns. The newest entries are returned, with a
+ * warning.
+ */
 export const auditEntriesMax = 10_000;
 
 export function matchesAuditQuery(entry: AuditEntry, { since, user, stack }: AuditQuery): boolean {

@@ -2,8 +2,8 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { AuthorityKeys, UserAuthority } from "../../../model/cluster.ts";
-import { parseHostName } from "../../../model/http-labels.ts";
 import type { Labels, Stored } from "../../../model/stored.ts";
+import { parseHostName } from "../../http/model/label-parsers.ts";
 
 /** The roles in ascending order. Each role includes the rights of the roles before it. */
 export const roles = ["viewer", "operator", "deployer", "admin"] as const;
@@ -79,9 +79,12 @@ export function listTrustedAuthorities(authority: UserAuthority): readonly Autho
 export const defaultUserPort = 2378;
 export const certificateLifetimeMsDefault: number = 12 * 3_600_000;
 export const certificateLifetimeMsMax: number = 90 * 24 * 3_600_000;
-/** The maximum number of unexpired certificates of one user. */
+/** @limit Services and the swarm: Unexpired certificates of a user. */
 export const userCertificatesMax = 100;
-/** The maximum number of entries in each list of a user's spec, and of the authority's hosts. */
+/**
+ * The maximum number of entries in each list of a user's spec, and of the authority's hosts.
+ * @limit Services and the swarm: Stacks, shares, port ranges or grants of a user.
+ */
 export const userListEntriesMax = 100;
 
 /** A refusal because the user lacks a right. */

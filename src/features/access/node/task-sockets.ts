@@ -17,6 +17,10 @@ import type { TaskSocketProvider } from "../../../worker/engine-executor.ts";
 import { TaskGateway } from "../api/task-gateway.ts";
 import { SocketDirectory } from "./adapters/socket-directory.ts";
 
+/**
+ * @limit Connections: Connections to the socket of one task. Applies to
+ * [`shoal.api`](../operate/task-socket.md).
+ */
 const taskConnectionsMax = 16;
 /** A socket's file name consists of the task's ID and the kind of access. */
 const socketNamePattern = /^([0-9a-z]+)\.(discover|user)$/;

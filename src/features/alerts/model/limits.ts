@@ -10,23 +10,33 @@ export const groupingMs = 30_000;
 export const reminderMs: number = 24 * 3_600_000;
 /** The time after which a message that cannot be delivered is dropped. */
 export const deliveryMsMax: number = 24 * 3_600_000;
+/** @limit Alerts: Time for a receiver to answer, in milliseconds. */
 export const sendTimeoutMs = 10_000;
 export const heartbeatMs = 60_000;
 /** The time that a host may take to return after it has announced its shutdown. */
 export const announcedAbsenceMs: number = 10 * 60_000;
 
+/** @limit Alerts: Open alerts. Further trouble waits, and `shoal alert ls` warns. */
 export const openAlertsMax = 1_000;
+/** @limit Alerts: Resolved alerts that are kept. None is kept for more than a week. */
 export const resolvedAlertsMax = 200;
 export const resolvedAlertMsMax: number = 7 * 24 * 3_600_000;
+/**
+ * @limit Alerts: Alerts in one message. The rest follows in the next message. Chat formats shorten
+ * the list.
+ */
 export const alertsPerMessageMax = 100;
 /** The number of services that a node's alert lists. */
 export const listedServicesMax = 200;
 export const textLengthMax = 600;
 
+/** @limit Alerts: Receivers of alerts. */
 export const receiversMax = 20;
-/** The maximum number of stacks, and of mail addresses, of one receiver. */
+/** @limit Alerts: Stacks or mail addresses of a receiver. */
 export const receiverListMax = 50;
+/** @limit Alerts: URL of a receiver, in characters. */
 export const urlLengthMax = 2_048;
+/** @limit Alerts: Silences. A silence lasts at most 90 days. */
 export const silencesMax = 500;
 export const silenceMsMax: number = 90 * 24 * 3_600_000;
 export const commentLengthMax = 200;

@@ -11,7 +11,10 @@ import { fetchRoutes } from "./list.ts";
 const [pollMsMin, pollMsMax] = [50, 1_000];
 /** Until then, the reason and the next attempt may still be those from before the request. */
 const answerWaitMs = 10_000;
-/** The command gives up if no name has had an outcome for this long. */
+/**
+ * @limit HTTP settings and access logs: Wait of `shoal http renew` for the next outcome, in
+ * milliseconds. The leader keeps trying.
+ */
 const renewalWaitMs = 600_000;
 
 export const renew: CommandSpec = {

@@ -9,7 +9,6 @@ import { type Controller, type Decision, noChange } from "../../../manager/commo
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { isWildcard } from "../../../model/http-labels.ts";
 import { isPlainHttp, readRouting } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Service } from "../../../model/service.ts";
@@ -23,6 +22,7 @@ import {
   isLoopbackName,
   isPrivateName,
 } from "../model/host.ts";
+import { isWildcard } from "../model/label-parsers.ts";
 import { type AcmeSettings, letsEncryptDirectory } from "../model/settings.ts";
 import { findBuiltInTarget, findHost, getHttpSettings } from "./lookup.ts";
 

@@ -2,11 +2,11 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
-import { parseHostName } from "../../../model/http-labels.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import { notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { HttpHost } from "../model/host.ts";
+import { parseHostName } from "../model/label-parsers.ts";
 import type { RenewalRequest } from "../model/status.ts";
 import { findHost } from "./lookup.ts";
 

@@ -7,11 +7,11 @@ import { parseIpv4 } from "../../../lib/ipv4.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
 import { parseConstraints } from "../../../model/constraint.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { isWildcard, parseHostName, parseSubnet, tlsChoice } from "../../../model/http-labels.ts";
 import { isJob } from "../../../model/service.ts";
 import { tableDefinitions } from "../../../store/definitions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import { defaultUserPort } from "../../access/model/user.ts";
+import { isWildcard, parseHostName, parseSubnet, tlsChoice } from "../model/label-parsers.ts";
 import {
   type AcmeSettings,
   builtInTargets,
@@ -24,9 +24,13 @@ import { listSelectedNodes } from "./entry-nodes.ts";
 import { listClaimants } from "./hosts.ts";
 import { getHttpSettings, hasRoutedServices, isProxyNeeded, writeHttpState } from "./lookup.ts";
 
-/** The maximum number of constraints, and of trusted proxies. */
+/**
+ * @limit HTTP settings and access logs: Constraints for entry nodes, and trusted proxies. Each kind
+ * counts separately.
+ */
 export const settingEntriesMax = 100;
 const textLengthMax = 1_024;
+/** @limit HTTP settings and access logs: File of `--acme-ca-cert`, in bytes. */
 export const acmeCaBytesMax: number = 64 * 1024;
 
 export function describeSettings(settings: HttpSettings): HttpSettingsJson {

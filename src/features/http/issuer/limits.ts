@@ -4,7 +4,11 @@ export const hourMs: number = 60 * minuteMs;
 export const dayMs: number = 24 * hourMs;
 
 export const internalLifetimeMs: number = 90 * dayMs;
-/** The size of a key with its chain. A proxy must receive both in one command. */
+/**
+ * A proxy must receive both in one command.
+ * @limit Certificates of sites: Key and chain of a site's certificate, in bytes. A larger one gets
+ * a reason in `shoal http ls`.
+ */
 export const pemBytesMax = 24_000;
 /** The longest warning before the certificate of a secret expires. */
 export const expiryWarningMsMax: number = 21 * dayMs;
@@ -17,26 +21,44 @@ export const groupsPerEntryMax = 32;
 /** The wait after a write has failed. */
 export const writeRetryMs = 1_000;
 
-/** The number of orders with HTTP challenges that are under way. Each DNS job serves one more. */
+/**
+ * @limit Certificates of sites: Orders with HTTP challenges at a time. Each DNS job serves one
+ * more. Renewals come before new names.
+ */
 export const ordersMax = 8;
 /** The number of checks of names and requests for renewal information that are under way. */
 export const inquiriesMax = 4;
+/**
+ * @limit Certificates of sites: Request to an ACME server, in milliseconds. The next attempt
+ * continues the same order.
+ */
 export const requestMs = 30_000;
 export const responseBytesMax = 1_000_000;
 export const nonceRetriesMax = 20;
 /** For this long after a certificate authority has failed, other hosts do not ask it. */
 export const outagePauseMs = 2_000;
-/** How long one attempt waits for a validation, and for the certificate. */
+/**
+ * @limit Certificates of sites: Wait for a validation or a certificate, in milliseconds. The next
+ * attempt continues the same order.
+ */
 export const orderStepMs = 120_000;
 export const pollMsMin = 200;
 export const pollMsMax = 5_000;
 /** The extent of the search for an order whose URL was not stored. */
 export const orderPagesMax = 100;
 export const ordersSearchedMax = 200;
-/** How long a run of a DNS job may take, and how long the issuer waits for another run to end. */
+/**
+ * How long a run of a DNS job may take, and how long the issuer waits for another run to end.
+ * @limit Certificates of sites: Run of a DNS job, in milliseconds. The run is stopped. A new leader
+ * begins the wait again.
+ */
 export const jobRunMs = 600_000;
 
-/** Let's Encrypt refuses a name after five failed validations in an hour. */
+/**
+ * Let's Encrypt refuses a name after five failed validations in an hour.
+ * @limit Certificates of sites: Failed validations of a name in an hour. `shoal http renew` does
+ * not lift it.
+ */
 export const failedValidationsPerHourMax = 4;
 /** The first delay, the factor for each further failure, and the longest delay. */
 export interface Backoff {

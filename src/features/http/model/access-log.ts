@@ -1,7 +1,11 @@
 /** The records of `shoal http logs`, and the query with which a manager requests them from a node. */
 import type { AccessLogEntry } from "./proxy.ts";
 
-/** `--tail` keeps this many timestamps in memory at most. */
+/**
+ * `--tail` keeps this many timestamps in memory at most.
+ * @limit HTTP settings and access logs: `shoal http logs --tail`, in lines of each node. `all` has
+ * no limit.
+ */
 export const tailLinesMax = 100_000;
 
 export interface AccessLogQuery {

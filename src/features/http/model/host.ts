@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Stored } from "../../../model/stored.ts";
 
-/** The maximum number of host names that the routes of a swarm use. */
+/** @limit HTTP routes: Routed host names. One label has at most 8,192 characters. */
 export const hostsMax = 5_000;
 
 /** Where a host's certificate comes from. `names` are candidates, of which the first that exists is used. */

@@ -5,8 +5,12 @@ export interface PasswordEntry {
   readonly hash: string;
 }
 
+/** @limit HTTP routes: Users in a password file. */
 export const passwordsMax = 200;
-/** The proxy computes a hash on a thread that also serves other requests, so the cost has a limit. */
+/**
+ * The proxy computes a hash on a thread that also serves other requests, so the cost has a limit.
+ * @limit HTTP routes: Cost of a bcrypt hash.
+ */
 export const bcryptCostMax = 12;
 
 const userPattern = /^\w[\w.@+-]{0,63}$/;

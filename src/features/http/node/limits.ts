@@ -1,12 +1,29 @@
 /** Limits and timeouts of the HTTP proxy. */
 
-/** The time in which a client must complete the TLS handshake, and then the headers of a request. */
+/**
+ * The time in which a client must complete the TLS handshake, and then the headers of a request.
+ * @limit HTTP routes: Time to send a site the headers of a request, in milliseconds. The client
+ * gets the status 408.
+ */
 export const requestHeadersMs = 10_000;
-/** The buffer for the request line and all headers. 2 KiB of it are kept for the proxy's headers. */
+/**
+ * The buffer for the request line and all headers. 2 KiB of it are kept for the proxy's headers.
+ * @limit HTTP routes: URL and headers of a request to a site, in bytes. The proxy keeps about 2 KiB
+ * of it. A larger request gets the status 400 or 431.
+ */
 export const headerBufferBytes: number = 32 * 1024;
+/** @limit HTTP routes: Headers of a request to a site. */
 export const headersMax = 200;
-/** How long a client may neither send nor accept data, also between requests. */
+/**
+ * How long a client may neither send nor accept data, also between requests.
+ * @limit HTTP routes: Time in which a client sends or accepts no data, in milliseconds. The
+ * connection is closed. This also applies to a silent gRPC stream.
+ */
 export const clientIdleMs = 300_000;
+/**
+ * @limit HTTP routes: Time in which a WebSocket carries no data, in milliseconds. The connection is
+ * closed.
+ */
 export const webSocketIdleMs = 3_600_000;
 export const connectTimeoutMs = 1_000;
 /** A connection to a task whose node does not answer these TCP probes ends after 25 seconds. */
@@ -15,7 +32,9 @@ export const keepAlive = { idleSeconds: 10, intervalSeconds: 5, probes: 3 } as c
 export const retriesMax = 7;
 /** For this long after a service has lost its last task, requests wait for the next one. */
 export const taskWaitMs = 15_000;
-/** A client with more wrong passwords in a minute gets the status 429. */
+/**
+ * @limit HTTP routes: Wrong passwords of a client in a minute. Further attempts get the status 429.
+ */
 export const wrongPasswordsMax = 20;
 /** How long a password that was correct is accepted without computing its hash again. */
 export const passwordCacheMs = 300_000;
@@ -26,6 +45,10 @@ export const countedOldProcessesMax = 8;
 
 /** The proxy accepts one connection for each this many bytes of the node's memory. */
 export const bytesPerConnection: number = 128 * 1024;
+/**
+ * @limit HTTP routes: Connections to the proxy of one node. It is at most one for each 128 KiB of
+ * the node's memory, and half the daemon's limit of open files. Further clients wait.
+ */
 export const connectionsMax = 100_000;
 export const threadsMax = 8;
 /** A reload waits until this many process IDs are free. */

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatIpv4 } from "../../../lib/ipv4.ts";
-import { parseSubnet } from "../../../model/http-labels.ts";
+import { parseSubnet } from "../model/label-parsers.ts";
 import { diffCounters } from "./counters.ts";
 import { listHexPrefixes } from "./plan.ts";
 import { assignSlots, noSlots } from "./slots.ts";

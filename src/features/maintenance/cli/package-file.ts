@@ -11,6 +11,7 @@ import { abbreviate } from "../../../lib/abbreviate.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { isVersion } from "../model/version.ts";
 
+/** @limit Upgrades and reboots: Package of an upgrade, in bytes. */
 export const packageBytesMax: number = 512 * 1024 * 1024;
 const controlBytesMax = 1024 * 1024;
 

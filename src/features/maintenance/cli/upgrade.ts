@@ -22,7 +22,10 @@ import {
 } from "./upgrade-plan.ts";
 import { UpgradeRun, type UpgradeRunOptions } from "./upgrade-run.ts";
 
-/** The number of nodes that fetch the package and are checked at the same time. */
+/**
+ * The number of nodes that fetch the package and are checked at the same time.
+ * @limit Upgrades and reboots: Nodes that an upgrade checks at a time.
+ */
 const concurrentChecksMax = 8;
 const listedObstaclesMax = 20;
 

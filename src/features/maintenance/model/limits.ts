@@ -7,7 +7,10 @@ const hourMs = 60 * minuteMs;
 export const shutdownStartMsMax: number = 5 * minuteMs;
 /** The order to reboot is repeated at this interval until the node shuts down. */
 export const orderRepeatMs = 15_000;
-/** The number of nodes that the window considers at a time. */
+/**
+ * @limit Upgrades and reboots: Nodes that wait for the reboot window. Further ones are considered
+ * after these.
+ */
 export const pendingRebootsMax = 200;
 /** How long a node may take to stop its containers, reboot and become ready. */
 export const rebootMsMax: number = 30 * minuteMs;

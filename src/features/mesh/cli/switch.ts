@@ -3,7 +3,7 @@ import { type Cli, printLine } from "../../../cli/cli.ts";
 import type { FlagSpec, Flags } from "../../../cli/flag.ts";
 import { pollUntil } from "../../../cli/polling.ts";
 import { failure } from "../../../lib/errors.ts";
-import { meshLabel } from "../../../model/mesh-label.ts";
+import { mesh as meshLabel } from "../model/labels.ts";
 import { type MeshStatusJson, meshApiPath } from "../model/status.ts";
 
 const switchMsMax = 90_000;

@@ -10,7 +10,9 @@ import type { Node } from "../../../model/node.ts";
 export const meshSubnet = "247.0.0.0/16";
 export const meshDevicePrefix = "wg-shoal-";
 export const relayPrefixLength = 20;
+/** @limit Mesh: Managers that relay. */
 export const relaysMax = 15;
+/** @limit Mesh: Nodes of a swarm with the mesh. Further nodes cannot join. */
 export const meshNodesMax = 1_000;
 const firstAddress = 247 * 2 ** 24;
 const addressesPerRelay = 2 ** (32 - relayPrefixLength);

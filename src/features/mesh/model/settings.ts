@@ -1,7 +1,7 @@
 /** The setting that switches the mesh on and off. */
 import { readLabel } from "../../../model/labels.ts";
-import { meshLabel } from "../../../model/mesh-label.ts";
 import type { Labels } from "../../../model/stored.ts";
+import { mesh as meshLabel } from "./labels.ts";
 
 /** `labels` are those of the cluster's spec. */
 export function isMeshRequested(labels: Labels): boolean {

@@ -4,7 +4,10 @@
 export const tickMs = 500;
 /** The interval of pings on a path that answers. A path that has missed one is pinged at each tick. */
 export const pingIntervalMs = 1_000;
-/** In a larger swarm, the interval grows so that the rate of pings stays the same. */
+/**
+ * @limit Mesh: Peers that a node pings every second. With more, the interval grows, and so does the
+ * time until a failed path is noticed.
+ */
 export const peersAtFullRateMax = 250;
 /** The interval of pings to relays that are not needed, and on paths that have long been dead. */
 export const slowPingIntervalMs = 5_000;

@@ -9,7 +9,6 @@ import {
 } from "../../../manager/testing/dispatcher-fixture.ts";
 import { createTestProposer } from "../../../manager/testing/proposer.ts";
 import { testTask } from "../../../manager/testing/rows.ts";
-import { allowFromRules, parsePolicyPort } from "../../../model/allow-from.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Labels } from "../../../model/stored.ts";
 import {
@@ -27,6 +26,7 @@ import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
 import type { ActionGroup } from "../../../store/types.ts";
 import { stackLabel } from "../../access/model/user.ts";
+import { allowFromRules, parsePolicyPort } from "../model/allow-from.ts";
 import { checkNetworkPolicy, checkServicePolicy } from "./checks.ts";
 import { explainReach } from "./reach.ts";
 import { withCurrentPolicy } from "./tasks.ts";

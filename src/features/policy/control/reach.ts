@@ -1,9 +1,9 @@
 /** Explains whether one service may connect to another, for `shoal network reach`. */
 import type { Reachability } from "../../../backend/networks.ts";
-import { formatPolicyPort, type PolicyPort } from "../../../model/allow-from.ts";
 import { isClusterNetwork } from "../../../model/endpoint.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
+import { formatPolicyPort, type PolicyPort } from "../model/allow-from.ts";
 import {
   type Access,
   decideAccess,

@@ -1,12 +1,12 @@
 /** Finds the clients that a network policy refuses although the service probably needs them. */
 
 import { findProxies, listRoutedPorts } from "../../../manager/common/proxies.ts";
-import { parsePolicyPort } from "../../../model/allow-from.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Network } from "../../../model/network.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
+import { parsePolicyPort } from "../model/allow-from.ts";
 import {
   decideAccess,
   hasAllowFrom,

@@ -3,10 +3,10 @@
  * `shoal network reach` are both derived from `decideAccess`.
  */
 
-import { type AllowRule, allowFromRules, type PolicyPort } from "../../../model/allow-from.ts";
 import { labelText, readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { getStack } from "../../access/model/user.ts";
+import { type AllowRule, allowFromRules, type PolicyPort } from "./allow-from.ts";
 
 /** The labels of a service that network policy depends on. */
 export interface PolicyLabels {

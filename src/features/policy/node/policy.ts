@@ -1,5 +1,5 @@
 /** Computes the packet filters that enforce network policy on one node. */
-import type { PolicyPort } from "../../../model/allow-from.ts";
+
 import { isHttpNetwork, readRouting } from "../../../model/http-routes.ts";
 import type { Network } from "../../../model/network.ts";
 import type { PublishedPort } from "../../../model/port.ts";
@@ -9,6 +9,7 @@ import { deriveIpv6Address } from "../../../overlay-net/plan/ipv6.ts";
 import type { NetworkState, PlanInput } from "../../../overlay-net/plan/plan.ts";
 import type { AllowedClients, PolicyOp, ProtectedInterface } from "../../../wire/native-policy.ts";
 import type { AssignedTask, NetworkPeer } from "../../../wire/session.ts";
+import type { PolicyPort } from "../model/allow-from.ts";
 import {
   decideAccess,
   hasStackPolicy,

@@ -1,8 +1,8 @@
 /** Chooses the task from which a service's queue is read, and keeps the answer. */
 import type { InstantMs } from "../../../lib/clock.ts";
-import type { QueueAddress } from "../../../model/scale-labels.ts";
 import type { Task } from "../../../model/task.ts";
 import type { QueueReading, ScalingToAgent } from "../../../wire/scaling.ts";
+import type { QueueAddress } from "../model/labels.ts";
 import { queueAgeMsMax, queueIntervalMs, queueProblemLengthMax } from "../model/limits.ts";
 import { isAmount } from "./samples.ts";
 

@@ -6,7 +6,6 @@ import { after, type Clock, type InstantMs, monotonic, nsPerMs } from "../../../
 import { errorMessage } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
-import type { QueueAddress } from "../../../model/scale-labels.ts";
 import type {
   QueueReading,
   ScalingToAgent,
@@ -16,6 +15,7 @@ import type {
   TrafficKind,
 } from "../../../wire/scaling.ts";
 import type { AssignedTask, ServiceEndpoint } from "../../../wire/session.ts";
+import type { QueueAddress } from "../model/labels.ts";
 import { queueReadsMax, reportIntervalMs, requestSampleIntervalMs } from "../model/limits.ts";
 
 /** The counts by service ID. `opened` refers to the time since the previous call. */

@@ -1,6 +1,10 @@
 /** Limits and timeouts of sleep and wake. */
 
-/** A client that has waited this long for a task is reset. */
+/**
+ * @limit Services and the swarm: Time that a client waits for a sleeping service, in milliseconds.
+ * It is then refused. A node holds 1,024 clients for each service, and further ones wait by
+ * retransmitting.
+ */
 export const holdMsMax = 60_000;
 /** A task that uses more cores than this keeps its service awake. */
 export const idleCoresMax = 0.05;

@@ -19,9 +19,9 @@ import { type Environment, getVariable } from "./substitute.ts";
 import { validateComposeDocument } from "./validate.ts";
 import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
-/** The maximum length of a chain of `extends` or `include`. */
+/** @limit Stacks and revisions: Chain of `extends` or `include`, in levels. */
 const referenceDepthMax = 32;
-/** The maximum number of files that `include` loads. */
+/** @limit Stacks and revisions: Included files. */
 const includedFilesMax = 1_000;
 
 export interface ComposeFile {

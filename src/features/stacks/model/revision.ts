@@ -2,15 +2,26 @@
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
 
-/** The number of revisions that are kept for each service and for each stack. */
+/** @limit Stacks and revisions: Revisions of a service or a stack. The oldest one is removed. */
 export const revisionsMax = 10;
-/** The maximum length of a revision's message, in characters. */
+/** @limit Stacks and revisions: Message of a revision, in characters. */
 export const revisionMessageLengthMax = 1_024;
-/** The maximum size of a service spec that gets a revision, in bytes of JSON. */
+/**
+ * The maximum size of a service spec that gets a revision, in bytes of JSON.
+ * @limit Stacks and revisions: Spec in a service's revision, in bytes. A larger spec gets no
+ * revision.
+ */
 export const revisionSpecBytesMax: number = 256 * 1024;
-/** The maximum total size of the specs in a stack's revision, in bytes of JSON. */
+/**
+ * The maximum total size of the specs in a stack's revision, in bytes of JSON.
+ * @limit Stacks and revisions: Specs in a stack's revision, in bytes. A larger revision cannot be
+ * restored, and the deployment shows a warning.
+ */
 export const stackRevisionBytesMax: number = 1024 * 1024;
-/** The maximum size of the stack file that is stored with a revision. */
+/**
+ * @limit Stacks and revisions: Stack file in a revision, in bytes. The dashboard shows the export
+ * instead.
+ */
 export const stackFileBytesMax: number = 256 * 1024;
 
 /** The origin of a change. */

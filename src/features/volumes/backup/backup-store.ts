@@ -3,9 +3,9 @@
  * it.
  */
 import type { VolumeFreeze } from "../../../engine/volumes/freeze.ts";
-import type { BackupRetention } from "../../../model/backup-retention.ts";
 import type { BackupOwner } from "../model/backup-owner.ts";
 import type { BackupRepository } from "../model/backup-repository.ts";
+import type { BackupRetention } from "../model/backup-retention.ts";
 import type { BackupProgress, BackupSnapshot } from "../model/backup-snapshot.ts";
 import type { CheckedPart } from "../model/volume-backup.ts";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { BackupRetention } from "../../../model/backup-retention.ts";
 import { instant } from "../../../model/testing/rows.ts";
 import { findExpiredSnapshots } from "./backup-expiry.ts";
 import { type BackupOwner, isRemovableSnapshot } from "./backup-owner.ts";
+import type { BackupRetention } from "./backup-retention.ts";
 import { anOwner, dayMs, type TestBackup, takeSnapshots } from "./testing/snapshots.ts";
 
 const owner = anOwner();

@@ -1,6 +1,6 @@
 /** Decides which snapshots of a volume have expired under its retention policy. */
 import type { InstantMs } from "../../../lib/clock.ts";
-import type { BackupRetention } from "../../../model/backup-retention.ts";
+import type { BackupRetention } from "./backup-retention.ts";
 import type { BackupSnapshot } from "./backup-snapshot.ts";
 
 const hourMs = 3_600_000;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { backupRetention } from "../../../model/backup-retention.ts";
 import { parseBackupRepository, redactCredentials } from "./backup-repository.ts";
+import { backupRetention } from "./backup-retention.ts";
 
 const parse = (...lines: string[]) => parseBackupRepository("offsite", btoa(lines.join("\n")));
 const password = "RESTIC_PASSWORD=hunter2";

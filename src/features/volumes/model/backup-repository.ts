@@ -25,7 +25,10 @@ export interface SftpLocation {
   readonly knownHosts: string | null;
 }
 
-/** The secret is sent to a node in one request, and is passed in the environment of a process. */
+/**
+ * The secret is sent to a node in one request, and is passed in the environment of a process.
+ * @limit Services and the swarm: Secret of a backup repository, in bytes.
+ */
 const secretBytesMax: number = 16 * 1024;
 
 /** The variables that apply to only some kinds of repository. */

@@ -4,7 +4,10 @@
  */
 import type { Stored } from "../../../model/stored.ts";
 
-/** The maximum number of names that one node reports. */
+/**
+ * @limit Containers: Names of volumes that a node reports. While a node with more is down, a new
+ * managed volume waits for it. `shoal volume rm` needs `--node` for the others.
+ */
 export const listedVolumesMax = 500;
 
 export interface ListedVolume {

@@ -10,7 +10,10 @@ import type { Mount } from "../../../model/task.ts";
 import type { RunMount } from "../../dockerfile/run-mount.ts";
 import { mountDefaults } from "./run-mounts.ts";
 
-/** Maximum size of a secret, in bytes (BuildKit's limit). */
+/**
+ * Maximum size of a secret, in bytes (BuildKit's limit).
+ * @limit Builds: Build secret, in bytes.
+ */
 const secretBytesMax: number = 500 * 1024;
 
 export interface SecretMounts {

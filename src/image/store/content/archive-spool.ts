@@ -18,9 +18,15 @@ import {
 import { archivePath, documentBytesMax } from "../../format/manifest.ts";
 import type { Descriptor } from "../../format/registry.ts";
 
-/** Maximum uncompressed size of an archive, in bytes. */
+/**
+ * Maximum uncompressed size of an archive, in bytes.
+ * @limit Images and archives: Archive for `docker load` or `docker import`, in bytes.
+ */
 const archiveBytesMax: number = 64 * 1024 ** 3;
-/** Maximum number of entries in an archive. */
+/**
+ * @limit Images and archives: Entries in an archive for `docker load`. Files inside layers do not
+ * count.
+ */
 const entriesMax = 20_000;
 
 /** The size of the write buffer. Archives arrive in small chunks. */

@@ -1,6 +1,9 @@
 /** The limits of the routes to the dashboard and the registry. Times are in milliseconds. */
 
-/** The maximum number of connections from a node's proxy to each of them. */
+/**
+ * @limit Connections: Connections of one entry node to the dashboard or the registry. Further ones
+ * get status 503.
+ */
 export const builtInConnectionsMax = 512;
 /** How often a node checks the managers that it is connected to, or that did not answer. */
 export const managerCheckIntervalMs = 3_000;

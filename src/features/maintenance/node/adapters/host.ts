@@ -20,6 +20,10 @@ export interface HostFacts {
   readonly cgroups: string;
 }
 
+/**
+ * @limit Upgrades and reboots: Run time of the reboot command, in milliseconds. The reboot then
+ * fails.
+ */
 const commandMsMax = 120_000;
 const dnfIntervalMs = 3_600_000;
 const dnfPath = "/usr/bin/dnf";

@@ -21,9 +21,12 @@ import { normalizeLineEndings } from "../../../../lib/yaml-text.ts";
 import { indentContinuationLines } from "./yaml-indentation.ts";
 import { findPasteError } from "./yaml-paste-errors.ts";
 
-/** The maximum size of a document with all aliases expanded. */
+/**
+ * @limit Dashboard: Stack file with its aliases expanded, in bytes. Also applies to `shoal stack
+ * deploy`. The number of aliases has no limit.
+ */
 const expandedBytesMax = 16 * 1024 * 1024;
-/** The maximum nesting depth of mappings and sequences, with all aliases expanded. */
+/** @limit Dashboard: Nesting of a stack file, in levels. Also applies to `shoal stack deploy`. */
 const depthMax = 100;
 const tooDeepMessage = `the document is nested more than ${depthMax} levels deep`;
 /** The size that is counted for each value in addition to its text. */

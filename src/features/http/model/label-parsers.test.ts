@@ -1,5 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { readRouting } from "../../../model/http-routes.ts";
+import type { ServiceSpec } from "../../../model/service.ts";
+import { aServiceSpec, aTaskSpec } from "../../../model/testing/rows.ts";
+import { validateServiceSpec } from "../../../model/validate.ts";
 import {
   allowedSubnets,
   canaryHeaderValue,
@@ -8,11 +12,7 @@ import {
   passwordSecret,
   redirectHosts,
   tlsChoice,
-} from "./http-labels.ts";
-import { readRouting } from "./http-routes.ts";
-import type { ServiceSpec } from "./service.ts";
-import { aServiceSpec, aTaskSpec } from "./testing/rows.ts";
-import { validateServiceSpec } from "./validate.ts";
+} from "./label-parsers.ts";
 
 const seeded = { seed: 1, numRuns: 500 };
 const route = (host: string, path: string, port: number) => ({ host, path, port });

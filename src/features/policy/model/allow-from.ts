@@ -1,6 +1,6 @@
 /** The grammar of the label `shoal.allow-from`. */
-import type { LabelParser } from "./label-parsers.ts";
-import type { PublishedPort } from "./port.ts";
+import type { LabelParser } from "../../../model/label-parsers.ts";
+import type { PublishedPort } from "../../../model/port.ts";
 
 export interface PolicyPort {
   readonly protocol: PublishedPort["protocol"];
@@ -14,6 +14,7 @@ export interface AllowRule {
   readonly port: PolicyPort | null;
 }
 
+/** @limit Services and the swarm: Entries of `shoal.allow-from`. */
 export const allowRulesMax = 2_000;
 const sourcePattern = /^[a-zA-Z0-9][\w-]{0,62}(_\*)?$/;
 

@@ -1,5 +1,5 @@
 /** The retention policy of a volume's backups, as the label `shoal.backup.keep` states it. */
-import type { LabelParser } from "./label-parsers.ts";
+import type { LabelParser } from "../../../model/label-parsers.ts";
 
 const periodBySuffix = {
   "": "last",

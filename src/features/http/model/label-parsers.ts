@@ -2,9 +2,9 @@
  * The grammar of the labels `shoal.http` and `shoal.http.*`. Their values become part of the proxy's
  * configuration, so every parser accepts only a small set of characters.
  */
-import { formatCidr, parseCidr } from "../lib/ipv4.ts";
-import { formatCidr6, parseCidr6 } from "../lib/ipv6.ts";
-import type { LabelParser } from "./label-parsers.ts";
+import { formatCidr, parseCidr } from "../../../lib/ipv4.ts";
+import { formatCidr6, parseCidr6 } from "../../../lib/ipv6.ts";
+import type { LabelParser } from "../../../model/label-parsers.ts";
 
 export interface HttpRoute {
   /** A host name in lower case, which can start with `*.`. */
@@ -21,7 +21,9 @@ export type TlsChoice =
   | { readonly kind: "secret"; readonly name: string };
 
 export const hostNameLengthMax = 253;
+/** @limit HTTP routes: Path of a route, in characters. It can have letters, digits and `_.~@+-`. */
 export const routePathLengthMax = 128;
+/** @limit HTTP routes: Allowed subnets of a service. */
 export const allowedSubnetsMax = 100;
 
 const dnsLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;

@@ -1,0 +1,33 @@
+/** The labels of a service that sleeps, which it does if `shoal.scale` begins with 0. */
+import { featureLevels } from "../../../model/feature-level.ts";
+import { type LabelDefinition, label } from "../../../model/label-definition.ts";
+import * as parse from "../../../model/label-parsers.ts";
+import { allowedSubnets } from "../../http/model/label-parsers.ts";
+
+export const scaleIdle: LabelDefinition<number> = label({
+  key: "shoal.scale.idle",
+  parser: parse.durationBetween("10s", "30d", "15m"),
+  default: "15m",
+  targets: ["service"],
+  change: "live",
+  level: featureLevels.scaling,
+  withOlderManager: "refused",
+  nodeLevel: null,
+  access: "free",
+  values: "a duration from `10s` to `30d`",
+  effect: "The time without clients after which a service with the minimum 0 sleeps.",
+});
+
+export const scaleIgnore: LabelDefinition<readonly string[] | null> = label({
+  key: "shoal.scale.ignore",
+  parser: allowedSubnets,
+  default: null,
+  targets: ["service"],
+  change: "live",
+  level: featureLevels.scaling,
+  withOlderManager: "refused",
+  nodeLevel: null,
+  access: "free",
+  values: "a list of subnets, such as `192.0.2.0/24`",
+  effect: "The clients that neither wake the service nor keep it awake.",
+});

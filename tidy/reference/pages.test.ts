@@ -1,0 +1,28 @@
+/** Checks that the generated pages of the reference are current. `npm run reference` rewrites them. */
+import { expect, test } from "vitest";
+import { renderLabels } from "./labels.ts";
+import { findLimits, renderLimits } from "./limits.ts";
+
+test.each([
+  ["labels.md", renderLabels],
+  ["limits.md", renderLimits],
+])('docs/reference/%s is what "npm run reference" writes', async (page, render) => {
+  await expect(await render()).toMatchFileSnapshot(`../../docs/reference/${page}`);
+});
+
+test.each([
+  ["Size of `a.b`, in bytes.", "4 * 1024 * 1024", "Size of `a.b`", "4 MiB", ""],
+  ["Size, in bytes.", "1_500_000", "Size", "1,500,000 bytes", ""],
+  ["Time, in milliseconds. It is\n * closed.\n", "60_000", "Time", "60 s", "It is closed."],
+  ["Keys, and values. One. Two.", "5", "Keys, and values", "5", "One. Two."],
+])("the tag %j is read", (tag, number, title, value, notes) => {
+  const source = `/** A reason.\n * @limit Logs: ${tag} */\nexport const max: number = ${number};`;
+  expect(findLimits("a.ts", source)).toEqual([{ section: "Logs", title, value, notes }]);
+});
+
+test.each([
+  "/** @limit Lines. */\nconst max = 1;",
+  "/** @limit Logs: Lines. */\nconst max = other;\n/** Another one. */\nconst other = 1;",
+])("the tag in %j is an error", (source) => {
+  expect(() => findLimits("a.ts", source)).toThrow("a.ts: expected");
+});
