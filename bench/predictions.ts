@@ -4,6 +4,7 @@
  */
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { predict } from "../src/daemon/common/predictions.ts";
+import { controlFeatures } from "../src/features/control-features.ts";
 import { computePlan } from "../src/features/stacks/control/plan.ts";
 import { errorMessage } from "../src/lib/errors.ts";
 import { runToCompletion, type Steps } from "../src/lib/steps.ts";
@@ -52,7 +53,7 @@ function grow(view: View, writes: readonly Write[]): View {
 
 const small = range(100).map((n) => spec(`s${n}`, 100));
 const large = spec("large", 10_000);
-const swarm = grow(createStore().view(), [
+const swarm = grow(createStore(controlFeatures).view(), [
   () => [insertRow("clusters", testCluster())],
   addNodes(range(1_000)),
   ...[large, ...small].map(

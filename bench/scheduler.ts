@@ -5,6 +5,7 @@
  */
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
+import { controlFeatures } from "../src/features/control-features.ts";
 import { assert } from "../src/lib/assert.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 import { groupsPerEntryMax } from "../src/manager/loop-limits.ts";
@@ -53,7 +54,7 @@ function apply(store: Store, groups: readonly ActionGroup[]): void {
  * planned separately unless all belong to one service.
  */
 function waitingCluster({ nodes, tasks }: Shape): Store {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const rows: ActionGroup[] = [];
   for (let i = 0; i < nodes; i++) {
     rows.push([{ table: "nodes", kind: "put", row: aNode(`node${i}`), expect: null }]);

@@ -3,6 +3,8 @@
  * manager) and the state that survives a daemon restart.
  */
 
+import type { FeatureHosts } from "../src/features/agent-parts.ts";
+import { createAgentParts } from "../src/features/agent-parts.ts";
 import { assert, present } from "../src/lib/assert.ts";
 import { errorMessage } from "../src/lib/errors.ts";
 import { silentLog } from "../src/lib/log.ts";
@@ -45,10 +47,7 @@ export interface MachineOptions {
 }
 
 /** The parts of a node that the agent acts through. */
-export type NodeParts = Pick<
-  AgentOptions,
-  "executor" | "networks" | "volumeHost" | "httpProxy" | "onReboot" | "loadSources" | "sleepHost"
->;
+export type NodeParts = Pick<AgentOptions, "executor" | "networks"> & FeatureHosts;
 
 /** The swarm membership that the daemon persists across restarts. */
 interface SavedMembership {
@@ -269,8 +268,11 @@ export class Machine {
         backends.applied(nodeId, taskIds),
       ),
     };
+    const { executor, networks, ...hosts } = this.adaptParts(parts, process);
     const agent = createAgent({
-      ...this.adaptParts(parts, process),
+      executor,
+      networks,
+      createParts: (context) => createAgentParts(hosts, context),
       nodeId,
       clusterAddress: () => this.clusterAddress,
       managers: this.#savedMembership?.managers ?? [],

@@ -2,6 +2,8 @@
  * A manager in the simulator. It runs the production Raft core, driver, store and manager on a
  * simulated disk, clock and network.
  */
+
+import { controlFeatures } from "../src/features/control-features.ts";
 import { silentLog } from "../src/lib/log.ts";
 import type { Timeouts } from "../src/lib/timeouts.ts";
 import { deferEntriesMax, electionTicks, heartbeatTicks } from "../src/manager/limits.ts";
@@ -68,7 +70,7 @@ export async function openManager(options: ManagerHostOptions): Promise<SimManag
     saved = bootstrap(raftId);
     await storage.save(saved);
   }
-  const store = withSafetyChecks(createStore(), host, safety);
+  const store = withSafetyChecks(createStore(controlFeatures), host, safety);
   const core = createRaft(
     {
       ...RAFT_DEFAULTS,

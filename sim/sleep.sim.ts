@@ -1,11 +1,11 @@
 // Sends clients at random to services that sleep, in a simulated swarm whose daemons crash.
 import { expect, test } from "vitest";
-import { planHolds } from "../src/features/sleep/node/plan.ts";
 import { present } from "../src/lib/assert.ts";
 import { createService } from "../src/manager/control/services.ts";
 import { testServiceSpec } from "../src/manager/testing/rows.ts";
 import { readSleep } from "../src/model/sleep.ts";
 import type { NetworkAssignment } from "../src/overlay-net/node/networks.ts";
+import { planHolds } from "../src/overlay-net/plan/holds.ts";
 import type { HeldClient } from "../src/wire/sleep.ts";
 import { Cluster } from "./cluster.ts";
 import { generateMix } from "./fault-mix.ts";

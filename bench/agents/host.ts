@@ -15,7 +15,6 @@ import { parseTokenDigest } from "../../src/manager/ca/join-token.ts";
 import { currentLevel } from "../../src/model/feature-level.ts";
 import type { CertificateDigests, NodeDescription } from "../../src/model/node.ts";
 import { type Agent, type AgentOptions, createAgent } from "../../src/worker/agent.ts";
-import { noVolumes } from "../../src/worker/testing/no-volumes.ts";
 import { emptyDb, emptyExecutor, emptyNetworks } from "./empty-machine.ts";
 import type { Counts, Order } from "./hosts.ts";
 
@@ -84,7 +83,6 @@ async function join(
   };
   await new Promise<void>((resolve, reject) => {
     const agent = createAgent({
-      volumeHost: noVolumes,
       nodeId,
       clusterAddress: () => clusterAddress,
       managers,

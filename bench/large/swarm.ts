@@ -1,5 +1,6 @@
 /** One real manager, with its encrypted Raft log on disk, and scripted agents in the same process. */
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
+import { controlFeatures } from "../../src/features/control-features.ts";
 import { systemClock as clock } from "../../src/io/host/system-clock.ts";
 import { systemRandom as random } from "../../src/io/host/system-random.ts";
 import { openDataKeyCipher } from "../../src/io/raft-log/data-key-cipher.ts";
@@ -98,6 +99,7 @@ export class LargeSwarm {
       throw new Error("the benchmark has only one manager");
     };
     this.#opened = await openManager({
+      features: controlFeatures,
       directory: this.#directory,
       keyFile: this.#keyFile,
       raftId,

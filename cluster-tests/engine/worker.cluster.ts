@@ -16,7 +16,6 @@ import type { AssignedTask } from "../../src/wire/session.ts";
 import { openWorkerDb } from "../../src/worker/adapters/worker-db.ts";
 import { type Agent, createAgent } from "../../src/worker/agent.ts";
 import { anAssignedTask, FakeManager, noManagers } from "../../src/worker/testing/fakes.ts";
-import { noVolumes } from "../../src/worker/testing/no-volumes.ts";
 import type { WorkerDb } from "../../src/worker/worker-db.ts";
 import { busyboxArchive, stream } from "../lib/busybox-image.ts";
 import { destroy, type EngineNode, executorOf, leave, missing, open } from "../lib/engine-node.ts";
@@ -45,7 +44,6 @@ async function openWorker(root: string): Promise<Worker> {
     upstreams: () => Promise.resolve([]),
   });
   const agent = createAgent({
-    volumeHost: noVolumes,
     nodeId: "n1",
     clusterAddress: () => "127.0.0.1:2377",
     managers: ["m1"],

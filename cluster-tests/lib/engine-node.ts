@@ -13,13 +13,13 @@ import { createVolumeStore } from "../../src/engine/adapters/containers/volume-s
 import { hostFacts } from "../../src/engine/adapters/host/facts.ts";
 import { createEngine, type Engine } from "../../src/engine/engine.ts";
 import { noNetworks } from "../../src/engine/testing/no-networks.ts";
-import type { ImageStore } from "../../src/image/format/image-store.ts";
 import { openImageStore } from "../../src/image/store/store.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { packArchive } from "../../src/io/native/archives.ts";
 import { connectNative, type NativeClient } from "../../src/io/native/client.ts";
 import { type CoreSupervisor, spawnCore } from "../../src/io/native/core-supervisor.ts";
 import { silentLog } from "../../src/lib/log.ts";
+import type { ImageStore } from "../../src/specs/image/image-store.ts";
 import { createEngineExecutor } from "../../src/worker/engine-executor.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 

@@ -1,5 +1,6 @@
 // Verifies that every checker detects a violation, by feeding it events that break its invariant.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../src/features/control-features.ts";
 import type { InstantMs } from "../../src/lib/clock.ts";
 import {
   testNode,
@@ -101,8 +102,8 @@ test.each<[string, (fixture: Fixture) => void]>([
   [
     "another manager",
     ({ safety }) => {
-      safety.applied("a", 1, body("p"), committed(1), createStore());
-      safety.applied("b", 1, body("p"), committed(1, false), createStore());
+      safety.applied("a", 1, body("p"), committed(1), createStore(controlFeatures));
+      safety.applied("b", 1, body("p"), committed(1, false), createStore(controlFeatures));
     },
   ],
   [
@@ -117,7 +118,7 @@ test.each<[string, (fixture: Fixture) => void]>([
     ({ safety }) => {
       const empty = { outgoing: [], learners: [], learnersNext: [], autoLeave: false };
       safety.memberships = () => [{ ...empty, voters: ["a", "b", "c"] }];
-      safety.applied("a", 1, body("p"), committed(1), createStore());
+      safety.applied("a", 1, body("p"), committed(1), createStore(controlFeatures));
     },
   ],
   [

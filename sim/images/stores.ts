@@ -5,10 +5,10 @@
 import { readImageNeeds } from "../../src/image/collection/image-needs.ts";
 import { RemovalClaims } from "../../src/image/collection/removal-claims.ts";
 import { planImageRemovals } from "../../src/image/collection/removal-plan.ts";
-import type { StoredImage } from "../../src/image/format/collectable-images.ts";
 import { sleep } from "../../src/lib/clock.ts";
 import { ShoalError } from "../../src/lib/errors.ts";
 import { runToCompletion } from "../../src/lib/steps.ts";
+import type { StoredImage } from "../../src/specs/image/collectable-images.ts";
 import type { ImageNeed } from "../../src/wire/used-images.ts";
 import type { Cluster } from "../cluster.ts";
 import type { Machine } from "../machine.ts";

@@ -9,6 +9,7 @@ import {
   moveVolume,
   promoteStandby,
 } from "../../src/features/volumes/control/volumes.ts";
+import { findHolder } from "../../src/features/volumes/node/agent-part.ts";
 import { nsPerMs } from "../../src/lib/clock.ts";
 import { errorMessage, ShoalError } from "../../src/lib/errors.ts";
 import { commit } from "../../src/manager/control/commit.ts";
@@ -47,7 +48,7 @@ export class VolumeWorkload {
       machine.volumeDisk.fullPerMille = fullPerMille;
       machine.volumeDisk.readSource = (nodeId, name, { jobId, mustBeSealed }) => {
         const source = cluster.machines.find((other) => other.nodeId === nodeId);
-        const holder = source?.agent?.volumes.holder(name);
+        const holder = findHolder(source?.agent?.parts ?? [], name);
         const copy = source?.volumeDisk.volumes.get(name);
         if (copy === undefined || copy.copyId !== holder?.copyId) return null;
         if (!holder.readers.some((reader) => reader.jobId === jobId)) return null;

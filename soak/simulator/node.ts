@@ -4,6 +4,7 @@ import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
 import { Rebooter } from "../../src/features/maintenance/node/rebooter.ts";
 import { findOwnerConflict } from "../../src/features/volumes/model/volume-owner.ts";
+import { findHolder } from "../../src/features/volumes/node/agent-part.ts";
 import { present } from "../../src/lib/assert.ts";
 import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
@@ -86,7 +87,9 @@ export class SimNode {
         readSource: (nodeId, name, jobId, mustBeSealed) => {
           const source = findNode(nodeId);
           const holder =
-            source && this.reaches(source) ? source.machine.agent?.volumes.holder(name) : undefined;
+            source && this.reaches(source)
+              ? findHolder(source.machine.agent?.parts ?? [], name)
+              : undefined;
           if (
             source === undefined ||
             holder?.readers.some((reader) => reader.jobId === jobId) !== true

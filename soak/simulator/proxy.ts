@@ -1,11 +1,11 @@
 /** Stands in for the HTTP proxy of a simulated node. It has the node's routes, but no TLS or passwords. */
 import { noTraffic } from "../../src/features/http/model/traffic.ts";
+import type { AgentProxy } from "../../src/features/http/node/agent-part.ts";
 import { RouteStore } from "../../src/features/http/node/route-store.ts";
 import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import { backendsByService } from "../../src/overlay-net/plan/backends.ts";
 import type { HttpAssignment, TrafficSample } from "../../src/wire/http.ts";
 import type { NetworkPeer } from "../../src/wire/session.ts";
-import type { AgentProxy } from "../../src/worker/agent.ts";
 import type { Page, Visit } from "../site.ts";
 
 const toPage = (status: number, body = "", headers = {}): Page => ({

@@ -1,7 +1,7 @@
 /** Looks up the registry credentials that `docker login` stored. */
 import { spawnSync } from "node:child_process";
-import { parseReference } from "../image/format/reference.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
+import { parseReference } from "../specs/image/reference.ts";
 import type { Terminal } from "./cli.ts";
 import { type Credentials, type DockerConfig, readDockerConfig } from "./docker-config.ts";
 

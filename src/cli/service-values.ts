@@ -2,11 +2,12 @@
  * Parses the service flags that have their own syntax, except for mounts and ports. Each parser
  * throws `invalid` with Docker's message.
  */
-import { familiarReference, parseReference, withDefaultTag } from "../image/format/reference.ts";
+
 import { errorMessage, failure } from "../lib/errors.ts";
 import { formatIpv4, parseIpv4 } from "../lib/ipv4.ts";
 import { formatIpv6, parseIpv6 } from "../lib/ipv6.ts";
 import type { DiscreteResourceJson, FileTargetJson } from "../specs/engine-types.ts";
+import { familiarReference, parseReference, withDefaultTag } from "../specs/image/reference.ts";
 import { splitShellWords } from "../specs/values.ts";
 import { cut, parseDuration, parseInteger, splitCsv } from "./go-values.ts";
 

@@ -14,6 +14,7 @@ import { AuditLog } from "../features/access/node/audit-log.ts";
 import { TaskSockets } from "../features/access/node/task-sockets.ts";
 import { UserListener } from "../features/access/node/user-listener.ts";
 import { openAlerts } from "../features/alerts/backend/node-alerts.ts";
+import { controlFeatures } from "../features/control-features.ts";
 import { accessLogSource } from "../features/http/model/access-log.ts";
 import { accessLogPath } from "../features/http/model/proxy.ts";
 import { serveAccessLog } from "../features/http/node/adapters/access-log.ts";
@@ -21,7 +22,6 @@ import { openHost } from "../features/maintenance/node/adapters/host.ts";
 import { Rebooter } from "../features/maintenance/node/rebooter.ts";
 import { createVolumeEvents } from "../features/volumes/backend/volume-events.ts";
 import { openBuilder } from "../image/builder/builder.ts";
-import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
 import { acceptsTls } from "../io/cluster/client.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
@@ -43,6 +43,7 @@ import { shoalVersion } from "../lib/version.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
+import { normalizePlatform } from "../specs/image/platform.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import type { VolumeRequest } from "../wire/volumes.ts";
@@ -262,6 +263,7 @@ async function openNode(
   const encryption = encryptionProbe(native);
   const { dataRoot } = config;
   const swarm: SwarmNode = createSwarmNode({
+    features: controlFeatures,
     files: swarmFiles(dataRoot),
     slowdown: config.slowdown,
     clock,

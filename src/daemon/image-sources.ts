@@ -10,8 +10,6 @@ import {
 import { PullRelay } from "../image/distribution/pull-relay.ts";
 import { findRelay } from "../image/distribution/relay-source.ts";
 import { createTaskImages } from "../image/distribution/task-images.ts";
-import type { ImageStore } from "../image/format/image-store.ts";
-import type { TaskImages } from "../image/format/task-images.ts";
 import type { RegistryClient } from "../image/registry-client/client.ts";
 import { PeerBlobs } from "../image/store/content/peer-blobs.ts";
 import { findImageByName, findPeers } from "../image/store/content/peer-images.ts";
@@ -22,6 +20,8 @@ import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import type { ImageStore } from "../specs/image/image-store.ts";
+import type { TaskImages } from "../specs/image/task-images.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
 import { fetchRegistryLogins } from "./backend/registry-logins.ts";
 import { listRetainedImages } from "./retained-images.ts";

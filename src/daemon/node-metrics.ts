@@ -4,7 +4,6 @@ import type { OnResponse } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { BuildBackend } from "../backend/builds.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { ImageStore } from "../image/format/image-store.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { diskSpace, hostLoad } from "../io/host/load.ts";
 import { loopDelay } from "../io/host/loop-delay.ts";
@@ -27,6 +26,7 @@ import { type MetricsServer, openMetrics } from "../metrics/server.ts";
 import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/swarm.ts";
 import { family, writeText } from "../metrics/text.ts";
 import type { Container } from "../model/container.ts";
+import type { ImageStore } from "../specs/image/image-store.ts";
 import { readPinned } from "../store/pinned-reads.ts";
 import type { Config } from "./config/config.ts";
 

@@ -6,7 +6,6 @@
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { managersAsPeers } from "../image/distribution/peers.ts";
-import type { ImageStore } from "../image/format/image-store.ts";
 import type { RegistryClient } from "../image/registry-client/client.ts";
 import { hubDomain } from "../image/registry-client/endpoints.ts";
 import { Repository } from "../image/registry-client/repository.ts";
@@ -30,6 +29,7 @@ import { commit } from "../manager/control/commit.ts";
 import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import type { ImageStore } from "../specs/image/image-store.ts";
 import type { Config, RegistryConfig } from "./config/config.ts";
 
 export interface NodeRegistryOptions {

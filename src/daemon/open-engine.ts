@@ -18,7 +18,6 @@ import type { ContainerRecords } from "../engine/containers/records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
 import type { EventLog } from "../engine/event-log.ts";
 import { retryingCore } from "../engine/retrying-core.ts";
-import type { ImageStore } from "../image/format/image-store.ts";
 import { Repositories } from "../image/registry-server/repositories.ts";
 import { openImageStore } from "../image/store/store.ts";
 import { inspectDataPath } from "../io/host/data-path.ts";
@@ -44,6 +43,7 @@ import type { LocalNetworkStore } from "../overlay-net/node/local-network-store.
 import { createNodeNetworks, type NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
+import type { ImageStore } from "../specs/image/image-store.ts";
 import type { NativeCore } from "../wire/native-core.ts";
 import { listInstalledRuntimes } from "./adapters/installed-runtimes.ts";
 import { findApiSocket } from "./api-sockets.ts";

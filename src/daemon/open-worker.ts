@@ -6,6 +6,8 @@
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { Engine } from "../engine/engine.ts";
+import type { FeatureHosts } from "../features/agent-parts.ts";
+import { createAgentParts } from "../features/agent-parts.ts";
 import type { HttpProxy } from "../features/http/node/proxy.ts";
 import { withProxy } from "../features/http/node/with-proxy.ts";
 import type { NodeLogs } from "../features/logs/node/node-logs.ts";
@@ -18,7 +20,7 @@ import { parseBackupRepository } from "../features/volumes/model/backup-reposito
 import type { BackupSnapshot } from "../features/volumes/model/backup-snapshot.ts";
 import { DiskVolumeHost } from "../features/volumes/node/adapters/volume-host.ts";
 import { handleVolumeRequest } from "../features/volumes/node/adapters/volume-requests.ts";
-import type { TaskImages } from "../image/format/task-images.ts";
+import { findHolder } from "../features/volumes/node/agent-part.ts";
 import { openEngineConnection } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { createLoadMeter } from "../io/host/load.ts";
@@ -29,6 +31,7 @@ import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts"
 import type { Network } from "../model/network.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
+import type { TaskImages } from "../specs/image/task-images.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NativeCore } from "../wire/native-core.ts";
 import { type AssignedTask, clusterPaths } from "../wire/session.ts";
@@ -109,7 +112,7 @@ export function createWorkerOpener(dependencies: {
     },
     handleVolumeRequest: (request) => handleVolumeRequest(request, volumeHost, engine),
     serveVolumeCopy: (connection, peerNodeId) =>
-      volumeHost.serve(connection, peerNodeId, (name) => agent?.volumes.holder(name)),
+      volumeHost.serve(connection, peerNodeId, (name) => findHolder(agent?.parts ?? [], name)),
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
     findTask: (taskId) => agent?.assignments.tasks.get(taskId),
     isConnected: () => agent?.connected === true,
@@ -127,6 +130,15 @@ export function createWorkerOpener(dependencies: {
       const mesh = await openMesh(options, { ...dependencies, onStatus: () => agent?.describe() });
       currentMesh = mesh;
       const networks = withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock);
+      const hosts: FeatureHosts = {
+        mesh,
+        httpProxy,
+        sleepHost: createSleepHost(dependencies.native, engine, dependencies.networks.holdProblem),
+        loadSources: { ...createTaskSources(engine, dependencies.corePath), proxy: httpProxy },
+        onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
+        onReboot: (order) => void dependencies.rebooter.obey(order),
+        volumeHost,
+      };
       const newAgent = createAgent({
         nodeId: options.nodeId,
         clusterAddress: options.clusterAddress,
@@ -146,13 +158,7 @@ export function createWorkerOpener(dependencies: {
           waitForDrain: (...args) => waitForNoClients(clock, ...args),
         }),
         networks: afterFirstPaths(networks, mesh, clock),
-        mesh,
-        httpProxy,
-        sleepHost: createSleepHost(dependencies.native, engine, dependencies.networks.holdProblem),
-        loadSources: { ...createTaskSources(engine, dependencies.corePath), proxy: httpProxy },
-        onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
-        onReboot: (order) => void dependencies.rebooter.obey(order),
-        volumeHost,
+        createParts: (context) => createAgentParts(hosts, context),
         db,
         clock,
         random,

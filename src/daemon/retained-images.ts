@@ -1,13 +1,13 @@
 /** Finds the images that a prune must keep, because the swarm uses them and cannot get them again. */
 import { findImageNeeds, type KeepImage, readImageNeeds } from "../image/collection/image-needs.ts";
-import type { ImageStore } from "../image/format/image-store.ts";
-import { isImageId, isOnlyPulled, listLocalKeys } from "../image/format/retention.ts";
 import { requestUsedImages } from "../io/cluster/client.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { eachInSteps } from "../lib/steps.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import type { ImageStore } from "../specs/image/image-store.ts";
+import { isImageId, isOnlyPulled, listLocalKeys } from "../specs/image/retention.ts";
 import type { NamedImage } from "../wire/session.ts";
 import { imageKeysMax, type UsedImagesReply, type UsedImagesRequest } from "../wire/used-images.ts";
 

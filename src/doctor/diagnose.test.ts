@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { fullCgroupSupport } from "../model/cgroup-support.ts";
+import { parseIptables } from "../overlay-net/firewall/parse-rules.ts";
 import { diagnoseHost } from "./diagnose.ts";
-import { parseIptables } from "./parse-rules.ts";
 import type {
   HostFacts,
   KernelFacts,

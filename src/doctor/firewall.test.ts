@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
+import { type NftListing, parseIptables, parseNft } from "../overlay-net/firewall/parse-rules.ts";
+import type { Ruleset } from "../overlay-net/firewall/ruleset.ts";
 import { firewallFindings } from "./firewall.ts";
-import { type NftListing, parseIptables, parseNft } from "./parse-rules.ts";
-import type { Ruleset } from "./ruleset.ts";
 
 /** Returns `CHECK STATUS` and the commands of each problem. */
 function summarizeProblems(

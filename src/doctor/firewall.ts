@@ -6,8 +6,8 @@ import {
   findFilters,
   forwardingProblems,
   saveAdvice,
-} from "./forwarding.ts";
-import { computeVerdict, type Ruleset } from "./ruleset.ts";
+} from "../overlay-net/firewall/forwarding-rules.ts";
+import { computeVerdict, type Ruleset } from "../overlay-net/firewall/ruleset.ts";
 import { type Finding, type HostFacts, skipped } from "./types.ts";
 
 type Facts = Pick<HostFacts, "daemonPid" | "firewall" | "network" | "settings"> & {

@@ -1,8 +1,8 @@
 /** Checks whether the host could use the mesh, and whether it exposes VXLAN without it. */
 import { contains, parseCidr, parseIpv4 } from "../lib/ipv4.ts";
-import { findFilters } from "./forwarding.ts";
+import { findFilters } from "../overlay-net/firewall/forwarding-rules.ts";
+import { computeVerdict } from "../overlay-net/firewall/ruleset.ts";
 import { moduleState } from "./kernel.ts";
-import { computeVerdict } from "./ruleset.ts";
 import { type Finding, type HostAddress, type HostFacts, skipped } from "./types.ts";
 
 type Facts = Pick<HostFacts, "firewall" | "inSwarm" | "kernel" | "mesh" | "network" | "settings">;

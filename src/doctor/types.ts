@@ -1,6 +1,6 @@
 /** The facts that `shoal doctor` gathers about a host, and the findings that it derives from them. */
 import type { CgroupSupport } from "../model/cgroup-support.ts";
-import type { Ruleset } from "./ruleset.ts";
+import type { Ruleset } from "../overlay-net/firewall/ruleset.ts";
 
 export interface Finding {
   readonly check: string;

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { emptyImageConfig } from "../image/format/config.ts";
 import { signalName } from "../lib/signals.ts";
 import type { ImageConfig } from "../model/image.ts";
 import { withDefaultLog } from "../model/log-options.ts";
 import type { ContainerSpec, HealthConfig } from "../model/task.ts";
 import { aMount, aTaskSpec } from "../model/testing/rows.ts";
+import { emptyImageConfig } from "../specs/image/config.ts";
 import {
   hostsFile,
   mergeResolvConf,

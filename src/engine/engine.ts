@@ -4,13 +4,13 @@
  */
 
 import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
-import { imageActor } from "../image/format/image-event.ts";
-import type { ImageStore } from "../image/format/image-store.ts";
 import type { Clock } from "../lib/clock.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container, ContainerHealth } from "../model/container.ts";
 import type { TaskSpec } from "../model/task.ts";
+import { imageActor } from "../specs/image/image-event.ts";
+import type { ImageStore } from "../specs/image/image-store.ts";
 import type { NativeExit } from "../wire/native.ts";
 import { isNativeError, type NativeCore } from "../wire/native-core.ts";
 import { ContainerOperations } from "./container-operations.ts";

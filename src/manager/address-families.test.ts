@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { Node } from "../model/node.ts";
 import { aCluster, aDescription, aNode, instant } from "../model/testing/rows.ts";
@@ -19,7 +20,7 @@ const worker = aNode("worker", {
 const managerSpec = { ...worker.spec, role: "manager" } as const;
 
 function viewWith(description: Node["description"]) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const nodes = [worker, aNode("manager", { spec: managerSpec, description })];
   const group: Action[] = [
     { table: "clusters", kind: "put", row: aCluster(), expect: null },

@@ -1,6 +1,5 @@
 /** Admits nodes to the cluster and renews their certificates. */
 
-import { checkMeshJoin } from "../features/mesh/control/checks.ts";
 import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import {
@@ -30,6 +29,7 @@ import { retryOnConflict } from "./control/retry-on-conflict.ts";
 import { joinNode } from "./control/swarm.ts";
 import { managerAddresses, managerAlternatives } from "./dispatcher/node-rows.ts";
 import type { ProbeHost } from "./dispatcher/stopped-daemons.ts";
+import { hooksOf } from "./hooks.ts";
 import type { RaftNode } from "./raft-node.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
 import { requireRoomForNode } from "./swarm-size.ts";
@@ -79,7 +79,9 @@ export async function admitNode(
     requireManagerCandidate(store.view(), level, "this node");
   }
   requireRoomForNode(store.view());
-  checkMeshJoin(store.view(), request.featureLevel);
+  for (const hooks of hooksOf(store.view(), "admission")) {
+    hooks.checkJoin?.(store.view(), request.featureLevel);
+  }
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;
   const certificatePem = await issueNodeCertificate(

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { present } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { silentLog } from "../lib/log.ts";
@@ -42,7 +43,7 @@ function nodesController(
 
 function setUp(...controllers: Controller[]) {
   const clock = createTestClock();
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, clock);
   const bugs: Error[] = [];
   const loop: ControllerLoop = createControllerLoop({
@@ -100,7 +101,7 @@ describe("the controller loop", () => {
 
   test("does not let an expensive key starve the cheap keys of a later controller", async () => {
     const clock = createTestClock();
-    const store = createStore();
+    const store = createStore(controlFeatures);
     const looked: string[] = [];
     let elapsedMs = 0;
     const costing = (name: string, costMs: number, keys: number): Controller => ({
@@ -128,7 +129,7 @@ describe("the controller loop", () => {
 
   test("pauses a long reconciliation on one view, and repeats it after a change", async () => {
     const clock = createTestClock();
-    const store = createStore();
+    const store = createStore(controlFeatures);
     const proposer = createTestProposer(store, clock);
     proposer.commit([insertRow("nodes", testNode("a", { stateMessage: "old" }))]);
     const seen: string[] = [];
@@ -161,7 +162,7 @@ describe("the controller loop", () => {
 
   test("reconciles a key that became ready while the pass was paused at a later controller", async () => {
     const clock = createTestClock();
-    const store = createStore();
+    const store = createStore(controlFeatures);
     const proposer = createTestProposer(store, clock);
     const looked: string[] = [];
     let elapsedMs = 0;

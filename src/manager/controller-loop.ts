@@ -3,7 +3,6 @@
  * their decisions are proposed in batches.
  */
 
-import { changesOnlyRoundTrip } from "../features/distance/control/changes.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
@@ -23,6 +22,7 @@ import {
   sliceMsMax,
   turnMsMin,
 } from "./loop-limits.ts";
+import { changesOnlyRoundTrip } from "./round-trip-changes.ts";
 import { createTimerQueue, type TimerQueue } from "./timer-queue.ts";
 
 export interface ControllerLoopOptions {

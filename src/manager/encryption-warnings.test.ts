@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import type { NodeDescription } from "../model/node.ts";
 import { aDescription, aNetwork, aNode, aTask } from "../model/testing/rows.ts";
 import { insertRow } from "../store/actions.ts";
@@ -15,7 +16,7 @@ test.each<[string, Partial<NodeDescription>, Record<string, string>, unknown[]]>
   ["a plain network behind NAT", behindNat, {}, []],
   ["a single node behind NAT", { ...behindNat, encryptionProblem: null }, { encrypted: "" }, []],
 ])("the warnings for a task on %s", (_, description, driverOptions, expected) => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const spec = { ...aNetwork("vault").spec, driverOptions };
   const attachments = [
     { networkId: "vault", address: "10.0.1.2", prefixLength: 24, mac: "", aliases: [] },

@@ -43,7 +43,7 @@ async function createSwarm(size: number) {
 type Swarm = Awaited<ReturnType<typeof createSwarm>>;
 
 async function startControllers(swarm: Swarm): Promise<void> {
-  const controllers = createControllers(swarm.clock, () => new Set());
+  const controllers = createControllers(swarm.store.view(), swarm.clock, () => new Set());
   const random = createTestRandom();
   createControllerLoop({ ...swarm, controllers, random, log: silentLog }).start();
   await swarm.clock.advance(20);

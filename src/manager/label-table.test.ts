@@ -1,5 +1,6 @@
 // Checks that the control plane does for each label what its declaration says.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { currentLevel, featureLevels } from "../model/feature-level.ts";
 import { withTaskLabelsOf } from "../model/label-effects.ts";
 import { allLabels, type LabelDefinition } from "../model/labels.ts";
@@ -37,7 +38,7 @@ function withMount(mount: ReturnType<typeof rows.aMount>): ServiceSpec {
 }
 
 function swarmAt(featureLevel: number): View {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const description = rows.aDescription({ hostname: "old", featureLevel });
   const node = rows.aNode("m", { manager: { raftId: "1", address: "" }, description });
   store.apply(1, { proposalId: "p", at: rows.instant(0), groups: [[insertRow("nodes", node)]] });

@@ -1,10 +1,3 @@
-/**
- * Warns about labels on swarm objects that have no effect, or that take effect only after the
- * managers are upgraded.
- */
-import { balanceWarnings } from "../features/distance/control/warnings.ts";
-import { missingSecretWarnings } from "../features/volumes/control/protection-warnings.ts";
-import { exclusiveSharingWarnings } from "../features/volumes/control/writer-warnings.ts";
 import { usedLabels } from "../model/label-effects.ts";
 import { labelWarnings } from "../model/label-warnings.ts";
 import type { LabelTarget } from "../model/labels.ts";
@@ -12,6 +5,7 @@ import type { ServiceSpec } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
 import { managerBelowLevel } from "./common/feature-levels.ts";
+import { hooksOf } from "./hooks.ts";
 
 /** The maximum number of label warnings in `docker info`. */
 const infoWarningsMax = 20;
@@ -22,7 +16,7 @@ export function serviceLabelWarnings(view: View, spec: ServiceSpec): string[] {
   const volumeLabels = Object.assign({}, ...mounts.map(({ volume }) => volume?.labels));
   return [
     ...targetWarnings(view, "service", spec.labels),
-    ...balanceWarnings(spec),
+    ...hooksOf(view, "verdicts").flatMap((hooks) => hooks.warnAboutSpec?.(spec) ?? []),
     ...labelWarnings("container", labels),
     ...labelWarnings("volume", volumeLabels),
   ];
@@ -66,8 +60,9 @@ function* objectWarnings(view: View): Generator<readonly [name: string, warnings
       spec.name,
       [
         ...serviceLabelWarnings(view, spec),
-        ...exclusiveSharingWarnings(service, view),
-        ...missingSecretWarnings(spec, view),
+        ...hooksOf(view, "verdicts").flatMap(
+          (hooks) => hooks.warnAboutService?.(service, view) ?? [],
+        ),
       ],
     ];
   }

@@ -3,9 +3,6 @@
  * sessions of all nodes.
  */
 
-import { abandonedUpgradeController } from "../features/maintenance/control/abandoned-upgrade.ts";
-import { createRebootController } from "../features/maintenance/control/controller.ts";
-import { meshController } from "../features/mesh/control/controller.ts";
 import { assert } from "../lib/assert.ts";
 import { after, wakeAligned } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
@@ -31,12 +28,12 @@ import type { Controller } from "./common/controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import { createControllers } from "./controllers.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
+import { hooksOf } from "./hooks.ts";
 import { membershipCheckMs, settledMembershipCheckMs } from "./limits.ts";
 import { isMembershipSettled, nextMembershipStep } from "./raft-membership.ts";
 import type { RaftNode } from "./raft-node.ts";
 import { ManagerSessions } from "./relay/manager-sessions.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
-import { createSwarmProbes } from "./swarm-probes.ts";
 
 export interface Manager {
   readonly store: Store;
@@ -95,12 +92,10 @@ class ClusterManager implements Manager {
       leaderAddress: () => this.leaderAddress(),
       onRouteChange: () => this.#unsettle(),
     });
+    const view = this.store.view();
     this.#controllers = [
-      ...createControllers(options.clock, () => raftMembers(this.raft)),
-      // No rehearsal runs these. One of them starts rehearsals itself.
-      createRebootController(createSwarmProbes(this.raft, options.clock, options.random)),
-      abandonedUpgradeController,
-      meshController,
+      ...createControllers(view, options.clock, () => raftMembers(this.raft)),
+      ...hooksOf(view, "controllers").flatMap((hooks) => hooks.onLeaderOnly?.(options) ?? []),
     ];
   }
 

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { currentLevel, featureLevels } from "../model/feature-level.ts";
 import type { NetworkSpec } from "../model/network.ts";
 import { mtuOption } from "../model/network-options.ts";
@@ -13,7 +14,7 @@ import { createTestRandom } from "./testing/random.ts";
 
 /** Creates a swarm with the nodes `large` and `small`, and a network with an MTU of 1450. */
 function setUp(spec: Partial<NetworkSpec> = {}) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const describe = (hostname: string, underlayMtu: number, featureLevel: number = currentLevel) =>
     aDescription({ hostname, underlayMtu, featureLevel });

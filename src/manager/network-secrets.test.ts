@@ -1,6 +1,7 @@
 // Checks that nodes always have the secret that others send with, and that secrets known to removed
 // nodes are soon replaced.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { after, type InstantMs } from "../lib/clock.ts";
 import type { StoredNetworkSecrets } from "../model/encryption.ts";
 import { aNetwork } from "../model/testing/rows.ts";
@@ -21,7 +22,7 @@ const encrypted = aNetwork("enc", {
 });
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom();
   proposer.commit([insertRow("clusters", testCluster())]);

@@ -1,7 +1,6 @@
 /** Predicts the effect of losing or draining nodes, from a rehearsal. */
 
 import type { LossForecast } from "../backend/nodes.ts";
-import { wakeService } from "../features/sleep/control/wake.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import { filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
@@ -15,7 +14,7 @@ import { isLive, serviceSlots } from "./common/slots.ts";
 import { taskVolumes } from "./common/task-volumes.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
 import { heartbeatScale, silenceTimeoutMs } from "./dispatcher/session.ts";
-import { hasSlept } from "./orchestrator/sleep.ts";
+import { hasSlept, wakeService } from "./orchestrator/sleep.ts";
 import { shortTaskName } from "./placement/priorities.ts";
 import { defaultStartMs } from "./rehearsal/ideal-nodes.ts";
 import { findEvictedTasks, findSuccessors, slotId } from "./rehearsal/outcomes.ts";

@@ -1,6 +1,7 @@
 // Checks that a new service's tasks are assigned within a few commits. The test runs the leader's
 // real controllers on one store.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { silentLog } from "../lib/log.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
@@ -15,7 +16,7 @@ import { testCluster, testNode, testService, testServiceSpec } from "./testing/r
 
 test("50 tasks without networks are assigned three commits after their service is requested", async () => {
   const clock = createTestClock();
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, clock);
   const loop = createControllerLoop({
     store,

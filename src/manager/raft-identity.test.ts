@@ -3,6 +3,7 @@
  * lock out a peer permanently.
  */
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
 import { peerRejectionReason } from "./raft-identity.ts";
@@ -14,7 +15,7 @@ import { testNode } from "./testing/rows.ts";
  * Nodes m1 and m2 are the Raft peers r1 and r2. Node w was demoted or has not been promoted yet.
  */
 function view() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const manager = (raftId: string) => ({
     manager: { raftId, address: "192.0.2.1:2377" },
@@ -49,6 +50,6 @@ describe("peerRejectionReason", () => {
   });
 
   test("without any rows, every peer with a manager's certificate is accepted", () => {
-    expect(peerRejectionReason(createStore().view(), true, "m1", "r1")).toBeNull();
+    expect(peerRejectionReason(createStore(controlFeatures).view(), true, "m1", "r1")).toBeNull();
   });
 });

@@ -1,5 +1,6 @@
 // Checks that the Raft membership converges to the node rows one safe step at a time.
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import type { RaftStatus } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
@@ -45,7 +46,7 @@ function statusOf(progress: readonly Progress[]): RaftStatus {
 }
 /** Creates a view in which these peers should be managers. */
 function viewWithManagers(...wanted: readonly string[]) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   for (const id of wanted) {
     const spec = { name: "", labels: {}, role: "manager", availability: "active" } as const;

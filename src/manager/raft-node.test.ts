@@ -1,6 +1,7 @@
 // Checks that a snapshot from the leader can arrive while entries are being applied. The tests use
 // a scripted core.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { silentLog } from "../lib/log.ts";
 import type { RaftCore, RaftStatus, Ready, Snapshot, Storage, Transport } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
@@ -95,7 +96,7 @@ function follower(rows: number) {
     setPeers: () => {},
   };
   const fatal: string[] = [];
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const clock = createTestClock();
   const groups = Array.from({ length: rows }, (_, at) => [insertRow("nodes", testNode(`n${at}`))]);
   store.apply(1, { proposalId: "p", at: clock.now(), groups });
@@ -131,7 +132,7 @@ test("encodes a large snapshot over several turns, with the rows as of the first
     groups: [[insertRow("nodes", testNode("z"))]],
   });
   await clock.advance(10);
-  const restored = createStore();
+  const restored = createStore(controlFeatures);
   for (const { data } of compacted) restored.load(decodeStore(data));
   expect([compacted.length, restored.save()]).toEqual([1, saved]);
   await node.stop();
@@ -165,7 +166,7 @@ test("takes no snapshot of its own while a newer one waits to be installed", asy
 
 test("decodes a large snapshot from the leader over several turns, and installs it atomically", async () => {
   const { node, start, store, clock, status, ready, fatal } = follower(0);
-  const source = createStore();
+  const source = createStore(controlFeatures);
   const groups = Array.from({ length: 4_000 }, (_, at) => [insertRow("nodes", testNode(`n${at}`))]);
   source.apply(9, { proposalId: "q", at: clock.now(), groups });
   const data = encodeStore(source.save());

@@ -15,6 +15,7 @@ import {
   findMaintenanceFailures,
   isUnderMaintenance,
 } from "../features/maintenance/control/status.ts";
+import { createSwarmProbes } from "../features/maintenance/control/swarm-probes.ts";
 import {
   toUpgradeLabels,
   type UpgradedNode,
@@ -31,7 +32,6 @@ import { createService } from "./control/services.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 import type { RaftNode } from "./raft-node.ts";
-import { createSwarmProbes } from "./swarm-probes.ts";
 import { createTestClock } from "./testing/clock.ts";
 import { createClusterFixture, healthyPlan } from "./testing/cluster-fixture.ts";
 import { createTestRandom } from "./testing/random.ts";

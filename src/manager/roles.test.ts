@@ -3,6 +3,7 @@
  * release wrote.
  */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import type { Node } from "../model/node.ts";
 import { aDescription, aNode, instant } from "../model/testing/rows.ts";
 import { insertRow } from "../store/actions.ts";
@@ -15,7 +16,7 @@ const record = { raftId: "r1", address: "192.0.2.1:2377" };
 const description = aDescription({ certificate: { trustRoot: "", issuerKey: "", key: "k" } });
 
 function settled(wanted: Node["role"], row: Partial<Node>): Node | undefined {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const apply = (groups: readonly ActionGroup[]) =>
     store.apply(store.view().index + 1, { proposalId: "p", at: instant(0), groups });
   const spec = { name: "", labels: {}, role: wanted, availability: "active" } as const;

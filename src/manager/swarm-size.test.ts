@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import type { Node } from "../model/node.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
 import { aCluster, aNetwork, aNode, aService, aTask, instant } from "../model/testing/rows.ts";
@@ -10,7 +11,7 @@ import { createTestRandom } from "./testing/random.ts";
 import { testServiceSpec } from "./testing/rows.ts";
 
 function createView(tables: StoreSnapshot["tables"]): View {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   store.load({ index: 1, tables: { clusters: [aCluster()], ...tables } });
   return store.view();
 }

@@ -1,5 +1,6 @@
 /** Runs two Raft nodes with real logs and sockets, and writes that are few but large. */
 import { expect, onTestFinished, test, vi } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openLogOn } from "../io/raft-log/raft-log.ts";
@@ -29,7 +30,7 @@ async function startNode(network: LoopbackManagers, id: string, isFirst: boolean
   const random = createTestRandom();
   const core = createRaft({ ...RAFT_DEFAULTS, id, asyncStorageWrites: true, random }, saved);
   const compact = vi.spyOn(core, "compact");
-  const [store, snapshots] = [createStore(), new CompressedSnapshots(log)];
+  const [store, snapshots] = [createStore(controlFeatures), new CompressedSnapshots(log)];
   const raft = createRaftNode({
     core,
     snapshot: saved.snapshot,

@@ -23,6 +23,7 @@ import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { ManagerContext } from "../manager/admission.ts";
+import type { ControlFeature } from "../manager/hooks.ts";
 import { deferEntriesMax, electionTicks, heartbeatTicks } from "../manager/limits.ts";
 import { createManager, type Manager } from "../manager/manager.ts";
 import { peerRejectionReason } from "../manager/raft-identity.ts";
@@ -49,6 +50,7 @@ export interface OpenedManager {
   stop(): Promise<void>;
 }
 export interface OpenManagerOptions {
+  readonly features: readonly ControlFeature[];
   readonly directory: string;
   /** The file with the data keys that encrypt the log. */
   readonly keyFile: NodeKeyFile;
@@ -96,7 +98,7 @@ async function assembleManager(options: OpenManagerOptions): Promise<OpenedManag
   await makeDirectories(directory, 0o700);
   if (options.hasExistingLog && !options.isNewCluster) await requireLogFiles(directory);
   const cipher = await openDataKeyCipher(options.keyFile);
-  const store = createStore();
+  const store = createStore(options.features);
   const currentSpec = (): ClusterSpec => {
     const [cluster] = store.view().table("clusters").all();
     return cluster?.spec ?? defaultClusterSpec;

@@ -3,6 +3,7 @@
  * SwarmAccess runs on a real store with scripted manager responses.
  */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../features/control-features.ts";
 import type { RequiredRight } from "../io/cluster/open-grants.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
@@ -69,7 +70,7 @@ test.each<[string, "current" | "behind" | "leaderless", string, RequiredRight, s
   ["a removed node", "leaderless", "gone", "raft", "new", "forbidden"],
   ["a worker's row", "leaderless", "n", "manager", "new", "forbidden"],
 ])("on a manager: %s while it is %s (%s, %s)", async (_, state, nodeId, need, key, expected) => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const rows = [
     insertRow("clusters", aCluster({ removedNodes: ["gone"] })),
     insertRow("nodes", aNode("n", { manager: null, demotedKey: "old" })),
@@ -93,7 +94,7 @@ test.each<[string, "current" | "behind" | "leaderless", string, RequiredRight, s
 });
 
 test("a manager whose log has failed takes rights from the leader instead of its old rows", async () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const manager = { raftId: "r2", address: "192.0.2.2:2377" };
   const rows = [insertRow("clusters", aCluster()), insertRow("nodes", aNode("n", { manager }))];
   store.apply(1, { proposalId: "p", at: instant(0), groups: [rows] });

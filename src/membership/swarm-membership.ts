@@ -24,6 +24,7 @@ import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { SerialQueue } from "../lib/serial-queue.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
+import type { ControlFeature } from "../manager/hooks.ts";
 import type { Manager } from "../manager/manager.ts";
 import { noLeaderText } from "../manager/raft-proposals.ts";
 import type { NodeDescription } from "../model/node.ts";
@@ -52,6 +53,7 @@ import { waitUntilReady } from "./until-ready.ts";
 const retryMs = 5_000;
 
 export interface MembershipOptions {
+  readonly features: readonly ControlFeature[];
   readonly files: SwarmFiles;
   readonly clock: Clock;
   readonly random: Random;
@@ -371,6 +373,7 @@ export class SwarmMembership {
         openSocket(address, path, this.identity, timeouts.factor),
       );
     const opened = await openManager({
+      features: this.#options.features,
       directory: files.raftDirectory(raftId),
       keyFile: files.keyFile,
       raftId,

@@ -9,6 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { takeBackup } from "../daemon/backend/recovery.ts";
+import { controlFeatures } from "../features/control-features.ts";
 import { certificateAuthority, createNodeKey, parseValidity } from "../io/cluster/certificates.ts";
 import { unlockText } from "../io/cluster/locked-keys.ts";
 import { systemClock } from "../io/host/system-clock.ts";
@@ -56,6 +57,7 @@ const agents: AgentOptions[] = [];
 let unreachable: string | null = null;
 function open(dataRoot: string): SwarmNode {
   const node = createSwarmNode({
+    features: controlFeatures,
     beforeLeave: async () => {},
     files: swarmFiles(dataRoot),
     clock: systemClock,
@@ -305,14 +307,14 @@ test("a backup restores the swarm on another node, and is refused on a node that
   expect(summarizeBackup(content)).toMatchObject({ ClusterID: clusterId, Current: true, Nodes: 3 });
   const there = `127.0.0.1:${await freePort()}`;
   const addresses = { listenAddress: there, advertiseAddress: there, dataPathAddress: "" };
-  await expect(second.restore(decodeBackup(content), addresses)).rejects.toThrow(
+  await expect(second.restore(decodeBackup(content, controlFeatures), addresses)).rejects.toThrow(
     "This node is already part of a swarm.",
   );
   await node.stop();
   await second.stop();
   const root = await tempDirectory();
   const elsewhere = open(root);
-  expect(await elsewhere.restore(decodeBackup(content), addresses)).toBe(nodeId);
+  expect(await elsewhere.restore(decodeBackup(content, controlFeatures), addresses)).toBe(nodeId);
   expect(tokens(elsewhere)).toEqual(before);
   expect(elsewhere.local()).toMatchObject({ nodeCount: 3, managerCount: 1, state: "active" });
   await elsewhere.stop();

@@ -6,10 +6,6 @@
 import { getHeapStatistics } from "node:v8";
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
-import { listDeliveryFailures } from "../features/alerts/control/receivers.ts";
-import { distantManagerWarnings } from "../features/distance/control/warnings.ts";
-import { listHttpWarnings } from "../features/http/control/warnings.ts";
-import { meshWarnings } from "../features/mesh/control/progress.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
 import { type FindImage, ImageNameServer } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
@@ -26,6 +22,7 @@ import { parseUnlockKey } from "../manager/ca/unlock-key.ts";
 import { requireCluster } from "../manager/common/lookup.ts";
 import { conditionWarnings } from "../manager/condition-warnings.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
+import { hooksOf } from "../manager/hooks.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
 import { mtuWarnings } from "../manager/network-mtu.ts";
@@ -55,7 +52,7 @@ import type { SwarmState } from "./swarm-state.ts";
 export interface SwarmNodeOptions
   extends Pick<
     MembershipOptions,
-    "files" | "clock" | "random" | "log" | "describe" | "openAgent" | "onFatal"
+    "features" | "files" | "clock" | "random" | "log" | "describe" | "openAgent" | "onFatal"
   > {
   /** The daemon's `--slowdown` factor. The default is 1. */
   readonly slowdown?: number | undefined;
@@ -383,7 +380,6 @@ class DefaultSwarmNode implements SwarmNode {
           ...absenceWarnings(view),
           ...conditionWarnings(view, state?.nodeId ?? ""),
           ...raftDiskWarnings(manager.raft.diskStatus(), view),
-          ...distantManagerWarnings(view),
           ...massOutageWarnings(view),
           ...rotationWarnings(view, clock.now()),
           ...swarmLabelWarnings(view),
@@ -391,9 +387,9 @@ class DefaultSwarmNode implements SwarmNode {
           ...mtuWarnings(view),
           ...sizeWarnings(view, getHeapStatistics().heap_size_limit),
           ...dataPathWarnings(view),
-          ...meshWarnings(view),
-          ...listDeliveryFailures(view).map((text) => `WARNING: ${text}`),
-          ...listHttpWarnings(view, clock.now()),
+          ...hooksOf(view, "verdicts").flatMap(
+            (hooks) => hooks.warnAboutSwarm?.(view, clock.now()) ?? [],
+          ),
           ...(cluster ? raftTickWarnings(cluster.spec) : []),
         ];
       },

@@ -14,7 +14,7 @@ const copy = <T>(value: T): T => JSON.parse(JSON.stringify(value)) as T;
 const otherSpec = testTaskSpec({ reservations: { nanoCpus: 1, memoryBytes: 1 } });
 
 function filled() {
-  const store = createStore();
+  const store = createStore([]);
   const service = testService("web", testServiceSpec());
   const tasks = Array.from({ length: 200 }, (_, at) => testTask(`t${at}`, service));
   tasks.push(testTask("other", service, { spec: otherSpec }));
@@ -31,7 +31,7 @@ test("rows with the same shape share a hidden class", () => {
 });
 
 test("tasks share their service's spec object if it is equal, even after loading a snapshot", () => {
-  const loaded = createStore();
+  const loaded = createStore([]);
   loaded.load(copy(filled().save()));
   for (const view of [filled().view(), loaded.view()]) {
     expect(view.table("tasks").get("t1")?.spec).toBe(view.table("services").get("web")?.spec.task);

@@ -31,7 +31,7 @@ function loadSnapshot(store: Store): void {
 }
 
 test.each([applyEntry, loadSnapshot])("decoded tasks share only equal values (%#)", (fill) => {
-  const store = createStore();
+  const store = createStore([]);
   fill(store);
   const rows = [...store.view().table("tasks").all()];
   const toJson = (list: readonly Task[]) =>

@@ -35,7 +35,7 @@ function ids(rows: Iterable<{ readonly id: string }>): string[] {
 
 describe("versions", () => {
   test("a row has the index and time of its last write, and keeps its creation time", () => {
-    const store = createStore();
+    const store = createStore([]);
     store.apply(3, body([putTask("t", null)]));
     store.apply(9, { ...body([putTask("t", 3)]), at: instant(2000) });
     expect(store.view().table("tasks").get("t")?.meta).toEqual({
@@ -67,7 +67,7 @@ describe("versions", () => {
       "missing",
     ],
   ])("%s rejects its whole group and no other", (_name, action, reason) => {
-    const store = createStore();
+    const store = createStore([]);
     store.apply(3, body([putTask("t", null)]));
     const before = store.digest();
     const { results, changes } = store.apply(
@@ -83,7 +83,7 @@ describe("versions", () => {
   });
 
   test("a group sees the effects of earlier groups in the same entry", () => {
-    const store = createStore();
+    const store = createStore([]);
     store.apply(1, body([putTask("t", null)]));
     const { results } = store.apply(
       2,
@@ -93,7 +93,7 @@ describe("versions", () => {
   });
 
   test("a spec version of -1 is replaced with the entry's index, and other values are kept", () => {
-    const store = createStore();
+    const store = createStore([]);
     store.apply(5, body([putService("s", "web", null)]));
     const made = store.view().table("services").get("s");
     expect(made?.specVersion).toBe(5);
@@ -110,7 +110,7 @@ describe("versions", () => {
 
 describe("names", () => {
   test("are unique regardless of case, even within one entry", () => {
-    const store = createStore();
+    const store = createStore([]);
     const { results } = store.apply(
       1,
       body([putService("a", "Web", null)], [putService("b", "wEB", null)]),
@@ -130,7 +130,7 @@ describe("names", () => {
   });
 
   test("are released when their row is removed, and a row may keep its own name", () => {
-    const store = createStore();
+    const store = createStore([]);
     store.apply(1, body([putService("a", "web", null)]));
     expect(store.apply(2, body([putService("a", "WEB", 1)])).results).toEqual([{ ok: true }]);
     store.apply(3, body([{ table: "services", kind: "remove", id: "a", expect: 2 }]));
@@ -138,7 +138,7 @@ describe("names", () => {
   });
 
   test("a second network with the same VNI or subnet is rejected as stale", () => {
-    const store = createStore();
+    const store = createStore([]);
     const put = (id: string, vni: number, subnet: string): ActionGroup => [
       { table: "networks", kind: "put", row: aNetwork(id, { vni, subnet }), expect: null },
     ];
@@ -160,7 +160,7 @@ describe("names", () => {
   });
 
   test("of nodes need not be unique", () => {
-    const store = createStore();
+    const store = createStore([]);
     const groups = ["a", "b"].map((id): ActionGroup => {
       const row = aNode(id, { description: { ...aNode("Same").description } as never });
       return [{ table: "nodes", kind: "put", row, expect: null }];
@@ -172,7 +172,7 @@ describe("names", () => {
 
 describe("views", () => {
   test("find tasks by service, node, slot, network and the task they wait for", () => {
-    const store = createStore();
+    const store = createStore([]);
     const spec = aTaskSpec({ networks: [{ target: "net", aliases: [] }] });
     const attachment = { networkId: "old", address: "", prefixLength: 24, mac: "", aliases: [] };
     store.apply(
@@ -198,7 +198,7 @@ describe("views", () => {
   });
 
   test("fail an assertion if they are read after the next apply, even during an iteration", () => {
-    const store = createStore();
+    const store = createStore([]);
     store.apply(1, body([putTask("a", null), putTask("b", null)]));
     const view = store.view();
     const table = view.table("tasks");
@@ -212,7 +212,7 @@ describe("views", () => {
   });
 
   test("return the same stamp until a matching row is added, removed or changed", () => {
-    const store = createStore();
+    const store = createStore([]);
     const stamp = (node: string): object => store.view().table("tasks").stamp("node", node);
     store.apply(
       1,
@@ -231,14 +231,14 @@ describe("views", () => {
   });
 
   test("fail an assertion for an unknown index", () => {
-    const tasks = createStore().view().table("tasks");
+    const tasks = createStore([]).view().table("tasks");
     expect(() => tasks.by("hostname" as never, "x")).toThrow("index hostname");
   });
 });
 
 describe("watchers", () => {
   test("receive every commit in order, with one change per row, and see the updated tables", () => {
-    const store = createStore();
+    const store = createStore([]);
     const heard: string[] = [];
     const stop = store.watch((committed) => {
       heard.push(`${committed.index}: ${committed.changes.map(changeText).join(" ")}`);
@@ -258,7 +258,7 @@ describe("watchers", () => {
   });
 
   test("cannot apply entries from their callback", () => {
-    const store = createStore();
+    const store = createStore([]);
     store.watch(() => store.apply(2, body()));
     expect(() => store.apply(1, body())).toThrow("index 2 is applied only after");
   });
@@ -271,7 +271,7 @@ function changeText(change: Change): string {
 }
 
 test("log indexes must increase", () => {
-  const store = createStore();
+  const store = createStore([]);
   store.apply(4, body());
   expect(() => store.apply(4, body())).toThrow("index 4 comes after 4");
   expect(() => store.skip(3)).toThrow("index 3 comes after 4");
@@ -279,9 +279,9 @@ test("log indexes must increase", () => {
 
 describe("snapshots", () => {
   test("contain all rows, and loading one notifies watchers of the differences", () => {
-    const source = createStore();
+    const source = createStore([]);
     source.apply(1, body([putTask("a", null), putTask("b", null), putService("s", "web", null)]));
-    const behind = createStore();
+    const behind = createStore([]);
     behind.load(source.save());
     source.apply(2, body([putTask("a", 1)], [putTask("c", null)]));
     source.apply(3, body([{ table: "tasks", kind: "remove", id: "b", expect: 1 }]));
@@ -297,7 +297,7 @@ describe("snapshots", () => {
   });
 
   test("are not affected by later writes", () => {
-    const store = createStore();
+    const store = createStore([]);
     store.apply(1, body([putTask("a", null)]));
     const saved = store.save();
     store.apply(2, body([{ table: "tasks", kind: "remove", id: "a", expect: 1 }]));
@@ -307,8 +307,8 @@ describe("snapshots", () => {
 
 describe("digest", () => {
   test("is independent of key order and insertion order, and covers every field", () => {
-    const one = createStore();
-    const two = createStore();
+    const one = createStore([]);
+    const two = createStore([]);
     const a = aTask("a");
     const turned = Object.fromEntries(Object.entries(a).reverse()) as unknown as typeof a;
     const put = (row: typeof a): Action => ({ table: "tasks", kind: "put", row, expect: null });
@@ -341,8 +341,8 @@ test("rows, indexes and digests match a plain map after any history", () => {
   });
   fc.assert(
     fc.property(history, (entries) => {
-      const store = createStore();
-      const replica = createStore();
+      const store = createStore([]);
+      const replica = createStore([]);
       let model = new Map<string, number>();
       entries.forEach((groups, position) => {
         const index = position + 1;
@@ -401,7 +401,7 @@ function expectConsistent(store: Store, model: ReadonlyMap<string, number>): voi
 }
 
 test("50,000 tasks are applied, read in order, saved and loaded", () => {
-  const store = createStore();
+  const store = createStore([]);
   const count = 50_000;
   for (let entry = 0; entry < 50; entry++) {
     const groups: ActionGroup[] = [];
@@ -415,7 +415,7 @@ test("50,000 tasks are applied, read in order, saved and loaded", () => {
   expect(all).toEqual([...all].sort());
   expect(all).toHaveLength(count);
   expect(ids(store.view().table("tasks").by("node", "n7"))).toHaveLength(count / 100);
-  const copy = createStore();
+  const copy = createStore([]);
   copy.load(store.save());
   expect(copy.digest()).toBe(store.digest());
   const sizes = tableNames.map((name) => copy.view().table(name).size);
@@ -429,7 +429,7 @@ test("a pinned view keeps its rows and indexes while entries are applied", () =>
   });
   fc.assert(
     fc.property(fc.array(write), fc.array(write), (early, late) => {
-      const store = createStore();
+      const store = createStore([]);
       const apply = ({ id, nodeId }: (typeof early)[number]) => {
         const { index } = store.view();
         const version = store.view().table("tasks").get(id)?.meta.version ?? null;
@@ -460,7 +460,7 @@ test("a pinned view keeps its rows and indexes while entries are applied", () =>
 });
 
 test("a pinned view shares a stamp with the store only while both have the same rows", () => {
-  const store = createStore();
+  const store = createStore([]);
   const on = (nodeId: string, ...ids: string[]) => ids.map((id) => putTask(id, null, { nodeId }));
   store.apply(1, body([...on("same", "a", "b"), ...on("grows", "c", "d"), ...on("one", "e")]));
   const { view, release } = store.pin();

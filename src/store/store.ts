@@ -16,6 +16,7 @@ import type {
   Change,
   Committed,
   EntryBody,
+  Feature,
   PinnedView,
   SnapshotBatches,
   Store,
@@ -29,16 +30,21 @@ import { createView } from "./view.ts";
 /**
  * Creates an empty store at index 0. Rows must not be modified after they are passed to the store.
  */
-export function createStore(): Store {
-  return new ReplicatedStore();
+export function createStore(features: readonly Feature[]): Store {
+  return new ReplicatedStore(features);
 }
 
 class ReplicatedStore implements Store {
+  readonly #features: readonly Feature[];
   #tables: TableSet = emptyTables();
   #index = 0;
   #view: View | null = null;
   #applying = false;
   readonly #observers = new Set<(committed: Committed) => void>();
+
+  constructor(features: readonly Feature[]) {
+    this.#features = features;
+  }
 
   view(): View {
     this.#view ??= this.#createView();
@@ -54,6 +60,7 @@ class ReplicatedStore implements Store {
       view: createView(
         (name) => pinned[name],
         this.#index,
+        this.#features,
         () => isPinned,
       ),
       release() {
@@ -153,6 +160,7 @@ class ReplicatedStore implements Store {
     const view = createView(
       (name) => genericTable(this.#tables, name),
       this.#index,
+      this.#features,
       () => this.#view === view,
     );
     return view;

@@ -163,12 +163,18 @@ export interface TableView<T extends TableName> {
    */
   stamp(index: Indexes[T], value: string): object;
 }
+/** The store only carries the features. manager/hooks.ts defines what they contain. */
+export interface Feature {
+  readonly name: string;
+}
 /**
  * The cluster state at one log index. A view is valid only until the next apply, and reading it
  * later fails an assertion.
  */
 export interface View {
   readonly index: number;
+  /** The features whose rules apply to these rows. */
+  readonly features: readonly Feature[];
   table<T extends TableName>(name: T): TableView<T>;
 }
 

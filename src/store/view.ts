@@ -5,7 +5,7 @@ import type { Stored } from "../model/stored.ts";
 import { mapTables } from "./definitions.ts";
 import { lowerBound } from "./sorted-ids.ts";
 import type { TableReader } from "./table.ts";
-import type { Indexes, TableName, Tables, TableView, View } from "./types.ts";
+import type { Feature, Indexes, TableName, Tables, TableView, View } from "./types.ts";
 
 /**
  * Creates a view of the tables at `index`. `isCurrent` returns whether they are still at that
@@ -14,6 +14,7 @@ import type { Indexes, TableName, Tables, TableView, View } from "./types.ts";
 export function createView(
   getReader: (name: TableName) => TableReader<Stored>,
   index: number,
+  features: readonly Feature[],
   isCurrent: () => boolean,
 ): View {
   const assertCurrent = (): void =>
@@ -23,6 +24,7 @@ export function createView(
   );
   return {
     index,
+    features,
     table<T extends TableName>(name: T): TableView<T> {
       assertCurrent();
       return views[name];

@@ -19,10 +19,37 @@ import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 
 export const sessionVersion = 1;
 
-export type ToManager =
+/** The messages that the dispatcher passes to the features' session parts. */
+export type FeatureToManager =
   | MeshToManager
   | ScalingToManager
   | SleepToManager
+  /** Earlier releases ignore it. */
+  | { readonly kind: "volume-report"; readonly report: VolumeReport }
+  /** The responses of the node's HTTP proxy since its last report. Earlier releases ignore it. */
+  | { readonly kind: "http-traffic"; readonly samples: readonly TrafficSample[] };
+/** The messages that the agent passes to the features' parts. */
+export type FeatureToAgent =
+  | MeshToAgent
+  | ScalingToAgent
+  /** All volume assignments of the node. Earlier releases ignore it. */
+  | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
+  /** The node's log assignment has changed. Earlier releases ignore it. */
+  | { readonly kind: "logs"; readonly assignment: LogAssignment }
+  /** Sent only to a node that reports its boot ID. */
+  | ({ readonly kind: "reboot" } & RebootOrder)
+  /** Only entry nodes receive it. */
+  | ({ readonly kind: "http" } & HttpAssignment);
+/** What the features add to a session's first assignments. */
+export interface FirstAssignments {
+  /** Absent if it is the default. */
+  readonly logs?: LogAssignment;
+  /** Absent if the mesh is off. */
+  readonly mesh?: MeshAssignment;
+}
+
+export type ToManager =
+  | FeatureToManager
   | {
       readonly kind: "hello";
       readonly version: number;
@@ -66,10 +93,6 @@ export type ToManager =
   | ({ readonly kind: "lease-request" } & LeaseMessage)
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
-  /** Earlier releases ignore it. */
-  | { readonly kind: "volume-report"; readonly report: VolumeReport }
-  /** The responses of the node's HTTP proxy since its last report. Earlier releases ignore it. */
-  | { readonly kind: "http-traffic"; readonly samples: readonly TrafficSample[] }
   /**
    * The daemon is stopping while its containers keep running, or the node is leaving the swarm.
    * Earlier releases ignore it.
@@ -104,8 +127,7 @@ export interface StatusReport {
   readonly status: TaskStatus;
 }
 export type ToAgent =
-  | MeshToAgent
-  | ScalingToAgent
+  | FeatureToAgent
   /**
    * The manager will keep this connection open and answer heartbeats until the leader has answered
    * the hello.
@@ -155,14 +177,11 @@ export type ToAgent =
        */
       readonly networkSecrets?: NetworkSecrets;
     }
-  /** `logs` is absent if it is the default, and `mesh` if the mesh is off. */
-  | {
+  | ({
       readonly kind: "assign-all";
       readonly revision: number;
       readonly set: AssignmentSet;
-      readonly logs?: LogAssignment;
-      readonly mesh?: MeshAssignment;
-    }
+    } & FirstAssignments)
   | {
       readonly kind: "assign-diff";
       /**
@@ -179,14 +198,6 @@ export type ToAgent =
    * this session. Earlier releases ignore it.
    */
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
-  /** All volume assignments of the node. Earlier releases ignore it. */
-  | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
-  /** The node's log assignment has changed. Earlier releases ignore it. */
-  | { readonly kind: "logs"; readonly assignment: LogAssignment }
-  /** Sent only to a node that reports its boot ID. */
-  | ({ readonly kind: "reboot" } & RebootOrder)
-  /** Only entry nodes receive it. */
-  | ({ readonly kind: "http" } & HttpAssignment)
   /** How far the node's clock is ahead of the swarm's. It answers heartbeats with `wallClockMs`. */
   | { readonly kind: "clock-offset"; readonly offsetMs: number }
   /** A follower adds its own round trip to the leader. Earlier releases do not. */

@@ -7,7 +7,7 @@
 export const imageKeysMax = 128;
 
 export interface UsedImagesRequest {
-  /** Tags and digests, as defined in image/format/retention.ts. */
+  /** Tags and digests, as defined in specs/image/retention.ts. */
   readonly keys: readonly string[];
   /** Asks the manager to keep its copies of the images that only earlier revisions need. */
   readonly asksToKeep?: boolean;

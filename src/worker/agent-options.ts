@@ -1,18 +1,13 @@
 /** What a node's agent needs from its daemon. */
 
-import type { AgentMesh } from "../features/mesh/node/node-mesh.ts";
-import type { LoadSources } from "../features/scaling/node/reporter.ts";
-import type { SleepHost } from "../features/sleep/node/sleep-agent.ts";
-import type { VolumeHost } from "../features/volumes/node/volume-host.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
-import type { HttpAssignment, TrafficSample } from "../wire/http.ts";
-import type { LogAssignment } from "../wire/logs.ts";
-import type { RebootOrder, ToAgent } from "../wire/session.ts";
+import type { ToAgent } from "../wire/session.ts";
+import type { AgentContext, AgentPart } from "./agent-part.ts";
 import type { ConditionSource } from "./condition-source.ts";
 import type { Executor } from "./executor.ts";
 import type { GoodbyeReason, SessionOptions } from "./session.ts";
@@ -22,13 +17,6 @@ export type AgentMembership = Omit<
   Extract<ToAgent, { readonly kind: "membership" }>,
   "kind" | "networkSecrets"
 >;
-
-/** The proxy learns its tasks from the networks, and everything else from the session. */
-export interface AgentProxy {
-  receive(assignment: HttpAssignment): void;
-  apply(): Promise<void>;
-  onTraffic(send: (samples: readonly TrafficSample[]) => void): void;
-}
 
 export interface AgentOptions {
   readonly nodeId: string;
@@ -41,17 +29,8 @@ export interface AgentOptions {
   readonly connect: SessionOptions["connect"];
   readonly executor: Executor;
   readonly networks: Networks;
-  readonly volumeHost: VolumeHost;
-  /** If absent, the node runs no HTTP proxy. */
-  readonly httpProxy?: AgentProxy;
-  /** If absent, the node cannot join a mesh. */
-  readonly mesh?: AgentMesh;
-  /** If absent, the node reports nothing about services with `shoal.scale`. */
-  readonly loadSources?: LoadSources;
-  /** If absent, the node confirms no sleep and wakes no service. */
-  readonly sleepHost?: SleepHost;
-  readonly onLogAssignment?: (assignment: LogAssignment) => void;
-  readonly onReboot?: (order: RebootOrder) => void;
+  /** Creates the parts of the features. If absent, the node only runs tasks. */
+  readonly createParts?: (context: AgentContext) => readonly AgentPart[];
   readonly db: WorkerDb;
   readonly clock: Clock;
   readonly random: Random;

@@ -16,7 +16,6 @@ import {
   FakeNetworks,
   MemoryWorkerDb,
 } from "./testing/fakes.ts";
-import { noVolumes } from "./testing/no-volumes.ts";
 
 function world(
   over: {
@@ -36,7 +35,6 @@ function world(
   const told = { registered: 0 };
   const here = { address: "192.0.2.9:2377" };
   const agent = createAgent({
-    volumeHost: noVolumes,
     nodeId: "n1",
     clusterAddress: () => here.address,
     managers: over.managers ?? ["m1", "m2", "m3"],

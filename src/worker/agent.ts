@@ -3,9 +3,6 @@
  * running while no manager is reachable.
  */
 
-import { ScaleReporter } from "../features/scaling/node/reporter.ts";
-import { SleepAgent } from "../features/sleep/node/sleep-agent.ts";
-import { VolumeReconciler } from "../features/volumes/node/reconciler.ts";
 import { after } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { Semaphore } from "../lib/semaphore.ts";
@@ -16,7 +13,6 @@ import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import type { NetworkAssignment } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
-import { defaultLogAssignment } from "../wire/logs.ts";
 import {
   type AssignedTask,
   sessionVersion,
@@ -24,6 +20,7 @@ import {
   type ToManager,
 } from "../wire/session.ts";
 import type { AgentOptions } from "./agent-options.ts";
+import type { AgentContext, AgentPart } from "./agent-part.ts";
 import {
   type AssignmentState,
   type AssignmentUpdate,
@@ -59,7 +56,7 @@ const exitReportWaitMs = 5_000;
  */
 const leaveRevision = 0;
 
-export type { AgentMembership, AgentOptions, AgentProxy } from "./agent-options.ts";
+export type { AgentMembership, AgentOptions } from "./agent-options.ts";
 
 export interface Agent {
   /**
@@ -85,7 +82,7 @@ export interface Agent {
   readonly problem: string | null;
   /** The assignments of this node. */
   readonly assignments: AssignmentState;
-  readonly volumes: Pick<VolumeReconciler, "holder">;
+  readonly parts: readonly AgentPart[];
   statusOf(taskId: string): TaskStatus | null;
 }
 
@@ -99,13 +96,11 @@ export function createAgent(options: AgentOptions): Agent {
 
 class WorkerAgent implements Agent {
   readonly hostShutdown: HostShutdown;
-  readonly volumes: VolumeReconciler;
+  readonly parts: readonly AgentPart[];
   readonly #options: AgentOptions;
   readonly #session: Session;
   readonly #reports: StatusReports;
   readonly #leases: TaskLeases;
-  readonly #sleep: SleepAgent | undefined;
-  readonly #scaling: ScaleReporter | undefined;
   readonly #semaphore = new Semaphore(concurrentStartsMax);
   readonly #runners = new Map<string, TaskRunner>();
   /**
@@ -168,30 +163,19 @@ class WorkerAgent implements Agent {
       this.#session.send({ kind: "status", updates }),
     );
     this.#leases = new TaskLeases(options, this.#runners, (message) => this.#session.send(message));
-    const send = (message: ToManager) => this.#session.send(message);
-    const sleep =
-      options.sleepHost && new SleepAgent({ host: options.sleepHost, send, clock: options.clock });
-    this.#sleep = sleep;
-    this.#scaling =
-      options.loadSources &&
-      new ScaleReporter({
-        sources: {
-          ...options.loadSources,
-          ...(sleep && { countConnections: () => sleep.countConnections() }),
-        },
-        assignments: () => this.#assignments,
-        isRunning: (taskId) => this.#reports.get(taskId)?.state === "running",
-        send,
-        clock: options.clock,
-        log: options.log,
-      });
-    this.volumes = new VolumeReconciler({
-      host: options.volumeHost,
+    const context: AgentContext = {
       clock: options.clock,
       log: options.log,
-      send: (report) => this.#session.send({ kind: "volume-report", report }),
-      onReady: () => this.#retryTasksWithVolumes(),
-    });
+      send: (message) => this.#session.send(message),
+      assignments: () => this.#assignments,
+      isAssigned: () => this.#isAssigned,
+      isRunning: (taskId) => this.#reports.get(taskId)?.state === "running",
+      retryTasks: (isAffected) => {
+        for (const runner of this.#runners.values()) if (isAffected(runner.task)) runner.retryNow();
+      },
+      refreshNetworks: () => this.#assignNetworks(),
+    };
+    this.parts = options.createParts?.(context) ?? [];
     this.#session = new Session({
       timeouts: options.timeouts,
       ownAddress: () => this.#clusterAddress,
@@ -225,8 +209,7 @@ class WorkerAgent implements Agent {
         if (connected && this.#stopNotice !== null) this.#session.send(this.#stopNotice);
         if (connected) this.hostShutdown.repeatNotice();
         if (connected) this.#leases.request();
-        if (connected) this.volumes.sessionStarted();
-        if (connected) this.#sleep?.sessionStarted();
+        if (connected) for (const part of this.parts) part.sessionOpened?.();
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
       load: options.load ?? (() => null),
@@ -277,7 +260,7 @@ class WorkerAgent implements Agent {
       const task = this.#assignments.tasks.get(item.taskId);
       if (task === undefined) continue;
       if (item.state !== "created") {
-        this.volumes.noteStarted(task.id);
+        for (const part of this.parts) part.taskAdopted?.(task.id);
         this.#adoptedTasks.add(task.id);
       }
       if (item.state === "exited") {
@@ -302,13 +285,9 @@ class WorkerAgent implements Agent {
     networks.onApplied((applied) => {
       const revision = applied - this.#revisionBase;
       if (this.#isAssigned && revision > 0) this.#session.send({ kind: "applied", revision });
-      this.#sleep?.applied(applied);
+      for (const part of this.parts) part.networksApplied?.(applied);
     });
-    this.#sleep?.start();
-    this.#options.httpProxy?.onTraffic((samples) =>
-      this.#session.send({ kind: "http-traffic", samples }),
-    );
-    await this.#options.mesh?.start(this.#dataPathPort, () => this.#assignNetworks());
+    for (const part of this.parts) await part.start?.(this.#dataPathPort);
     this.#assignNetworks(this.#assignments);
     networks.start();
     for (const task of this.#assignments.tasks.values()) this.#runTask(task);
@@ -333,14 +312,12 @@ class WorkerAgent implements Agent {
     this.#unsubscribeConditions();
     this.#options.conditions?.setClockOffset(0);
     this.#leases.stop();
-    this.#scaling?.stop();
-    this.#sleep?.stop();
     this.#cancelDescribe();
     this.#session.stop();
     this.#reports.stop();
     for (const runner of this.#runners.values()) runner.stop();
     this.#options.networks.stop();
-    await this.volumes.stop();
+    await Promise.all(this.parts.map((part) => part.stop?.()));
     await this.#updates;
     await this.#writes;
   }
@@ -358,7 +335,7 @@ class WorkerAgent implements Agent {
       await allRemoved;
     }
     this.#reports.stop();
-    await this.volumes.leave();
+    for (const part of this.parts) await part.leave?.();
     await this.#leaveNetworks();
     await this.#writes;
   }
@@ -374,7 +351,7 @@ class WorkerAgent implements Agent {
         const portChanged = membership.dataPathPort !== this.#dataPathPort;
         if (portChanged) {
           this.#dataPathPort = membership.dataPathPort;
-          this.#options.mesh?.setDataPathPort(this.#dataPathPort);
+          for (const part of this.parts) part.dataPathPortChanged?.(this.#dataPathPort);
           this.#trackWrite(
             "the data path port",
             this.#options.db.saveDataPathPort(this.#dataPathPort),
@@ -398,34 +375,11 @@ class WorkerAgent implements Agent {
       case "lease-grant":
         this.#leases.onGranted(message);
         return;
-      case "volumes":
-        this.volumes.assign(message.volumes);
-        return;
-      case "http":
-        this.#options.httpProxy?.receive(message);
-        this.#scaling?.refresh();
-        // A new session's routes wait for its tasks, which are sent next.
-        if (this.#isAssigned) void this.#options.httpProxy?.apply();
-        return;
-      case "logs":
-        this.#options.onLogAssignment?.(message.assignment);
-        return;
-      case "mesh-change":
-      case "mesh-query":
-        this.#options.mesh?.receive(message);
-        return;
-      case "read-queue":
-        void this.#scaling?.readQueue(message);
-        return;
-      case "reboot":
-        this.#options.onReboot?.(message);
-        return;
       case "status-stored":
         this.#reports.stored(message.taskIds);
         return;
       case "assign-all":
-        this.#options.onLogAssignment?.(message.logs ?? defaultLogAssignment);
-        this.#options.mesh?.assign(message.mesh, (report) => this.#session.send(report));
+        for (const part of this.parts) part.firstAssignments?.(message);
         this.#revisionBase += this.#assignments.revision;
         this.#isAssigned = true;
         this.#apply(applyComplete(this.#assignments, message), true);
@@ -450,7 +404,7 @@ class WorkerAgent implements Agent {
       case "image-found":
         return;
       default:
-        message satisfies never;
+        for (const part of this.parts) part.receive?.(message);
     }
   }
 
@@ -460,7 +414,7 @@ class WorkerAgent implements Agent {
    */
   #apply(update: AssignmentUpdate, isFullAssignment: boolean): void {
     this.#assignments = update.state;
-    this.#scaling?.refresh();
+    for (const part of this.parts) part.observe?.();
     const base = this.#revisionBase;
     const saved = this.#options.db.saveAssignment(update.change);
     this.#updates = this.#updates
@@ -510,7 +464,7 @@ class WorkerAgent implements Agent {
         this.#exitsReported.fire();
       }
       this.#trackWrite(`the status of task ${taskId}`, db.saveStatus(taskId, status));
-      if (isTerminal(status.state) && task.volumes !== undefined) this.#retryTasksWithVolumes();
+      if (isTerminal(status.state)) for (const part of this.parts) part.taskEnded?.(task);
     };
     const lastStatus = this.#removedTaskStatuses.get(task.id);
     if (lastStatus !== undefined) report(task.id, lastStatus);
@@ -522,7 +476,7 @@ class WorkerAgent implements Agent {
         log,
         semaphore: this.#semaphore,
         leases: this.#leases,
-        volumes: this.volumes,
+        hooks: this.parts,
         resolveContent: (assignedTask) =>
           resolveTaskContent(assignedTask, () => this.#assignments, this.#requireDescription()),
         getWaitReason: (assignedTask, step) =>
@@ -540,10 +494,6 @@ class WorkerAgent implements Agent {
     this.#runners.set(task.id, runner);
     this.#leases.track(task);
     runner.start();
-  }
-
-  #retryTasksWithVolumes(): void {
-    for (const runner of this.#runners.values()) if (runner.task.volumes) runner.retryNow();
   }
 
   #onRemoved(taskId: string): void {
@@ -588,7 +538,7 @@ class WorkerAgent implements Agent {
 
   #assignNetworks(state: AssignmentState = this.#networkAssignments): void {
     this.#networkAssignments = state;
-    const mesh = this.#options.mesh?.tunnels ?? null;
+    const [mesh = null] = this.parts.flatMap((part) => part.tunnels?.() ?? []);
     const suspects = new Set([...this.#suspects, ...(mesh?.unreachable ?? [])]);
     const assignment: NetworkAssignment = {
       revision: state.revision,
@@ -605,7 +555,7 @@ class WorkerAgent implements Agent {
       ...(state.isSynced && { places: heldAttachments(state.tasks.values()) }),
       ...findProxyAttachment(state.tasks.values()),
     };
-    this.#sleep?.assign(assignment, state.tasks.values());
+    for (const part of this.parts) part.networksAssigned?.(assignment, state.tasks.values());
     this.#options.networks.assign(assignment);
   }
 

@@ -30,7 +30,7 @@ async function setUp(mode: string, overrides: Partial<LeaseEnforcer> = {}) {
     {
       ...shared,
       leases,
-      volumes: { checkTask: async () => {}, isMoving: () => false },
+      hooks: [],
       networks: new FakeNetworks(),
       semaphore: new Semaphore(1),
       resolveContent: (task) => ({ task, files: () => [] }),

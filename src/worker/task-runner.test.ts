@@ -28,7 +28,7 @@ function createFixture(
         clock,
         log: silentLog,
         semaphore,
-        volumes: { checkTask: async () => {}, isMoving: () => options.isMoving ?? false },
+        hooks: [{ hurriesStop: () => options.isMoving ?? false }],
         leases: { acquire: async () => async () => {} },
         resolveContent: (task) => ({ task, files: () => [] }),
         report: (_taskId, next) => reports.push(next),

@@ -4,7 +4,6 @@
  */
 
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
-import type { VolumeReconciler } from "../features/volumes/node/reconciler.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, nsPerMs } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
@@ -26,6 +25,7 @@ import {
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
+import type { TaskHooks } from "./agent-part.ts";
 import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";
 import { moveDrainMsMax, retryMsMax, retryMsMin } from "./limits.ts";
@@ -42,7 +42,7 @@ export interface RunnerOptions {
   /** Limits how many tasks are prepared or started concurrently. All tasks on the node share it. */
   readonly semaphore: Semaphore;
   readonly leases: Pick<TaskLeases, "acquire">;
-  readonly volumes: Pick<VolumeReconciler, "checkTask" | "isMoving">;
+  readonly hooks: readonly TaskHooks[];
   readonly resolveContent: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared or started, or null. */
   readonly getWaitReason?: (
@@ -198,7 +198,7 @@ export class TaskRunner {
             const { task, files } = this.#options.resolveContent(this.#task);
             // Report a missing secret now, before the task that this one replaces is stopped.
             files();
-            if (task.volumes !== undefined) await this.#options.volumes.checkTask(task);
+            for (const hooks of this.#options.hooks) await hooks.checkTask?.(task);
             await executor.prepare(task, signal);
             signal.throwIfAborted();
             await networks.prepare(this.#task);
@@ -227,7 +227,8 @@ export class TaskRunner {
         return this.#reportExit(await this.#runAbortable((signal) => this.#waitForExit(signal)));
       case "shutdown": {
         const graceMs = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
-        const drainMs = this.#options.volumes.isMoving(this.#task) ? moveDrainMsMax : undefined;
+        const isHurried = this.#options.hooks.some((hooks) => hooks.hurriesStop?.(this.#task));
+        const drainMs = isHurried ? moveDrainMsMax : undefined;
         // A move of a volume is downtime, which a long request must not extend.
         const isDrained = drainMs === undefined && isRouted(this.#task.serviceLabels);
         const routedAddress = isDrained ? this.#task.attachments.at(-1)?.address : undefined;
@@ -300,7 +301,7 @@ export class TaskRunner {
   ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
     const { executor, networks, resolveContent } = this.#options;
     const { task, files } = resolveContent(this.#task);
-    if (task.volumes !== undefined) await this.#options.volumes.checkTask(task);
+    for (const hooks of this.#options.hooks) await hooks.checkTask?.(task);
     const networking = await networks.connect(task);
     signal.throwIfAborted();
     const { containerId, hasEnded } = await executor.create(task, networking, files);

@@ -5,9 +5,9 @@ import type { ContainerBackend, ContainerFiles } from "../../backend/containers.
 import type { SystemInfo } from "../../backend/system.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { containerEvent } from "../../engine/event-log.ts";
-import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 
 /** `info` is called for every `docker info` request. */
 export function createEngineBackend(options: {

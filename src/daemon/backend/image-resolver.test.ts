@@ -3,7 +3,6 @@
  * registry. Uses a mock registry on loopback and a manual clock.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { parseReference } from "../../image/format/reference.ts";
 import { RegistryClient } from "../../image/registry-client/client.ts";
 import {
   sendJson,
@@ -15,6 +14,7 @@ import { systemRandom } from "../../io/host/system-random.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";
+import { parseReference } from "../../specs/image/reference.ts";
 import { resolveImage } from "./image-resolver.ts";
 
 const { signal } = new AbortController();

@@ -1,9 +1,6 @@
 /** Resolves an image name to the digest that a service is pinned to (`GET /distribution`). */
 
 import type { RegistryBackend } from "../../backend/registry.ts";
-import type { ImageStore } from "../../image/format/image-store.ts";
-import { isFromRegistry } from "../../image/format/origin.ts";
-import { familiarName, familiarReference, type Reference } from "../../image/format/reference.ts";
 import type { RegistryClient } from "../../image/registry-client/client.ts";
 import { inspectDistribution } from "../../image/registry-client/distribution.ts";
 import { UnknownImage } from "../../image/registry-client/errors.ts";
@@ -18,6 +15,9 @@ import type { PinnedImage } from "../../manager/control/pinned-images.ts";
 import type { Image } from "../../model/image.ts";
 import type { Distribution, RegistryCredentials } from "../../model/registry.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import { isFromRegistry } from "../../specs/image/origin.ts";
+import { familiarName, familiarReference, type Reference } from "../../specs/image/reference.ts";
 import type { NamedImage } from "../../wire/session.ts";
 
 /** The media type that is reported for an image that no registry has described. */

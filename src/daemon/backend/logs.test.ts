@@ -4,6 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { parseTimestampNs } from "../../engine/rfc3339.ts";
+import { controlFeatures } from "../../features/control-features.ts";
 import { failure } from "../../lib/errors.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { TaskState } from "../../model/task-state.ts";
@@ -18,7 +19,7 @@ type Written = [second: number, text: string][];
 
 function cluster() {
   const description = aDescription({ hostname: "n1", featureLevel: featureLevels.http });
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const clock = new FakeClock();
   const containers = new Map<string, Written>();
   const node = { lost: false };

@@ -3,13 +3,6 @@ import { PassThrough } from "node:stream";
 import type { PluginBackend, PluginPull, RegistryAccess } from "../../backend/plugins.ts";
 import type { ManagedPlugins } from "../../engine/plugins/managed-plugins.ts";
 import type { PluginStore } from "../../engine/plugins/plugin-host.ts";
-import { normalizePlatform } from "../../image/format/platform.ts";
-import {
-  familiarReference,
-  parseReference,
-  type Reference,
-  withDefaultTag,
-} from "../../image/format/reference.ts";
 import {
   createContent,
   fetchRemotePlugin,
@@ -25,6 +18,13 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { computePrivileges, type PluginContent, requirePrivileges } from "../../model/plugin.ts";
 import type { PullProgress } from "../../model/registry.ts";
+import { normalizePlatform } from "../../specs/image/platform.ts";
+import {
+  familiarReference,
+  parseReference,
+  type Reference,
+  withDefaultTag,
+} from "../../specs/image/reference.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 
 export interface PluginBackendOptions {

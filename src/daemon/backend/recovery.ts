@@ -1,6 +1,7 @@
 /** Disaster recovery: previews a swarm with only this manager, and creates and reads backups. */
 
 import type { RecoveryPreview } from "../../backend/swarm.ts";
+import { controlFeatures } from "../../features/control-features.ts";
 import { acceptsTls } from "../../io/cluster/client.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
@@ -86,5 +87,5 @@ export async function readBackup(stream: AsyncIterable<Uint8Array>): Promise<Bac
     }
     chunks.push(chunk);
   }
-  return decodeBackup(Buffer.concat(chunks));
+  return decodeBackup(Buffer.concat(chunks), controlFeatures);
 }

@@ -1,6 +1,5 @@
 /** The stored registry logins: their backend operations, and their delivery to the nodes that pull. */
 import type { RegistryLoginBackend } from "../../backend/access.ts";
-import { parseReference, parseRegistryDomain } from "../../image/format/reference.ts";
 import { requestRegistryLogins } from "../../io/cluster/client.ts";
 import { failure } from "../../lib/errors.ts";
 import {
@@ -11,6 +10,7 @@ import {
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
+import { parseReference, parseRegistryDomain } from "../../specs/image/reference.ts";
 import type { View } from "../../store/types.ts";
 import type { LoginsReply, LoginsRequest } from "../../wire/registry-logins.ts";
 import type { SwarmAccess } from "../common/store-access.ts";

@@ -1,8 +1,14 @@
 /** The backend operations for registries. Image resolution falls back to the swarm's own images. */
 
 import type { RegistryBackend } from "../../backend/registry.ts";
-import { isDigest } from "../../image/format/content-store.ts";
-import type { ImageStore } from "../../image/format/image-store.ts";
+import { resolveLogin } from "../../image/registry-client/logins.ts";
+import { PushTarget } from "../../image/registry-client/push-target.ts";
+import { Repository } from "../../image/registry-client/repository.ts";
+import { searchRegistry } from "../../image/registry-client/search.ts";
+import { present } from "../../lib/assert.ts";
+import { failure } from "../../lib/errors.ts";
+import { isDigest } from "../../specs/image/content-store.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import {
   familiarName,
   familiarReference,
@@ -10,13 +16,7 @@ import {
   parseRegistryDomain,
   type Reference,
   withDefaultTag,
-} from "../../image/format/reference.ts";
-import { resolveLogin } from "../../image/registry-client/logins.ts";
-import { PushTarget } from "../../image/registry-client/push-target.ts";
-import { Repository } from "../../image/registry-client/repository.ts";
-import { searchRegistry } from "../../image/registry-client/search.ts";
-import { present } from "../../lib/assert.ts";
-import { failure } from "../../lib/errors.ts";
+} from "../../specs/image/reference.ts";
 import { type ImageResolverOptions, resolveImage } from "./image-resolver.ts";
 
 export function createRegistryBackend(

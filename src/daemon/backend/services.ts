@@ -2,7 +2,6 @@
 
 import type { ServiceBackend, TaskExplanation } from "../../backend/services.ts";
 import { policyWarnings } from "../../features/policy/control/refused-clients.ts";
-import { readScaling } from "../../features/scaling/backend/calculation.ts";
 import { ignoredCountWarnings } from "../../features/scaling/model/count.ts";
 import { requestWake } from "../../features/sleep/control/wake.ts";
 import {
@@ -46,6 +45,7 @@ import {
   withNodeNetworkNames,
 } from "../common/local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
+import { readScaling } from "./service-scaling.ts";
 
 export interface ServiceBackendOptions {
   readonly swarm: SwarmNode;

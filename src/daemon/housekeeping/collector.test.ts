@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import type { StoredImage } from "../../image/format/collectable-images.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
+import type { StoredImage } from "../../specs/image/collectable-images.ts";
 import { FakeClock } from "../../worker/testing/fake-clock.ts";
 import { GarbageCollector } from "./collector.ts";
 import { imageGarbage } from "./image-garbage.ts";

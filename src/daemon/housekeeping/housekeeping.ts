@@ -3,7 +3,6 @@
 import { join } from "node:path";
 import type { Sweeper } from "../../features/logs/node/sweeper.ts";
 import { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
-import type { TaskImages } from "../../image/format/task-images.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -12,6 +11,7 @@ import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
 import type { GarbageReport } from "../../model/garbage.ts";
 import { listImages } from "../../model/image-mounts.ts";
+import type { TaskImages } from "../../specs/image/task-images.ts";
 import type { DiskRequest } from "../../wire/disk.ts";
 import { readScarcerSpace } from "../adapters/disk-usage/measure.ts";
 import type { Config } from "../config/config.ts";

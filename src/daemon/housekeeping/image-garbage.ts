@@ -6,10 +6,10 @@ import {
   isRemovable,
   planImageRemovals,
 } from "../../image/collection/removal-plan.ts";
-import type { CollectableImages, StoredImage } from "../../image/format/collectable-images.ts";
-import { digestHex } from "../../image/format/content-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
+import type { CollectableImages, StoredImage } from "../../specs/image/collectable-images.ts";
+import { digestHex } from "../../specs/image/content-store.ts";
 import type { ImageNeed } from "../../wire/used-images.ts";
 import type { GarbageSource } from "./garbage-source.ts";
 

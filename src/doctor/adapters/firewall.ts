@@ -1,8 +1,12 @@
 /** Lists the host's firewall rules. A backend that is not in use is not queried, because that would load its kernel modules. */
 
 import { readText, toolOutput } from "../../io/host/read.ts";
+import {
+  type NftListing,
+  parseIptables,
+  parseNft,
+} from "../../overlay-net/firewall/parse-rules.ts";
 import { moduleState } from "../kernel.ts";
-import { type NftListing, parseIptables, parseNft } from "../parse-rules.ts";
 import type { HostFacts, KernelFacts } from "../types.ts";
 
 type Rulesets = HostFacts["firewall"];

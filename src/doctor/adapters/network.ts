@@ -4,8 +4,8 @@ import { parseResolvConf } from "../../engine/containers/etc-files.ts";
 import { meshDevicePrefix } from "../../features/mesh/model/addresses.ts";
 import { forwardsIpv4, littleEndianAddress } from "../../io/host/info.ts";
 import { readTable, readText, toolOutput } from "../../io/host/read.ts";
+import { deviceGroup } from "../../overlay-net/firewall/forwarding-rules.ts";
 import { uplinkPrefix } from "../../overlay-net/plan/plan.ts";
-import { deviceGroup } from "../forwarding.ts";
 import type { NetworkFacts } from "../types.ts";
 
 /** The second file lists the upstream servers of systemd-resolved's stub resolver. */

@@ -5,7 +5,6 @@
 
 import { randomBytes, randomInt } from "node:crypto";
 import type { CreateRequest } from "../../backend/containers.ts";
-import { platformProblem } from "../../image/format/config.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { namedAppArmorProfile, unconfinedProfile } from "../../model/apparmor.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
@@ -15,6 +14,7 @@ import { withDefaultLog } from "../../model/log-options.ts";
 import { randomName } from "../../model/random-name.ts";
 import { checkSelinuxLabels, optionLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
+import { platformProblem } from "../../specs/image/config.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
 import { resolveVolumesFrom } from "../volumes/inherited-mounts.ts";

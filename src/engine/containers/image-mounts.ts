@@ -1,7 +1,8 @@
 /** Resolves the images that a container mounts. */
-import type { ImageStore } from "../../image/format/image-store.ts";
+
 import { failure } from "../../lib/errors.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 
 type Images = Pick<ImageStore, "find" | "layerDirectories">;
 

@@ -3,7 +3,6 @@
  * configuration.
  */
 
-import type { ImageStore } from "../../image/format/image-store.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
@@ -19,6 +18,7 @@ import {
 } from "../../model/log-options.ts";
 import type { Mount } from "../../model/task.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import type { NativeCreate, NativeLog } from "../../wire/native.ts";
 import { resolveHostDevices } from "../oci/host-resources.ts";
 import type { OciInput } from "../oci/input.ts";

@@ -3,8 +3,6 @@
  */
 
 import { posix } from "node:path";
-import { platformProblem } from "../../image/format/config.ts";
-import type { ImageStore } from "../../image/format/image-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { signalName } from "../../lib/signals.ts";
@@ -18,6 +16,8 @@ import { checkSelinuxLabels, contextLabels } from "../../model/selinux.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { TaskDevices } from "../../model/task-devices.ts";
+import { platformProblem } from "../../specs/image/config.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import { withDefaultPropagation } from "../oci/mount-propagation.ts";
 import { resolveCommand } from "../oci/spec.ts";
 import { type ContainerUser, findUser } from "../oci/user.ts";

@@ -2,9 +2,10 @@
  * Resolves the user of an exec process. The user can come from the image or have been added while
  * the container was running.
  */
-import type { ImageStore } from "../../image/format/image-store.ts";
+
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import { resolveImageUser } from "../containers/request.ts";
 import { type ContainerUser, findUser } from "./user.ts";
 

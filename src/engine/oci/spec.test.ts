@@ -3,12 +3,12 @@
  * lists options and the part of the configuration that they change.
  */
 import { describe, expect, test } from "vitest";
-import { emptyImageConfig } from "../../image/format/config.ts";
 import type { DeviceMapping, HostConfig, HostResources } from "../../model/host-config.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import { aHostConfig, someHostResources } from "../../model/testing/host-config.ts";
 import { aMount, aTaskSpec } from "../../model/testing/rows.ts";
+import { emptyImageConfig } from "../../specs/image/config.ts";
 import type { OciSpec } from "../../wire/oci.ts";
 import type { HostDevice } from "../containers/records.ts";
 import { resolveHostDevices } from "./host-resources.ts";

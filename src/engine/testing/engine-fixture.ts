@@ -4,8 +4,6 @@
  */
 
 import type { CreateRequest } from "../../backend/containers.ts";
-import { emptyImageConfig } from "../../image/format/config.ts";
-import type { ImageStore } from "../../image/format/image-store.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";
@@ -16,6 +14,8 @@ import type { Image } from "../../model/image.ts";
 import { aHostConfig } from "../../model/testing/host-config.ts";
 import { aTaskSpec } from "../../model/testing/rows.ts";
 import type { Volume } from "../../model/volume.ts";
+import { emptyImageConfig } from "../../specs/image/config.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import { FakeClock, settle } from "../../worker/testing/fake-clock.ts";
 import type { ContainerNetworks } from "../containers/networks.ts";
 import type { ContainerRecords, HostFacts } from "../containers/records.ts";

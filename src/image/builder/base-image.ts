@@ -5,16 +5,16 @@
 import type { BuildRequest } from "../../backend/builds.ts";
 import type { RegistryBackend } from "../../backend/registry.ts";
 import type { Image } from "../../model/image.ts";
-import { platformProblem } from "../format/config.ts";
-import type { ImageStore } from "../format/image-store.ts";
-import { type Platform, parsePlatform, platformName } from "../format/platform.ts";
+import { platformProblem } from "../../specs/image/config.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import { type Platform, parsePlatform, platformName } from "../../specs/image/platform.ts";
 import {
   familiarName,
   familiarReference,
   parseReference,
   parseRegistryDomain,
   withDefaultTag,
-} from "../format/reference.ts";
+} from "../../specs/image/reference.ts";
 import type { BuildReport } from "./report.ts";
 
 export interface BaseImageDependencies {

@@ -23,15 +23,15 @@ import {
   platformArguments,
   proxyVariables,
   unusedArguments,
-} from "../dockerfile/build-arguments.ts";
-import { applyConfigInstruction } from "../dockerfile/configure.ts";
-import { contextPaths } from "../dockerfile/context-paths.ts";
-import { expandWord, type Variables } from "../dockerfile/expand.ts";
-import { requireBuiltInFrontend } from "../dockerfile/frontend.ts";
-import { type Instruction, readInstruction } from "../dockerfile/instructions.ts";
-import { instructionCharactersMax, instructionsMax } from "../dockerfile/limits.ts";
-import { ParseFailure, parseError, withLineNumber } from "../dockerfile/parse-error.ts";
-import { parseFile } from "../dockerfile/parser.ts";
+} from "../../specs/dockerfile/build-arguments.ts";
+import { applyConfigInstruction } from "../../specs/dockerfile/configure.ts";
+import { contextPaths } from "../../specs/dockerfile/context-paths.ts";
+import { expandWord, type Variables } from "../../specs/dockerfile/expand.ts";
+import { requireBuiltInFrontend } from "../../specs/dockerfile/frontend.ts";
+import { type Instruction, readInstruction } from "../../specs/dockerfile/instructions.ts";
+import { instructionCharactersMax, instructionsMax } from "../../specs/dockerfile/limits.ts";
+import { ParseFailure, parseError, withLineNumber } from "../../specs/dockerfile/parse-error.ts";
+import { parseFile } from "../../specs/dockerfile/parser.ts";
 import {
   afterStep,
   type StageState,
@@ -39,24 +39,24 @@ import {
   stageVariables,
   withArguments,
   withDefaultPath,
-} from "../dockerfile/stage-state.ts";
+} from "../../specs/dockerfile/stage-state.ts";
 import {
   type Dockerfile,
   findStage,
   readDockerfile,
   requiredStages,
   type Stage,
-} from "../dockerfile/stages.ts";
-import { stepNames } from "../dockerfile/step-names.ts";
-import { emptyImageConfig } from "../format/config.ts";
-import type { ImageWorkspace } from "../format/image-store.ts";
-import { type Platform, parsePlatform, platformName } from "../format/platform.ts";
+} from "../../specs/dockerfile/stages.ts";
+import { stepNames } from "../../specs/dockerfile/step-names.ts";
+import { emptyImageConfig } from "../../specs/image/config.ts";
+import type { ImageWorkspace } from "../../specs/image/image-store.ts";
+import { type Platform, parsePlatform, platformName } from "../../specs/image/platform.ts";
 import {
   canonicalName,
   familiarReference,
   parseReference,
   withDefaultTag,
-} from "../format/reference.ts";
+} from "../../specs/image/reference.ts";
 import { type BaseImageDependencies, resolveBaseImage } from "./base-image.ts";
 import { createBuiltImage } from "./built-image.ts";
 import type { BuildCache } from "./cache.ts";

@@ -5,7 +5,7 @@ import type { BuildBackend, BuildLine, BuildRequest } from "../../backend/builds
 import { inFaultScope, outsideFaultScopes, reportFault } from "../../io/faults/fault-scope.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import { InstructionError } from "../dockerfile/parse-error.ts";
+import { InstructionError } from "../../specs/dockerfile/parse-error.ts";
 import { Build, type BuilderOptions } from "./build.ts";
 import { BuildCache } from "./cache.ts";
 import { checkDockerfile, describeDockerfile } from "./check.ts";

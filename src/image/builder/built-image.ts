@@ -5,15 +5,15 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import type { BuildFile, BuiltImage } from "../../backend/builds.ts";
 import { packArchive } from "../../io/native/archives.ts";
-import type { NativeCore } from "../../wire/native-core.ts";
-import type { StageState } from "../dockerfile/stage-state.ts";
-import type { ImageContents, ImageStore, ImageWorkspace } from "../format/image-store.ts";
+import type { StageState } from "../../specs/dockerfile/stage-state.ts";
+import type { ImageContents, ImageStore, ImageWorkspace } from "../../specs/image/image-store.ts";
 import {
   canonicalName,
   familiarReference,
   parseReference,
   withDefaultTag,
-} from "../format/reference.ts";
+} from "../../specs/image/reference.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import { computeDigest } from "../store/content/content-store.ts";
 import { mountLayers } from "./layered-root.ts";
 

@@ -8,7 +8,7 @@ import { abbreviate } from "../../lib/abbreviate.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import type { Digest } from "../format/content-store.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
 
 /** @limit Builds: Steps in the build cache. The least recently used step is dropped. */
 const stepsMax = 10_000;

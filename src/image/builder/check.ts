@@ -2,11 +2,11 @@
 
 import type { BuildRequest, CheckedDockerfile, DescribedDockerfile } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
-import { platformArguments } from "../dockerfile/build-arguments.ts";
-import { lintDockerfile } from "../dockerfile/lint.ts";
-import { buildOutline, listTargets } from "../dockerfile/outline.ts";
-import { ParseFailure } from "../dockerfile/parse-error.ts";
-import { type Platform, parsePlatform } from "../format/platform.ts";
+import { platformArguments } from "../../specs/dockerfile/build-arguments.ts";
+import { lintDockerfile } from "../../specs/dockerfile/lint.ts";
+import { buildOutline, listTargets } from "../../specs/dockerfile/outline.ts";
+import { ParseFailure } from "../../specs/dockerfile/parse-error.ts";
+import { type Platform, parsePlatform } from "../../specs/image/platform.ts";
 import { openSource, type SourceDependencies } from "./source.ts";
 
 export async function checkDockerfile(

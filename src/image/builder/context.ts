@@ -11,10 +11,10 @@ import { unpackStream } from "../../io/native/archives.ts";
 import { digestEntries } from "../../io/tar/tar-entries.ts";
 import { failure } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
+import { type IgnoreMatcher, parseIgnore } from "../../specs/dockerfile/ignore.ts";
+import { decodeSourceText } from "../../specs/dockerfile/source-text.ts";
+import { detectCompression } from "../../specs/image/compression.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
-import { type IgnoreMatcher, parseIgnore } from "../dockerfile/ignore.ts";
-import { decodeSourceText } from "../dockerfile/source-text.ts";
-import { detectCompression } from "../format/compression.ts";
 import { peekStream } from "../store/content/archive-spool.ts";
 
 /** @limit Builds: Dockerfile or `.dockerignore`, in bytes. */

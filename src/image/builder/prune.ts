@@ -2,7 +2,7 @@
 import type { BuildBackend, CachedStep } from "../../backend/builds.ts";
 import { isDiskFull } from "../../io/files/disk-full.ts";
 import { isBuildCache } from "../../model/image.ts";
-import type { ImageStore } from "../format/image-store.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import type { BuildCache } from "./cache.ts";
 
 /** Returns the cached steps whose layers still exist. */

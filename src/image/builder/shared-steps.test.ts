@@ -1,8 +1,8 @@
 /** Verifies that an image's configuration records only the steps that produced its layers. */
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
-import { scratchState } from "../dockerfile/stage-state.ts";
-import { emptyImageConfig, parseConfig, writeConfig } from "../format/config.ts";
+import { scratchState } from "../../specs/dockerfile/stage-state.ts";
+import { emptyImageConfig, parseConfig, writeConfig } from "../../specs/image/config.ts";
 import { withInlineCache } from "./shared-steps.ts";
 
 const digest = (letter: string) => `sha256:${letter.repeat(64)}`;

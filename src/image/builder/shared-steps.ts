@@ -4,7 +4,7 @@
  */
 
 import type { SharedStep } from "../../model/image.ts";
-import type { StageState } from "../dockerfile/stage-state.ts";
+import type { StageState } from "../../specs/dockerfile/stage-state.ts";
 import type { BuildCache, CacheEntry } from "./cache.ts";
 
 /** Wraps the build cache and records the steps that one build reads or adds. */

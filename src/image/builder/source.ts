@@ -9,9 +9,9 @@ import type { Downloader } from "../../io/http-client/download.ts";
 import { fileArchive } from "../../io/tar/tar-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
+import { decodeSourceText } from "../../specs/dockerfile/source-text.ts";
+import { detectCompression } from "../../specs/image/compression.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
-import { decodeSourceText } from "../dockerfile/source-text.ts";
-import { detectCompression } from "../format/compression.ts";
 import { peekStream } from "../store/content/archive-spool.ts";
 import {
   applyDockerignore,

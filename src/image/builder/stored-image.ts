@@ -5,9 +5,9 @@
 import type { BlobDirectory } from "../../backend/builds.ts";
 import { readBytes } from "../../io/http-client/read.ts";
 import type { Image } from "../../model/image.ts";
-import type { ImageStore } from "../format/image-store.ts";
-import { parseOciManifest } from "../format/manifest.ts";
-import type { BlobSource } from "../format/registry.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import { parseOciManifest } from "../../specs/image/manifest.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
 
 /** Maximum size of a manifest, in bytes. */
 const manifestBytesMax: number = 4 * 1024 * 1024;

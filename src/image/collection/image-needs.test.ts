@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import { testService } from "../../manager/testing/rows.ts";
@@ -17,7 +18,7 @@ test.each([
   ["an ID alone, which no task can fetch", "web:2", id, undefined],
 ])("a manager's promise for the image of %s", (_, current, previous, keptId) => {
   const row = { ...testService("web", specOf(current)), previousSpec: specOf(previous) };
-  const store = createStore();
+  const store = createStore(controlFeatures);
   store.apply(1, { proposalId: "web", at: 0 as InstantMs, groups: [[insertRow("services", row)]] });
   const needs = runToCompletion(findImageNeeds(store, new Set([id]), () => id));
   expect(new Map(needs.map((need) => [need.key, need.keptId]))).toEqual(new Map([[id, keptId]]));

@@ -2,10 +2,10 @@
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import { listCurrentImages, listUsedImages } from "../../manager/control/used-images.ts";
 import type { RaftNode } from "../../manager/raft-node.ts";
+import { isImageId, matchKeys } from "../../specs/image/retention.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
 import type { Store } from "../../store/types.ts";
 import type { ImageNeed } from "../../wire/used-images.ts";
-import { isImageId, matchKeys } from "../format/retention.ts";
 
 /** Promises to keep this node's copy of an image. Returns its ID, or null if there is none. */
 export type KeepImage = (reference: string) => string | null;

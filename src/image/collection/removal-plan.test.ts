@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
-import type { StoredImage } from "../format/collectable-images.ts";
+import type { StoredImage } from "../../specs/image/collectable-images.ts";
 import { planImageRemovals, type RemovalInput, unneededImageRetentionMs } from "./removal-plan.ts";
 
 function image(id: string, fields: Partial<StoredImage> = {}): StoredImage {

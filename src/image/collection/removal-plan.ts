@@ -6,8 +6,8 @@
  * promise therefore always leaves a copy, even if the nodes change roles.
  */
 import type { InstantMs } from "../../lib/clock.ts";
+import type { StoredImage } from "../../specs/image/collectable-images.ts";
 import type { ImageNeed } from "../../wire/used-images.ts";
-import type { StoredImage } from "../format/collectable-images.ts";
 
 /** How long a fetched image stays after the swarm last needed it, unless the disk is low. */
 export const unneededImageRetentionMs: number = 7 * 24 * 3_600_000;

@@ -2,6 +2,7 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
@@ -56,7 +57,7 @@ async function serveRelay() {
   });
   const image = `${registry.host}/app:1`;
   const spec = aTaskSpec({ container: { ...aTaskSpec().container, image } });
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const row = aTask("task", { nodeId: "worker", spec });
   store.apply(1, {
     proposalId: "p",

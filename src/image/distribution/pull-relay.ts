@@ -9,11 +9,16 @@ import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts
 import { failure } from "../../lib/errors.ts";
 import { requireImageOwners, selectLoginsForNode } from "../../manager/control/registry-logins.ts";
 import { readRegistryAuth } from "../../model/registry-auth.ts";
+import {
+  indexDepthMax,
+  manifestKind,
+  parseIndex,
+  parseOciManifest,
+} from "../../specs/image/manifest.ts";
+import { bestPlatformMatch, normalizePlatform } from "../../specs/image/platform.ts";
+import { parseReference, withDefaultTag } from "../../specs/image/reference.ts";
+import type { BlobSource, Descriptor } from "../../specs/image/registry.ts";
 import type { Store, View } from "../../store/types.ts";
-import { indexDepthMax, manifestKind, parseIndex, parseOciManifest } from "../format/manifest.ts";
-import { bestPlatformMatch, normalizePlatform } from "../format/platform.ts";
-import { parseReference, withDefaultTag } from "../format/reference.ts";
-import type { BlobSource, Descriptor } from "../format/registry.ts";
 import type { RegistryClient } from "../registry-client/client.ts";
 import { lookupMs } from "../registry-client/limits.ts";
 import { tryLogins } from "../registry-client/logins.ts";

@@ -11,19 +11,19 @@ import type { Log } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";
 import { readRegistryAuth } from "../../model/registry-auth.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
-import type { LoginsRequest } from "../../wire/registry-logins.ts";
-import type { NamedImage } from "../../wire/session.ts";
-import type { ImageStore } from "../format/image-store.ts";
-import { isFromRegistry } from "../format/origin.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import { isFromRegistry } from "../../specs/image/origin.ts";
 import {
   familiarName,
   familiarReference,
   parseReference,
   type Reference,
   withDefaultTag,
-} from "../format/reference.ts";
-import type { BlobSource } from "../format/registry.ts";
-import type { PullOwner, TaskImages } from "../format/task-images.ts";
+} from "../../specs/image/reference.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
+import type { PullOwner, TaskImages } from "../../specs/image/task-images.ts";
+import type { LoginsRequest } from "../../wire/registry-logins.ts";
+import type { NamedImage } from "../../wire/session.ts";
 import type { RegistryClient } from "../registry-client/client.ts";
 import { UnknownImage } from "../registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../registry-client/limits.ts";

@@ -11,11 +11,16 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { PluginConfig, PluginContent } from "../../model/plugin.ts";
 import { parsePluginConfig, pluginConfigBytesMax } from "../../model/plugin-config.ts";
+import { digestHex } from "../../specs/image/content-store.ts";
+import { manifestKind, parseIndex, parseOciManifest } from "../../specs/image/manifest.ts";
+import { bestPlatformMatch, type Platform, platformName } from "../../specs/image/platform.ts";
+import type {
+  BlobSource,
+  Descriptor,
+  ImageTarget,
+  PullProgress,
+} from "../../specs/image/registry.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
-import { digestHex } from "../format/content-store.ts";
-import { manifestKind, parseIndex, parseOciManifest } from "../format/manifest.ts";
-import { bestPlatformMatch, type Platform, platformName } from "../format/platform.ts";
-import type { BlobSource, Descriptor, ImageTarget, PullProgress } from "../format/registry.ts";
 import { spoolFile } from "../store/content/archive-spool.ts";
 import { computeDigest } from "../store/content/content-store.ts";
 import { retryTransfer } from "../store/content/retry-transfer.ts";

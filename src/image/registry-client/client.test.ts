@@ -13,7 +13,7 @@ import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import { parseReference } from "../format/reference.ts";
+import { parseReference } from "../../specs/image/reference.ts";
 import { RegistryClient } from "./client.ts";
 import { inspectDistribution } from "./distribution.ts";
 import { type RegistrySettings, resolveEndpoints } from "./endpoints.ts";

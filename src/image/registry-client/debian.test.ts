@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import { parseReference } from "../format/reference.ts";
+import { parseReference } from "../../specs/image/reference.ts";
 import { computeDigest } from "../store/content/content-store.ts";
 import { RegistryClient } from "./client.ts";
 import { inspectDistribution } from "./distribution.ts";

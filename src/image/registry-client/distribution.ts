@@ -3,10 +3,10 @@
 import { readText } from "../../io/http-client/read.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Distribution, Platform } from "../../model/registry.ts";
-import { configBytesMax } from "../dockerfile/image-size.ts";
-import { requireObject, stringOr } from "../format/json.ts";
-import { parseIndex, parseOciManifest } from "../format/manifest.ts";
-import type { BlobSource } from "../format/registry.ts";
+import { configBytesMax } from "../../specs/dockerfile/image-size.ts";
+import { requireObject, stringOr } from "../../specs/image/json.ts";
+import { parseIndex, parseOciManifest } from "../../specs/image/manifest.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
 import { isIndexType } from "./media-type.ts";
 
 export async function inspectDistribution(

@@ -10,7 +10,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
-import { parseReference } from "../format/reference.ts";
+import { parseReference } from "../../specs/image/reference.ts";
 import { RegistryClient } from "./client.ts";
 import { Repository } from "./repository.ts";
 import {

@@ -1,7 +1,7 @@
 /** Detects the media type of a manifest. */
 
 import { failure } from "../../lib/errors.ts";
-import { parseJson, requireObject } from "../format/json.ts";
+import { parseJson, requireObject } from "../../specs/image/json.ts";
 
 const dockerManifest = "application/vnd.docker.distribution.manifest.v2+json";
 const dockerList = "application/vnd.docker.distribution.manifest.list.v2+json";

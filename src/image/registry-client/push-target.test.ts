@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
-import { parseReference } from "../format/reference.ts";
+import { parseReference } from "../../specs/image/reference.ts";
 import { RegistryClient } from "./client.ts";
 import { PushTarget } from "./push-target.ts";
 

@@ -6,10 +6,10 @@ import { connectionError, type HttpResponse } from "../../io/http-client/transpo
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
-import { type Digest, isDigest } from "../format/content-store.ts";
-import type { ImageStore } from "../format/image-store.ts";
-import { familiarName, familiarReference, type Reference } from "../format/reference.ts";
-import type { BlobSource } from "../format/registry.ts";
+import { type Digest, isDigest } from "../../specs/image/content-store.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import { familiarName, familiarReference, type Reference } from "../../specs/image/reference.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
 import { parseChallenges } from "./challenge.ts";
 import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";

@@ -6,7 +6,7 @@ import { readText } from "../../io/http-client/read.ts";
 import { failure } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { RegistryCredentials, SearchResult } from "../../model/registry.ts";
-import { familiarName, parseReference } from "../format/reference.ts";
+import { familiarName, parseReference } from "../../specs/image/reference.ts";
 import type { RegistryClient } from "./client.ts";
 import { hubDomain } from "./endpoints.ts";
 import { responseBytesMax } from "./limits.ts";

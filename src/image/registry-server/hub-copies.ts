@@ -6,8 +6,8 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import type { Digest } from "../format/content-store.ts";
-import type { BlobSource } from "../format/registry.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
 import {
   type HostedRepository,
   isRegistryDigest,
@@ -15,7 +15,7 @@ import {
   type StoredBlob,
   type StoredManifest,
   withManifest,
-} from "../format/repository.ts";
+} from "../../specs/image/repository.ts";
 import { computeDigest } from "../store/content/content-store.ts";
 import { hubLookupCacheMs, hubTimeoutMs, lastUsedResolutionMs } from "./limits.ts";
 import { type BlobDependencies, fetchReferencedBlob } from "./referenced-blobs.ts";

@@ -1,10 +1,14 @@
 /** Fetches blobs that a repository's manifests reference but that are not stored locally yet. */
 
 import type { Clock } from "../../lib/clock.ts";
-import type { Digest } from "../format/content-store.ts";
-import type { SharedBlobs } from "../format/image-store.ts";
-import type { BlobSource } from "../format/registry.ts";
-import { type HostedRepository, readManifest, type StoredBlob } from "../format/repository.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
+import type { SharedBlobs } from "../../specs/image/image-store.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
+import {
+  type HostedRepository,
+  readManifest,
+  type StoredBlob,
+} from "../../specs/image/repository.ts";
 import type { Repositories } from "./repositories.ts";
 
 export interface BlobDependencies {

@@ -2,8 +2,8 @@
 
 import type { Clock } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
-import type { Digest } from "../format/content-store.ts";
-import type { SharedBlobs } from "../format/image-store.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
+import type { SharedBlobs } from "../../specs/image/image-store.ts";
 import {
   findReferencingManifest,
   type HostedRepository,
@@ -16,7 +16,7 @@ import {
   withoutBlobs,
   withoutManifest,
   withoutTag,
-} from "../format/repository.ts";
+} from "../../specs/image/repository.ts";
 import { computeDigest } from "../store/content/content-store.ts";
 import { RegistryError } from "./errors.ts";
 import { retentionMs } from "./limits.ts";

@@ -13,8 +13,8 @@ import { listManagedEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { withDefaults } from "../../lib/with-defaults.ts";
-import type { Digest } from "../format/content-store.ts";
-import type { SharedBlobs } from "../format/image-store.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
+import type { SharedBlobs } from "../../specs/image/image-store.ts";
 import {
   emptyRepository,
   type HostedRepository,
@@ -24,7 +24,7 @@ import {
   withBlob,
   withoutBlobs,
   withoutStaleManifests,
-} from "../format/repository.ts";
+} from "../../specs/image/repository.ts";
 import { copyRetentionMs } from "./limits.ts";
 
 type Change = (repository: HostedRepository) => HostedRepository;

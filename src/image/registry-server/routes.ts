@@ -1,9 +1,9 @@
 /** The HTTP routes of the registry (distribution-spec). */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { pipeline } from "node:stream/promises";
-import type { SharedBlobs } from "../format/image-store.ts";
-import { isRepositoryPath, isTag } from "../format/reference.ts";
-import { isRegistryDigest, paginate, type StoredManifest } from "../format/repository.ts";
+import type { SharedBlobs } from "../../specs/image/image-store.ts";
+import { isRepositoryPath, isTag } from "../../specs/image/reference.ts";
+import { isRegistryDigest, paginate, type StoredManifest } from "../../specs/image/repository.ts";
 import { RegistryError } from "./errors.ts";
 import { manifestBytesMax, pageSizeMax } from "./limits.ts";
 import { parseRange } from "./range.ts";

@@ -17,7 +17,7 @@ import type { EndpointTls } from "../../io/http-client/trust.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
-import type { ImageStore } from "../format/image-store.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import { openImageStore } from "../store/store.ts";
 import type { RegistryError } from "./errors.ts";
 import { HubCopies } from "./hub-copies.ts";

@@ -1,7 +1,7 @@
 /** Computes sha512 digests, which registries also accept. The blob store only uses sha256. */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import type { Digest } from "../format/content-store.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
 
 export function sha512Digest(bytes: Uint8Array): Digest {
   return `sha512:${createHash("sha512").update(bytes).digest("hex")}`;

@@ -7,15 +7,16 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
 import { testNode } from "../../manager/testing/rows.ts";
 import { instant } from "../../model/testing/rows.ts";
+import type { SharedBlobs } from "../../specs/image/image-store.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Store } from "../../store/types.ts";
-import type { SharedBlobs } from "../format/image-store.ts";
 import { openImageStore } from "../store/store.ts";
 import { HostedRegistry } from "./registry.ts";
 import { Repositories } from "./repositories.ts";
@@ -55,7 +56,7 @@ const write = (group: ActionGroup) => {
 
 beforeEach(async () => {
   root = await mkdtemp("/tmp/shoal-swarm-copies-");
-  store = createStore();
+  store = createStore(controlFeatures);
   nodes = new Map();
   for (const id of ["a", "b"]) {
     const manager = { raftId: id, address: `${id}:2377` };

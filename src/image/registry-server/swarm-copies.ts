@@ -13,9 +13,8 @@ import {
   untagManifest,
 } from "../../manager/control/hosted-manifests.ts";
 import { type HostedManifest, hostedManifestId } from "../../model/hosted-manifest.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
-import type { Digest } from "../format/content-store.ts";
-import type { BlobSource } from "../format/registry.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
 import {
   type HostedRepository,
   readManifest,
@@ -23,7 +22,8 @@ import {
   type StoredManifest,
   withManifest,
   withoutManifest,
-} from "../format/repository.ts";
+} from "../../specs/image/repository.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
 import { copyRetryMs } from "./limits.ts";
 import { type BlobDependencies, fetchReferencedBlob } from "./referenced-blobs.ts";
 

@@ -8,7 +8,7 @@ import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { makeDirectories } from "../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../io/files/own-files.ts";
-import type { Digest } from "../format/content-store.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
 import { RegistryError } from "./errors.ts";
 import { blobBytesMax, uploadsMax } from "./limits.ts";
 import { sha512FileDigest } from "./sha512.ts";

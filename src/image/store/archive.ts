@@ -4,8 +4,8 @@
  */
 
 import { failure } from "../../lib/errors.ts";
-import { type ConfigFile, parseConfig } from "../format/config.ts";
-import { type Digest, digestHex } from "../format/content-store.ts";
+import { type ConfigFile, parseConfig } from "../../specs/image/config.ts";
+import { type Digest, digestHex } from "../../specs/image/content-store.ts";
 import {
   checkLayout,
   findReferenceAnnotation,
@@ -16,14 +16,14 @@ import {
   parseDockerManifest,
   parseIndex,
   parseOciManifest,
-} from "../format/manifest.ts";
+} from "../../specs/image/manifest.ts";
 import {
   bestPlatformMatch,
   type Platform,
   platformName,
   platformRank,
-} from "../format/platform.ts";
-import type { Descriptor } from "../format/registry.ts";
+} from "../../specs/image/platform.ts";
+import type { Descriptor } from "../../specs/image/registry.ts";
 import { layerBlob, type SpooledArchive, type SpooledFile } from "./content/archive-spool.ts";
 
 /** A layer of an archive. */

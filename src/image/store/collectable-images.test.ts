@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { silentLog } from "../../lib/log.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
 import { FakeClock } from "../../worker/testing/fake-clock.ts";
 import { isRemovable } from "../collection/removal-plan.ts";
-import type { ImageStore } from "../format/image-store.ts";
-import type { BlobSource } from "../format/registry.ts";
 import { computeDigest } from "./content/content-store.ts";
 import { openImageStore } from "./store.ts";
 

@@ -6,10 +6,14 @@ import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { type Image, isBuildCache } from "../../model/image.ts";
+import type {
+  CollectableImages,
+  ImageRound,
+  StoredImage,
+} from "../../specs/image/collectable-images.ts";
+import { type Digest, digestHex } from "../../specs/image/content-store.ts";
+import type { ImageEvent } from "../../specs/image/image-store.ts";
 import { RemovalClaims } from "../collection/removal-claims.ts";
-import type { CollectableImages, ImageRound, StoredImage } from "../format/collectable-images.ts";
-import { type Digest, digestHex } from "../format/content-store.ts";
-import type { ImageEvent } from "../format/image-store.ts";
 import type { CatalogOptions, ImageCatalog } from "./catalog.ts";
 import { displayBytes } from "./records.ts";
 

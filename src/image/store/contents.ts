@@ -1,10 +1,10 @@
 /** Collects the parts of an image that are sent to a registry or another node. */
 
 import { failure } from "../../lib/errors.ts";
-import type { ContentStore } from "../format/content-store.ts";
-import type { ImageContents } from "../format/image-store.ts";
-import { parseStoredJson, requireObject, stringOr } from "../format/json.ts";
-import { parseOciManifest } from "../format/manifest.ts";
+import type { ContentStore } from "../../specs/image/content-store.ts";
+import type { ImageContents } from "../../specs/image/image-store.ts";
+import { parseStoredJson, requireObject, stringOr } from "../../specs/image/json.ts";
+import { parseOciManifest } from "../../specs/image/manifest.ts";
 import type { ImageRecord } from "./records.ts";
 
 const configType = "application/vnd.docker.container.image.v1+json";

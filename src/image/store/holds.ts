@@ -1,5 +1,5 @@
 /** Protects the blobs and layers that operations in progress need from cleanup. */
-import type { Digest } from "../format/content-store.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
 
 export interface Hold {
   add(digest: Digest): void;

@@ -8,10 +8,10 @@ import { removeRecursively } from "../../io/files/remove-tree.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { isBuildCache } from "../../model/image.ts";
-import { type ConfigFile, layersMax, writeNewConfig } from "../format/config.ts";
-import type { Digest } from "../format/content-store.ts";
-import type { ImageWorkspace, LayerSize } from "../format/image-store.ts";
-import type { Descriptor } from "../format/registry.ts";
+import { type ConfigFile, layersMax, writeNewConfig } from "../../specs/image/config.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
+import type { ImageWorkspace, LayerSize } from "../../specs/image/image-store.ts";
+import type { Descriptor } from "../../specs/image/registry.ts";
 import type { ImageCatalog } from "./catalog.ts";
 import type { Hold } from "./holds.ts";
 

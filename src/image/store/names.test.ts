@@ -7,8 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { writeChecked } from "../../io/files/checked-json.ts";
-import { isFromRegistry } from "../format/origin.ts";
-import { parseReference } from "../format/reference.ts";
+import { isFromRegistry } from "../../specs/image/origin.ts";
+import { parseReference } from "../../specs/image/reference.ts";
 import { ImageNames } from "./names.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "shoal-names-"));

@@ -7,14 +7,14 @@ import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
 import { isDiskFull } from "../../io/files/disk-full.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Image } from "../../model/image.ts";
-import type { Digest } from "../format/content-store.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
 import {
   familiarName,
   familiarReference,
   parseReference,
   type Reference,
   withDefaultTag,
-} from "../format/reference.ts";
+} from "../../specs/image/reference.ts";
 import { ImageOrigins } from "./origins.ts";
 
 export class ImageNames {

@@ -1,7 +1,7 @@
 /** Remembers which images Shoal may remove. The origins are stored with the images' names. */
 import type { InstantMs } from "../../lib/clock.ts";
-import type { ImageOrigin } from "../format/collectable-images.ts";
-import type { Digest } from "../format/content-store.ts";
+import type { ImageOrigin } from "../../specs/image/collectable-images.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
 
 export interface OriginRecord {
   readonly origin: ImageOrigin;

@@ -11,9 +11,9 @@ import { makeDirectories } from "../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { withDefaults } from "../../lib/with-defaults.ts";
-import { type Digest, digestHex, isDigest } from "../format/content-store.ts";
-import type { LayerSize } from "../format/image-store.ts";
-import type { Descriptor } from "../format/registry.ts";
+import { type Digest, digestHex, isDigest } from "../../specs/image/content-store.ts";
+import type { LayerSize } from "../../specs/image/image-store.ts";
+import type { Descriptor } from "../../specs/image/registry.ts";
 
 export interface LayerRecord extends LayerSize {
   readonly diffId: Digest;

@@ -5,10 +5,10 @@
 import { pipeline } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { tarEnd, tarFile } from "../../io/tar/tar-entry.ts";
-import { compressionHeadBytes, detectCompression } from "../format/compression.ts";
-import { type ContentStore, type Digest, digestHex } from "../format/content-store.ts";
-import { canonicalName, familiarName, parseReference } from "../format/reference.ts";
-import type { Descriptor } from "../format/registry.ts";
+import { compressionHeadBytes, detectCompression } from "../../specs/image/compression.ts";
+import { type ContentStore, type Digest, digestHex } from "../../specs/image/content-store.ts";
+import { canonicalName, familiarName, parseReference } from "../../specs/image/reference.ts";
+import type { Descriptor } from "../../specs/image/registry.ts";
 import { computeDigest } from "./content/content-store.ts";
 import type { ImageRecord, LayerRecord } from "./records.ts";
 

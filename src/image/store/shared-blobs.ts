@@ -1,5 +1,5 @@
 /** Exposes the image store's blobs to the registry server, which stores its own blobs there too. */
-import type { SharedBlobs } from "../format/image-store.ts";
+import type { SharedBlobs } from "../../specs/image/image-store.ts";
 import type { ImageCatalog } from "./catalog.ts";
 
 export function sharedBlobs(catalog: ImageCatalog): SharedBlobs {

@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
-import type { ImageStore } from "../format/image-store.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
 import { openImageStore } from "./store.ts";
 
 let root: string;

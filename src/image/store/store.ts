@@ -11,11 +11,11 @@ import { systemRandom } from "../../io/host/system-random.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
-import { applyChanges } from "../format/changes.ts";
-import type { CollectableImages } from "../format/collectable-images.ts";
-import { emptyImageConfig, platformProblem, requirePlatforms } from "../format/config.ts";
-import type { Digest } from "../format/content-store.ts";
-import { computeHistory } from "../format/history.ts";
+import { applyChanges } from "../../specs/image/changes.ts";
+import type { CollectableImages } from "../../specs/image/collectable-images.ts";
+import { emptyImageConfig, platformProblem, requirePlatforms } from "../../specs/image/config.ts";
+import type { Digest } from "../../specs/image/content-store.ts";
+import { computeHistory } from "../../specs/image/history.ts";
 import type {
   CommitOptions,
   ImageContents,
@@ -29,13 +29,13 @@ import type {
   RemovalOptions,
   RemovedImage,
   SharedBlobs,
-} from "../format/image-store.ts";
+} from "../../specs/image/image-store.ts";
 import {
   normalizePlatform,
   type Platform,
   parsePlatform,
   parsePlatforms,
-} from "../format/platform.ts";
+} from "../../specs/image/platform.ts";
 import {
   canonicalName,
   familiarName,
@@ -43,9 +43,9 @@ import {
   parseReference,
   type Reference,
   withDefaultTag,
-} from "../format/reference.ts";
-import type { BlobSource, ImageTarget, PullProgress } from "../format/registry.ts";
-import { planRemoval, prunedReferences } from "../format/removal.ts";
+} from "../../specs/image/reference.ts";
+import type { BlobSource, ImageTarget, PullProgress } from "../../specs/image/registry.ts";
+import { planRemoval, prunedReferences } from "../../specs/image/removal.ts";
 import {
   type ArchivedCandidate,
   type ArchivedLayer,

@@ -4,6 +4,7 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Network } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
@@ -55,7 +56,7 @@ function addresses(store: Store, id: string): string[] {
 }
 
 test("a task without networks becomes pending, in its own action group", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [put(aTask("a"), null), put(aTask("b"), null)]);
   const groups = decide(store);
   expect(groups.map((group) => group.length)).toEqual([1, 1]);
@@ -68,7 +69,7 @@ test("a task without networks becomes pending, in its own action group", () => {
 });
 
 test("a task gets an IP address, a MAC address and its aliases on each of its networks", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [putNetwork(small("x", 1)), putNetwork(small("y", 2))]);
   commit(store, [put(aTask("t", { spec: on("x", "y", "x") }), null)]);
   commit(store, ...decide(store));
@@ -92,7 +93,7 @@ test("a task gets an IP address, a MAC address and its aliases on each of its ne
 });
 
 test("tasks that share networks directly or transitively are written in one action group", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(
     store,
     ["w", "x", "y", "z"].map((id, i) => putNetwork(small(id, i))),
@@ -121,7 +122,7 @@ test("tasks that share networks directly or transitively are written in one acti
 
 describe("a full network", () => {
   function full(): Store {
-    const store = createStore();
+    const store = createStore(controlFeatures);
     commit(store, [putNetwork(small("x", 1)), putNetwork(small("y", 2))]);
     for (let i = 0; i < 6; i++) commit(store, [put(aTask(`t${i}`, { spec: on("x") }), null)]);
     commit(store, ...decide(store));
@@ -174,7 +175,7 @@ describe("a full network", () => {
 });
 
 test("a task that is already stopping gets no address, and a task on a removed network reports the reason", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [
     put(aTask("a", { desired: "remove" }), null),
     put(aTask("b", { spec: on("gone") }), null),
@@ -188,7 +189,7 @@ test.each<[string, number, number, number[]]>([
   ["400 small tasks", 1000, 0, [400, 400, 200]],
   ["half a megabyte of large ones", 12, 100_000, [6, 6, 0]],
 ])("one pass handles %s, and the next pass starts immediately", (_name, count, filler, sizes) => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [putNetwork(aNetwork("n", { subnet: "10.16.0.0/16", gateway: "10.16.0.1" }))]);
   const container = { ...aTaskSpec().container, env: [`A=${"x".repeat(filler)}`] };
   const spec = { ...on("n"), container };
@@ -223,7 +224,7 @@ test("no address is allocated twice, despite random changes and delayed entries"
   );
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
-      const store = createStore();
+      const store = createStore(controlFeatures);
       commit(
         store,
         ["x", "y", "z"].map((id, i) => putNetwork(small(id, i))),

@@ -3,7 +3,6 @@
  * to the pending state.
  */
 
-import { findHttpNetwork, hasRoutedServices } from "../../features/http/control/lookup.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { needsEndpointAllocation, publishesIngress } from "../../model/endpoint.ts";
 import { isRouted } from "../../model/http-routes.ts";
@@ -14,6 +13,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller, Decision } from "../common/controller.ts";
 import { ingressNetwork } from "../common/ingress.ts";
+import { findHttpNetwork, hasRoutedServices } from "../common/proxy-network.ts";
 import { allocateEndpoint, noHttpNetworkMessage } from "./endpoints.ts";
 import { type AttachResult, NetworkAddresses } from "./network-addresses.ts";
 import { PublishedPorts } from "./published-ports.ts";

@@ -3,6 +3,7 @@
  * wait for them.
  */
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
@@ -47,7 +48,7 @@ function on(...targets: string[]): Partial<ServiceSpec> {
   return { task: aTaskSpec({ networks: targets.map((target) => ({ target, aliases: [] })) }) };
 }
 function setUp(): Store {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [
     insertRow("networks", small("ingress", 0, true)),
     insertRow("networks", small("x", 1)),

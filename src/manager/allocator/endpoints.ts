@@ -2,7 +2,7 @@
  * Allocates a service's endpoint, which consists of its published ports and a virtual IP on each
  * network.
  */
-import { findHttpNetwork } from "../../features/http/control/lookup.ts";
+
 import { formatIpv4 } from "../../lib/ipv4.ts";
 import {
   needsHttpAddress,
@@ -13,6 +13,7 @@ import {
 import type { Endpoint, Service, VirtualAddress } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 import { ingressNetwork } from "../common/ingress.ts";
+import { findHttpNetwork } from "../common/proxy-network.ts";
 import type { NetworkAddresses } from "./network-addresses.ts";
 import type { PublishedPorts } from "./published-ports.ts";
 

@@ -2,6 +2,7 @@
  * Tests the VNI, subnet and gateway that are allocated for different clusters and network specs.
  */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
@@ -17,7 +18,7 @@ function viewOf(
   nodes: readonly Node[],
   pools: readonly string[],
 ): View {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const group: Action[] = [
     { table: "clusters", kind: "put", row: aCluster({ addressPools: pools }), expect: null },
     ...networks.map((row): Action => ({ table: "networks", kind: "put", row, expect: null })),

@@ -1,5 +1,6 @@
 // Checks that a port change replaces tasks only if the tasks themselves must change.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNetwork, aStatus, aTask } from "../../model/testing/rows.ts";
@@ -28,7 +29,7 @@ test.each<[string, PublishedPort[], Partial<ServiceSpec>, boolean]>([
   ["another port in host mode", [host], { ports: [{ ...host, published: 9091 }] }, true],
   ["a port in host mode that stays", [host], { labels: { a: "b" } }, false],
 ])("a task of a service that is given %s: ports %j, then %j", (_what, ports, change, dirty) => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const network = aNetwork("ingress");
   const before = testServiceSpec({ ports });

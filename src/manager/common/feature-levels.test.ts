@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { currentLevel, describedLevel, featureLevels } from "../../model/feature-level.ts";
 import type { NodeDescription } from "../../model/node.ts";
 import { aDescription, aNode, aService, aServiceSpec, instant } from "../../model/testing/rows.ts";
@@ -27,7 +28,7 @@ test.each([
     "manager old runs an earlier release that does not support secrets; upgrade it first",
   ],
 ])("writing a secret with %s: %o, %s", (_, node, refusal) => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const row = insertRow("nodes", aNode("n", node));
   store.apply(1, { proposalId: "p", at: instant(0), groups: [[row]] });
   const write = () => requireTables(store.view(), [[secret]]);
@@ -41,7 +42,7 @@ const second = aDescription({ hostname: "second", encryptionProblem: null });
 const current = aDescription({ hostname: "current", featureLevel: currentLevel });
 
 function swarmOf(managed: NodeDescription, ...rows: readonly Action[]): View {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const node = insertRow("nodes", aNode("m", { manager, description: managed }));
   store.apply(1, { proposalId: "p", at: instant(0), groups: [[node, ...rows]] });
   return store.view();

@@ -65,3 +65,7 @@ export function findCluster(view: View): Cluster | null {
   const [cluster] = view.table("clusters").by("name", "default");
   return cluster ?? null;
 }
+
+export function nodeName(view: View, nodeId: string): string {
+  return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
+}

@@ -1,8 +1,11 @@
 /** Finds the managed volumes of a task, and whether they hold it on its node or make it stop. */
 
 import { isClosed, type ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
-import type { Task, VolumeBinding } from "../../model/task.ts";
+import type { TemplateTask } from "../../model/expand.ts";
+import type { Service } from "../../model/service.ts";
+import type { Mount, Task, VolumeBinding } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { localVolumes } from "../../model/task-volumes.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 
@@ -56,4 +59,35 @@ export function isHeldByVolume(task: Task, view: View): boolean {
 
 export function isOnNode({ status: { state } }: Task): boolean {
   return !isBefore(state, "assigned") && !isTerminal(state);
+}
+
+/** Returns the node to which the managed volumes of a slot tie its next task, or null. */
+export function findVolumeNodeId(service: Service, slot: number, view: View): string | null {
+  if (slot === 0 || view.table("volumes").size === 0) return null;
+  const mounted = mountedVolumes(service.spec.task.container, templateTask(service, slot));
+  return mounted.flatMap(({ name }) => findVolume(view, name)?.nodeId ?? [])[0] ?? null;
+}
+
+/** Returns the sources of a slot's local volumes whose location no row records. */
+export function unmanagedVolumes(service: Service, slot: number, view: View): readonly string[] {
+  const { container } = service.spec.task;
+  if (view.table("volumes").size === 0) return localVolumes(container);
+  const isManaged = (mount: Mount) =>
+    mountedVolumes({ mounts: [mount] }, templateTask(service, slot)).some(
+      ({ name }) => findVolume(view, name) !== undefined,
+    );
+  return localVolumes({ mounts: container.mounts.filter((mount) => !isManaged(mount)) });
+}
+
+/** Returns the values for the templates of a slot that may have no task yet. */
+export function templateTask({ id, spec, job }: Service, slot: number): TemplateTask {
+  return {
+    id: "",
+    serviceId: id,
+    serviceName: spec.name,
+    serviceLabels: spec.labels,
+    slot,
+    nodeId: null,
+    ...(job !== undefined && { jobIteration: job.iteration }),
+  };
 }

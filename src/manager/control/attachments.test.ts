@@ -3,6 +3,7 @@
  * tests commit each change to a real store.
  */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
@@ -23,7 +24,7 @@ function asked(id: string, over: Partial<AttachRequest> = {}): AttachRequest {
 }
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom();
   const nodes = ["n1", "n2"].map((id) => insertRow("nodes", testNode(id)));

@@ -2,7 +2,7 @@
  * Attaches standalone containers to cluster networks. Each attachment is a task that has no service
  * and runs nothing.
  */
-import { isProxyTask } from "../../features/http/control/lookup.ts";
+
 import type { InstantMs } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -16,6 +16,7 @@ import type { AttachReply, AttachRequest } from "../../wire/session.ts";
 import { NetworkAddresses } from "../allocator/network-addresses.ts";
 import { attachmentTask } from "../common/attachment-task.ts";
 import { lookUp } from "../common/lookup.ts";
+import { isProxyTask } from "../common/proxy-network.ts";
 import { rpcError } from "./commit.ts";
 
 /**

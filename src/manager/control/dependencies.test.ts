@@ -1,5 +1,6 @@
 /** Checks that creating or updating a service is rejected if it would cause a dependency cycle. */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
@@ -11,7 +12,7 @@ import { testCluster, testServiceSpec } from "../testing/rows.ts";
 import { createService, updateService } from "./services.ts";
 
 test("a dependency cycle is rejected", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom();
   proposer.commit([insertRow("clusters", testCluster())]);

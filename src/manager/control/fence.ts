@@ -1,6 +1,5 @@
 /** Fences a node: an operator declares that it is off, so its exclusive tasks may be replaced. */
 
-import { needsFencing } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Task } from "../../model/task.ts";
@@ -8,6 +7,7 @@ import { checkRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { markStopped, mayBeRunning } from "../common/exclusive.ts";
 import { lookUp } from "../common/lookup.ts";
+import { needsFencing } from "../common/writers.ts";
 
 /**
  * Returns the node's exclusive tasks and the actions that mark them as stopped. Throws if the node

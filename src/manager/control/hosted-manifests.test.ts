@@ -3,6 +3,7 @@
  * each image.
  */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
@@ -19,7 +20,7 @@ const digestOf = (digit: string) => `sha256:${digit.repeat(64)}`;
 const [one, two] = [digestOf("1"), digestOf("2")];
 
 function setUp(...nodes: readonly string[]) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const write = (groups: readonly ActionGroup[]) =>
     store.apply(store.view().index + 1, { proposalId: "p", at: instant(1), groups }).results;
   const manager = { raftId: "1", address: "10.0.0.1:2377" };

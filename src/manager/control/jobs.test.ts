@@ -1,5 +1,6 @@
 // Checks which service updates start a new run of a job.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
@@ -21,7 +22,7 @@ const specOf = (forceUpdate: number, labels: ServiceSpec["labels"]): ServiceSpec
 
 /** Creates, updates, force-updates and rolls back a job, at one-second intervals. */
 function runJobLifecycle(labels: ServiceSpec["labels"]): readonly Service[] {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const seen: Service[] = [];
   const job = (): Service => {
@@ -66,7 +67,7 @@ test("a scheduled job waits for its scheduled time unless it is forced", () => {
 });
 
 test("a schedule that never comes is refused, unless the job already has it", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const never = specOf(0, { "shoal.schedule": "0 0 30 2 *" });
   const create = (spec: ServiceSpec) =>

@@ -3,6 +3,7 @@
  * are rejected.
  */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { JoinTokenSpec } from "../../model/join-token.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
@@ -25,7 +26,7 @@ const spec: JoinTokenSpec = {
 };
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom();
   const cluster = testCluster();

@@ -1,6 +1,7 @@
 // Tests network creation and removal on a real store, including Docker's error messages and
 // networks that stopping tasks still use.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
 import { aNetwork, aNode, aStatus, aTask, aTaskSpec } from "../../model/testing/rows.ts";
@@ -22,7 +23,7 @@ const spec = (over: Partial<NetworkSpec> = {}): NetworkSpec => ({
 });
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const clock = createTestClock();
   const proposer = createTestProposer(store, clock);
   const random = createTestRandom();

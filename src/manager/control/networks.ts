@@ -1,7 +1,3 @@
-/** Creates networks with their VNI and subnet, and removes unused networks. */
-
-import { checkHttpNetwork, checkNetworkRemoval } from "../../features/http/control/checks.ts";
-import { checkNetworkPolicy } from "../../features/policy/control/checks.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
@@ -23,6 +19,7 @@ import { planNetwork } from "../allocator/plan-network.ts";
 import { managerBelowLevel } from "../common/feature-levels.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { lookUp } from "../common/lookup.ts";
+import { hooksOf } from "../hooks.ts";
 import { rpcError } from "./commit.ts";
 
 const predefinedNames = new Set(["bridge", "host", "none"]);
@@ -47,8 +44,7 @@ export function createNetwork(
   if (ingress !== null) {
     throw rpcError("conflict", `ingress network (${ingress.id}) is already present`);
   }
-  checkNetworkPolicy(view, spec);
-  checkHttpNetwork(view, spec);
+  for (const hooks of hooksOf(view, "admission")) hooks.checkNetwork?.(view, spec);
   if (isEncrypted({ spec })) requireEncryptionSupport(view, spec);
   const allocation = planNetwork(view, spec);
   if (allocation instanceof ShoalError) throw allocation;
@@ -67,7 +63,7 @@ export function removeNetwork(
   reference: string,
 ): { readonly network: Network; readonly group: ActionGroup } {
   const network = lookUp(view, "networks", reference);
-  checkNetworkRemoval(view, network);
+  for (const hooks of hooksOf(view, "admission")) hooks.checkNetworkRemoval?.(view, network);
   for (const service of view.table("services").by("network", network.id)) {
     throw rpcError(
       "failed-precondition",

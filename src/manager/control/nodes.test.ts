@@ -1,5 +1,6 @@
 /** Checks that every manager rejects a demotion that would cause a loss of quorum. */
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { Node } from "../../model/node.ts";
 import { aNode, instant } from "../../model/testing/rows.ts";
 import type { RaftStatus } from "../../raft/types.ts";
@@ -56,7 +57,7 @@ test.each([
 ] as const)(
   "a %s demotes one of three managers while the third is %s: %s",
   (role, third, isAllowed) => {
-    const store = createStore();
+    const store = createStore(controlFeatures);
     const nodes = [manager("m1", "ready"), manager("m2", "ready"), manager("m3", third)];
     const groups = nodes.map((node) => [insertRow("nodes", node)]);
     store.apply(1, { proposalId: "p", at: instant(0), groups });
@@ -77,7 +78,7 @@ test.each([
 );
 
 test("if two managers are demoted concurrently, one remains a manager", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const nodes = [manager("m1", "ready"), manager("m2", "ready")];
   const inserts = nodes.map((node) => [insertRow("nodes", node)]);
   store.apply(1, { proposalId: "p", at: instant(0), groups: inserts });

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { aServiceSpec, aTaskSpec } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
@@ -6,7 +7,7 @@ import { testService } from "../testing/rows.ts";
 import { pinnedImage } from "./pinned-images.ts";
 
 test("a tag resolves to the digest of the most recently updated service", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const put = (index: number, id: string, image: string) => {
     const task = aTaskSpec({ container: { ...aTaskSpec().container, image } });
     const row = testService(id, aServiceSpec(id, { task }));

@@ -1,6 +1,7 @@
 // Checks that a service keeps its registry credentials until new ones are provided, and that
 // changing them replaces no task.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { aTask, instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
@@ -19,7 +20,7 @@ const withAuth = (registryAuth: string | null, image = "a") => {
 };
 
 test("credentials are kept or taken from the previous spec, and new ones replace no task", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   proposer.commit([insertRow("clusters", testCluster())]);
   proposer.commit(

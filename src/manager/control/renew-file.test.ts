@@ -1,6 +1,7 @@
 // Checks that the new content of a config reaches the services that use it, and that a rollback
 // restores the old content.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { SecretSpec } from "../../model/secret.ts";
 import type { ServiceSpec } from "../../model/service.ts";
@@ -22,7 +23,7 @@ const aSpec = (text: string, labels: SecretSpec["labels"] = { "shoal.renew": "au
 
 /** Creates a service that uses the config `site`, whose content is "one". */
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const random = createTestRandom();
   const write = (group: ActionGroup, at: InstantMs = instant(0)) => {
     const body = { proposalId: "p", at, groups: [group] };

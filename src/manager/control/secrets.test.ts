@@ -1,6 +1,7 @@
 // Checks that secrets and configs follow Docker's rules and messages, and cannot be removed while a
 // service uses them.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { SecretSpec } from "../../model/secret.ts";
 import type { FileReference } from "../../model/task.ts";
 import { instant } from "../../model/testing/rows.ts";
@@ -28,7 +29,7 @@ const aReference = (id: string, over: Partial<FileReference> = {}): FileReferenc
 });
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const clock = createTestClock();
   const random = createTestRandom();
   const write = (group: ActionGroup) =>

@@ -1,7 +1,3 @@
-/** Creates, updates and removes secrets and configs. */
-
-import { listSecretReceivers } from "../../features/alerts/control/receivers.ts";
-import { checkSecretRenewal, listSecretUsers } from "../../features/http/control/checks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -15,6 +11,8 @@ import {
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { lookUp } from "../common/lookup.ts";
+import type { AdmissionHooks } from "../hooks.ts";
+import { hooksOf } from "../hooks.ts";
 import { rpcError } from "./commit.ts";
 import { type FileTable, renewFile } from "./renew-file.ts";
 
@@ -58,7 +56,7 @@ export function updateFile(
   const hasNewContent = spec.data !== "" && spec.data !== data;
   if (spec.name === name && hasNewContent && readLabel(shoalLabels.renew, spec.labels) === "auto") {
     validateFileSpec(nouns[table], spec);
-    if (table === "secrets") checkSecretRenewal(view, row, spec);
+    for (const hooks of listHooks(view, table)) hooks.checkSecretRenewal?.(view, row, spec);
     return { group: renewFile(view, table, row, spec, random, now) };
   }
   if (
@@ -87,7 +85,7 @@ export function removeFile(
   const noun = nouns[table];
   const users = new Set([
     ...view.table("services").by(noun, row.id),
-    ...(table === "secrets" ? listSecretUsers(view, row) : []),
+    ...listHooks(view, table).flatMap((hooks) => [...(hooks.listSecretUsers?.(view, row) ?? [])]),
   ]);
   const serviceNames = [...users].map(({ spec }) => spec.name);
   if (serviceNames.length > 0) {
@@ -96,13 +94,7 @@ export function removeFile(
       `${noun} '${row.spec.name}' is in use by the following ${serviceNames.length === 1 ? "service" : "services"}: ${serviceNames.join(", ")}`,
     );
   }
-  const [receiver] = table === "secrets" ? listSecretReceivers(view, row.spec.name) : [];
-  if (receiver !== undefined) {
-    throw rpcError(
-      "invalid",
-      `secret '${row.spec.name}' is in use by the alert receiver ${receiver}; first run "shoal alert rm ${receiver}"`,
-    );
-  }
+  for (const hooks of listHooks(view, table)) hooks.checkSecretRemoval?.(view, row);
   return { row, group: [removeRow(table, row)] };
 }
 
@@ -135,4 +127,9 @@ export function checkFiles(view: View, spec: ServiceSpec): ActionGroup {
     }
   }
   return checks;
+}
+
+/** No feature uses configs. */
+function listHooks(view: View, table: "secrets" | "configs"): readonly AdmissionHooks[] {
+  return table === "secrets" ? hooksOf(view, "admission") : [];
 }

@@ -1,6 +1,7 @@
 // Checks that a service cannot start using a network that is being removed. Both changes are
 // planned from the same view.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
@@ -13,7 +14,7 @@ import { createNetwork, removeNetwork } from "./networks.ts";
 import { createService, rollBackService, updateService } from "./services.ts";
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const clock = createTestClock();
   const proposer = createTestProposer(store, clock);
   const random = createTestRandom();

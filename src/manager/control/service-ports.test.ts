@@ -1,6 +1,7 @@
 // Checks that invalid ports are rejected with Docker's messages when a service is created or
 // updated.
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNetwork, aTaskSpec, instant } from "../../model/testing/rows.ts";
@@ -18,7 +19,7 @@ function port(published: number, over: Partial<PublishedPort> = {}): PublishedPo
 const onHost = aTaskSpec({ networks: [{ target: "host", aliases: [] }] });
 
 function setUp(withIngress = true) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom();
   const ingress = aNetwork("ingress");

@@ -3,10 +3,7 @@
  * actions to commit.
  */
 
-import { checkServiceRoutes } from "../../features/http/control/checks.ts";
-import { checkServicePolicy } from "../../features/policy/control/checks.ts";
 import { keepDecidedCount } from "../../features/scaling/model/count.ts";
-import { checkVolumeDeclarations } from "../../features/volumes/control/volumes.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -30,6 +27,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { lookUp } from "../common/lookup.ts";
+import { hooksOf } from "../hooks.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
 import { rpcError } from "./commit.ts";
@@ -67,9 +65,7 @@ export function createService(
   checkDependencies(view, spec);
   requireRoomForTasks(view, spec, null);
   checkServiceLabels(view, spec, null);
-  checkVolumeDeclarations(view, spec, null);
-  checkServicePolicy(view, spec, null);
-  checkServiceRoutes(view, spec, null);
+  for (const hooks of hooksOf(view, "admission")) hooks.checkService?.(view, spec, null);
   checkCanarySupport(view, spec);
   checkJobLabels(view, spec, null);
   const fileChecks = checkFiles(view, spec);
@@ -117,9 +113,7 @@ export function updateService(
   }
   checkDependencies(view, spec);
   checkServiceLabels(view, spec, service.spec);
-  checkVolumeDeclarations(view, spec, service);
-  checkServicePolicy(view, spec, service);
-  checkServiceRoutes(view, spec, service);
+  for (const hooks of hooksOf(view, "admission")) hooks.checkService?.(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkCanarySupport(view, spec);
   checkJobLabels(view, spec, service.spec);
@@ -232,8 +226,7 @@ export function rollBackService(
   }
   const spec = keepDecidedCount(withCurrentFileNames(view, service.previousSpec), service);
   checkServiceLabels(view, spec, service.spec);
-  checkServicePolicy(view, spec, service);
-  checkServiceRoutes(view, spec, service);
+  for (const hooks of hooksOf(view, "admission")) hooks.checkRollback?.(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   const { checks } = resolveNetworks(view, spec, service.spec);
   const changes = {

@@ -2,7 +2,6 @@
  * Creates and updates the cluster row, rotates its tokens, and creates the rows of joining nodes.
  */
 
-import { checkMeshSwitch } from "../../features/mesh/control/checks.ts";
 import { isMeshRequested } from "../../features/mesh/model/settings.ts";
 import { present } from "../../lib/assert.ts";
 import type { Random } from "../../lib/random.ts";
@@ -18,6 +17,7 @@ import { createToken } from "../ca/join-token.ts";
 import { type RootChange, requireRotationSupport } from "../ca/root-rotation.ts";
 import { createUnlockKey } from "../ca/unlock-key.ts";
 import { requireCluster } from "../common/lookup.ts";
+import { hooksOf } from "../hooks.ts";
 import { rpcError } from "./commit.ts";
 
 export interface NewCluster {
@@ -150,7 +150,7 @@ export function updateCluster(
   validateClusterSpec(spec);
   if (spec.name !== cluster.spec.name)
     throw rpcError("invalid", "renaming clusters is not supported");
-  checkMeshSwitch(view, spec);
+  for (const hooks of hooksOf(view, "admission")) hooks.checkSwarm?.(view, spec);
   const { worker, manager } = cluster.joinTokens;
   const { digest } = cluster.rootCa;
   const joinTokens = {

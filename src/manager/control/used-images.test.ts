@@ -1,5 +1,6 @@
 // Checks that the managers treat a mounted image like a service's own.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { listImagePulls, validateImageMounts } from "../../model/image-mounts.ts";
@@ -20,7 +21,7 @@ function mounting(...sources: string[]) {
 }
 
 function viewOf(group: ActionGroup) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   store.apply(1, { proposalId: "p", at: rows.instant(0), groups: [group] });
   return store.view();
 }

@@ -1,6 +1,7 @@
 // Checks that a user's update conflicts only with other spec changes, and not with status updates
 // from the cluster.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { instant } from "../../model/testing/rows.ts";
 import type { RaftStatus } from "../../raft/types.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -13,7 +14,7 @@ import { updateNode } from "./nodes.ts";
 import { createService, updateService } from "./services.ts";
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const clock = createTestClock();
   const write = (group: ActionGroup) => {
     const index = store.view().index + 1;

@@ -2,9 +2,7 @@
 
 import { getStack } from "../../features/access/model/user.ts";
 import { getZone, prefersNearest } from "../../features/distance/model/zones.ts";
-import { findHttpNetwork, isProxyTask } from "../../features/http/control/lookup.ts";
 import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
-import { toScalingFields } from "../../features/sleep/control/endpoint.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
@@ -21,6 +19,8 @@ import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { getTaskLabels } from "../common/lookup.ts";
+import { findHttpNetwork, isProxyTask } from "../common/proxy-network.ts";
+import { toScalingFields } from "./assignments-scaling.ts";
 
 /** The length of the container ID prefix that resolves as a DNS name. */
 const shortIdDigits = 12;

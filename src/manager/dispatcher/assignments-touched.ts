@@ -4,7 +4,6 @@
 
 import { getZone, prefersNearest } from "../../features/distance/model/zones.ts";
 import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
-import { toScalingFields } from "../../features/sleep/control/endpoint.ts";
 import { canaryShare } from "../../model/canary.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
@@ -16,6 +15,7 @@ import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { isJsonEqual, isSameNetwork } from "./assignments.ts";
 import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
+import { toScalingFields } from "./assignments-scaling.ts";
 
 /**
  * The endpoints of one row that may have changed. They affect every node on one of their networks.

@@ -2,6 +2,7 @@
 // random changes to a real store.
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { Network } from "../../model/network.ts";
 import type { Service } from "../../model/service.ts";
 import type { Attachment, Task } from "../../model/task.ts";
@@ -71,7 +72,7 @@ const inState = (state: TaskState): Task["status"] => ({
 });
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   proposer.commit([
     insertRow("nodes", testNode("n1")),

@@ -3,12 +3,6 @@
  * assignments and stores status reports.
  */
 
-import type { RecentTraffic } from "../../features/http/model/traffic.ts";
-import { findRebootOrder } from "../../features/maintenance/control/orders.ts";
-import { createEnforcingNodeFinder } from "../../features/policy/control/tasks.ts";
-import type { Calculation } from "../../features/scaling/model/status.ts";
-import type { Sleeper } from "../../features/sleep/control/sleeper.ts";
-import type { Wakefulness } from "../../features/sleep/model/status.ts";
 import { assert } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
@@ -19,9 +13,10 @@ import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
-import type { MeshReport } from "../../wire/mesh.ts";
+import type { FirstAssignments } from "../../wire/session.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
 import { findCluster } from "../common/lookup.ts";
+import { hooksOf } from "../hooks.ts";
 import { AbsentNodes } from "./absent-nodes.ts";
 import { Arrivals, type Hello } from "./arrivals.ts";
 import {
@@ -34,19 +29,14 @@ import {
 import { touchedBy } from "./assignments-touched.ts";
 import { ClockOffsets } from "./clock-offsets.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
-import { HttpSessions } from "./http-sessions.ts";
-import { HttpTraffic } from "./http-traffic.ts";
 import { Leases } from "./leases.ts";
 import { isArriving, isStopRequest, LeavingTasks, listArrivals } from "./leaving-tasks.ts";
 import { arrivingMsMax, assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
-import { LogSessions } from "./log-sessions.ts";
-import { MeshSessions } from "./mesh-sessions.ts";
 import { NetworkSessions } from "./network-sessions.ts";
 import { describeManager, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
-import { ScaleSessions } from "./scale-sessions.ts";
 import {
   type AgentChannel,
   buildMembershipMessage,
@@ -57,10 +47,9 @@ import {
   type SessionPeer,
   syncHeartbeatScale,
 } from "./session.ts";
-import { createSleeper } from "./sleep-sessions.ts";
+import type { SessionContext, SessionPart } from "./session-part.ts";
 import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
-import { VolumeSessions } from "./volume-sessions.ts";
 
 export interface DispatcherOptions {
   readonly store: Store;
@@ -87,14 +76,8 @@ export interface Dispatcher {
   accept(channel: AgentChannel, peer: SessionPeer): void;
   /** Returns all sessions, in no particular order. */
   sessions(): readonly SessionInfo[];
-  /** Returns the responses that the HTTP proxies have reported in about the last minute. */
-  httpTraffic(): RecentTraffic;
-  /** Returns the last calculation of a service's count, or null if there is none. */
-  getCalculation(serviceId: string): Calculation | null;
-  /** Returns null unless the service can sleep and is awake. */
-  getWakefulness(serviceId: string): Wakefulness | null;
-  /** Asks a node for its paths. Resolves with null if it does not answer. */
-  queryMesh(nodeId: string): Promise<MeshReport | null>;
+  /** Returns a feature's part, which holds what the nodes have reported to this leader. */
+  readonly getPart: SessionContext["getPart"];
 }
 
 type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
@@ -123,16 +106,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #timeouts: Timeouts;
   readonly #heartbeats: HeartbeatMonitor;
   readonly #states: NodeStates;
-  readonly #volumes: VolumeSessions;
-  readonly #http = new HttpSessions(this.#sessions);
-  readonly #httpTraffic: HttpTraffic;
-  readonly #logs = new LogSessions(this.#sessions);
-  readonly #mesh: MeshSessions;
-  readonly #scaling: ScaleSessions;
-  readonly getCalculation = (id: string): Calculation | null => this.#scaling.getCalculation(id);
-  readonly #sleeper: Sleeper;
-  readonly getWakefulness = (id: string): Wakefulness | null => this.#sleeper.describe(id);
-  readonly queryMesh = (nodeId: string): Promise<MeshReport | null> => this.#mesh.query(nodeId);
+  readonly #parts: readonly SessionPart[];
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
   readonly #leavingTasks = new LeavingTasks();
@@ -151,16 +125,17 @@ class LeaderDispatcher implements Dispatcher {
     this.#wallClock = input.clock;
     this.#writer = createRowWriter(options);
     this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
-    this.#mesh = new MeshSessions(this.#sessions, options.clock);
-    this.#scaling = new ScaleSessions({ ...input, writer: this.#writer, sessions: this.#sessions });
-    this.#sleeper = createSleeper(input, this.#writer, this.#scaling.samples, this.#sessions);
     this.#leases = new Leases({ ...input, writer: this.#writer });
-    this.#httpTraffic = new HttpTraffic({ ...options, writer: this.#writer });
-    this.#volumes = new VolumeSessions({
+    const context: SessionContext = {
       ...input,
       writer: this.#writer,
       sessions: this.#sessions,
-    });
+      requestFlush: () => this.#scheduleFlush(),
+      getPart: (type) => this.getPart(type),
+    };
+    this.#parts = hooksOf(input.store.view(), "sessionParts").flatMap((types) =>
+      types.map((Part) => new Part(context)),
+    );
     this.#states = new NodeStates({
       ...options,
       writer: this.#writer,
@@ -191,10 +166,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#ingressNetworkId = activeIngressNetwork(view)?.id ?? null;
     this.#absentNodes.expectAll();
     this.#states.start();
-    this.#http.start(view);
-    this.#mesh.start(view);
-    this.#scaling.start(view);
-    this.#sleeper.start();
+    for (const part of this.#parts) part.start?.(view);
     this.#leases.observe();
     // Hold the pending stop requests again. The previous leader may have been delaying them, or may
     // not have told the other nodes to stop routing to these tasks.
@@ -211,10 +183,8 @@ class LeaderDispatcher implements Dispatcher {
     this.#absentNodes.forgetAll();
     this.#heartbeats.stop();
     this.#states.stop();
-    this.#volumes.stop();
     this.#leases.stop();
-    this.#scaling.stop();
-    this.#sleeper.stop();
+    for (const part of this.#parts) part.stop?.();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
   }
@@ -232,8 +202,10 @@ class LeaderDispatcher implements Dispatcher {
     );
   }
 
-  httpTraffic(): RecentTraffic {
-    return this.#httpTraffic.recent();
+  getPart<T extends SessionPart>(type: abstract new (context: SessionContext) => T): T {
+    const part = this.#parts.find((one) => one instanceof type);
+    assert(part instanceof type, `a feature has the session part ${type.name}`);
+    return part;
   }
 
   accept(channel: AgentChannel, peer: SessionPeer): void {
@@ -321,15 +293,10 @@ class LeaderDispatcher implements Dispatcher {
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
     syncHeartbeatScale(session, view, this.#timeouts.minimumFactor);
     this.#sendMembership(session, view, managerAddresses(view), cluster);
-    this.#volumes.sessionOpened(session);
-    this.#http.sessionOpened(session, view);
-    channel.send({
-      kind: "assign-all",
-      revision: session.revision,
-      set,
-      ...this.#logs.sessionOpened(session, view),
-      ...this.#mesh.firstAssignment(),
-    });
+    for (const part of this.#parts) part.sessionOpened?.(session, view);
+    const first: FirstAssignments = {};
+    for (const part of this.#parts) Object.assign(first, part.firstAssignments?.(session, view));
+    channel.send({ kind: "assign-all", revision: session.revision, set, ...first });
     this.#heartbeats.sendSuspects(session);
     this.#storeStatuses(session, hello.statuses);
     if (hello.isShuttingDown === true) this.#states.declareShuttingDown(session);
@@ -359,24 +326,6 @@ class LeaderDispatcher implements Dispatcher {
           session.channel.send({ kind: "lease-grant", ...granted }),
         );
         return;
-      case "volume-report":
-        this.#volumes.receive(session, message.report);
-        return;
-      case "http-traffic":
-        this.#httpTraffic.receive(session.nodeId, message.samples);
-        return;
-      case "scale-report":
-      case "queue-reading":
-        this.#scaling.receive(session.nodeId, message);
-        return;
-      case "sleep-answer":
-      case "wake":
-        this.#sleeper.receive(session.nodeId, message);
-        return;
-      case "mesh-seen":
-      case "mesh-report":
-        if (this.#mesh.receive(session, message)) this.#scheduleFlush();
-        return;
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
           session.appliedRevision = Math.max(session.appliedRevision, message.revision);
@@ -402,8 +351,8 @@ class LeaderDispatcher implements Dispatcher {
         // The node's image store handles this message before it reaches the dispatcher.
         return;
       default:
-        // Ignore unknown messages from a newer agent.
-        message satisfies never;
+        // The parts also ignore the unknown messages of a newer agent.
+        for (const part of this.#parts) part.receive?.(session, message);
     }
   }
 
@@ -452,14 +401,7 @@ class LeaderDispatcher implements Dispatcher {
       const touched = touchedBy(change, view);
       for (const nodeId of touched.nodes) this.#markStale(this.#sessions.get(nodeId));
       this.#networks.observe(touched);
-      this.#volumes.observe(change);
-      this.#sleeper.observe(change);
-      this.#scaling.observe(change);
-      if (this.#http.observe(change, view)) this.#scheduleFlush();
-      if (this.#logs.observe(change, view)) this.#scheduleFlush();
-      if (this.#mesh.observe(change)) this.#scheduleFlush();
-      const reboot = findRebootOrder(change);
-      if (reboot !== null) this.#sessions.get(reboot.nodeId)?.channel.send(reboot.message);
+      for (const part of this.#parts) part.observe?.(change, view);
       if (change.table === "nodes") this.#observeNode(change);
       if (change.table === "clusters") this.#markMembershipStale();
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);
@@ -487,11 +429,12 @@ class LeaderDispatcher implements Dispatcher {
     this.#scheduleFlush();
   }
 
-  /** Delays the start of tasks until the network policies on their networks know their addresses. */
+  /** Delays the start of tasks until the nodes that a feature names know their addresses. */
   #holdTaskStarts(tasks: readonly Task[], view: View): void {
-    const findNodes = createEnforcingNodeFinder(view);
+    if (tasks.length === 0) return;
+    const finders = this.#parts.flatMap((part) => part.holdStarts?.(view) ?? []);
     for (const task of tasks) {
-      const nodeIds = findNodes(task);
+      const nodeIds = finders.flatMap((findNodes) => findNodes(task));
       if (nodeIds.length === 0) continue;
       this.#holdTask(task.id, nodeIds, after(this.#options.clock.now(), arrivingMsMax));
       this.#scheduleFlush();
@@ -575,9 +518,7 @@ class LeaderDispatcher implements Dispatcher {
     if (this.#networks.isStale) this.#scheduleFlush();
     this.#staleSessions.clear();
     // A node that confirms a revision has then also applied the routes of the same change.
-    this.#http.flush(view);
-    this.#logs.flush(view);
-    this.#mesh.flush(view);
+    for (const part of this.#parts) part.flush?.(view);
     for (const session of stale) this.#sendDiff(session, view);
     this.#releaseTasks(this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null));
     if (!this.#membershipStale) return;

@@ -1,7 +1,7 @@
 /** Validates the agents' reports and converts them to row changes. */
 
 import { isRoundTrip } from "../../features/distance/model/round-trip.ts";
-import { isMeshStatus } from "../../features/mesh/control/validate.ts";
+import { isMeshStatus } from "../../features/mesh/model/reported-status.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";

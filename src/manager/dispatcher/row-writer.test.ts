@@ -1,6 +1,7 @@
 // Checks that an isolated write is not delayed, and that writes under load share a proposal. The
 // test advances the clock manually.
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { silentLog } from "../../lib/log.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
@@ -10,7 +11,7 @@ import { writeIdleMs, writeWindowMs } from "./limits.ts";
 import { createRowWriter } from "./row-writer.ts";
 
 test("a write is batched only if another was proposed recently", async () => {
-  const [clock, store] = [createTestClock(), createStore()];
+  const [clock, store] = [createTestClock(), createStore(controlFeatures)];
   const began = clock.now();
   const proposals: (readonly [atMs: number, rows: number])[] = [];
   const writer = createRowWriter({

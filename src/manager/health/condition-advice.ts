@@ -1,6 +1,6 @@
 /** Advises what to do about a service that waits for a node with a condition. */
 
-import { nodeName, serviceVolumes } from "../../features/volumes/control/lookup.ts";
+import { serviceVolumes } from "../../features/volumes/control/lookup.ts";
 import {
   chooseTarget,
   findGroup,
@@ -17,6 +17,7 @@ import {
 import type { Service } from "../../model/service.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
+import { nodeName } from "../common/lookup.ts";
 import { findVolume, taskVolumes } from "../common/task-volumes.ts";
 import type { TaskSurvey } from "./task-survey.ts";
 

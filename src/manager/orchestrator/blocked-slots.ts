@@ -1,15 +1,15 @@
 /** Keeps an update from stopping a running task whose replacement only a blocked node could start. */
 
-import { dataLocation } from "../../features/volumes/control/data-location.ts";
-import { findVolumeNodeId } from "../../features/volumes/control/lookup.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import { isBlocked } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
+import { dataLocation } from "../common/data-location.ts";
 import { isDirty } from "../common/dirty.ts";
 import type { Slot } from "../common/slots.ts";
+import { findVolumeNodeId } from "../common/task-volumes.ts";
 import { homeNodeId } from "./homes.ts";
 import { fitsOn, isEligible } from "./start-first.ts";
 

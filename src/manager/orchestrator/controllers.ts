@@ -1,5 +1,3 @@
-/** The orchestrator's controllers, in the order in which a pass runs them. */
-import { sleepingDependencyController } from "../../features/sleep/control/dependencies.ts";
 import type { Controller } from "../common/controller.ts";
 import { enforcerController } from "./enforcer.ts";
 import { globalController } from "./global.ts";
@@ -14,7 +12,6 @@ export const orchestratorControllers: readonly Controller[] = [
   // The enforcer runs first, so that a task that no longer fits its node is rejected with a reason
   // before it is replaced.
   enforcerController,
-  sleepingDependencyController,
   replicatedController,
   globalController,
   replicatedJobController,

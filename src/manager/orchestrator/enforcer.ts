@@ -3,8 +3,6 @@
  * reservations.
  */
 
-import { awaitsVolumeMove } from "../../features/volumes/control/lookup.ts";
-import { needsFencing } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isDeviceResource } from "../../model/device-reservations.ts";
 import { includesResources, subtractResources } from "../../model/generic-resources.ts";
@@ -18,6 +16,8 @@ import { meetsConstraints } from "../common/constraints.ts";
 import { type Controller, type Decision, noChange } from "../common/controller.ts";
 import { isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
+import { needsFencing } from "../common/writers.ts";
+import { isKeptByFeature } from "./kept-tasks.ts";
 import { affectsEligibility } from "./service-keys.ts";
 
 /** The controller's keys are node IDs. */
@@ -56,7 +56,7 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
     const fits =
       node.description === null ||
       (isWithin(reserved, free) && includesResources(freeGeneric, generic));
-    if (fits && (mayStay(task, node, view) || awaitsVolumeMove(task, view))) {
+    if (fits && (mayStay(task, node, view) || isKeptByFeature(task, view))) {
       free = subtract(free, reserved);
       freeGeneric = subtractResources(freeGeneric, generic);
       continue;

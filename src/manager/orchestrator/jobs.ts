@@ -3,7 +3,6 @@
  * job completes once (swarmkit manager/orchestrator/jobs).
  */
 
-import { saveDataLocations } from "../../features/volumes/control/data-location.ts";
 import { type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, filterInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
@@ -13,6 +12,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../common/controller.ts";
+import { saveDataLocations } from "../common/data-location.ts";
 import { createsPerDecisionMax } from "../common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
 import { groupBySlot, hasStopped, isLive, type Slot, stopDeadline } from "../common/slots.ts";

@@ -3,7 +3,6 @@
  * service never has fewer tasks.
  */
 
-import { slotHasOneWriter } from "../../features/volumes/control/writers.ts";
 import { after } from "../../lib/clock.ts";
 import { isShuttingDown } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
@@ -15,6 +14,7 @@ import { progressDeadlineMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { nodeLossReason, type Slot } from "../common/slots.ts";
 import { isHeldByVolume } from "../common/task-volumes.ts";
+import { slotHasOneWriter } from "../common/writers.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, restartTime, startWaitingTasks } from "./restart.ts";
 

@@ -3,7 +3,6 @@
  * status will be reported for them.
  */
 
-import { needsFencing } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
@@ -12,6 +11,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { type Controller, type Decision, noChange, startInSteps } from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
+import { needsFencing } from "../common/writers.ts";
 import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";
 import { isOnNode } from "./enforcer.ts";
 

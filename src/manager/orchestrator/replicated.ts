@@ -3,7 +3,6 @@
  * one up-to-date task.
  */
 
-import { saveDataLocations } from "../../features/volumes/control/data-location.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { readCanaryPolicy } from "../../model/canary.ts";
 import { isAsleep } from "../../model/sleep.ts";
@@ -11,6 +10,7 @@ import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../common/controller.ts";
+import { saveDataLocations } from "../common/data-location.ts";
 import { isDirty } from "../common/dirty.ts";
 import { createsPerDecision } from "../common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";

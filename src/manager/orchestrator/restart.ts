@@ -3,7 +3,6 @@
  * replacement may start (swarmkit manager/orchestrator/restart).
  */
 
-import { dataLocation } from "../../features/volumes/control/data-location.ts";
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { defaultRestart } from "../../model/defaults.ts";
 import { restartDelayMs } from "../../model/restart-delay.ts";
@@ -13,6 +12,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { failureWindowMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
+import { dataLocation } from "../common/data-location.ts";
 import { dependencyWaitReason } from "../common/dependencies.ts";
 import { pastFailuresMax } from "../common/limits.ts";
 import { createTask, type NewTask, setDesiredState } from "../common/rows.ts";

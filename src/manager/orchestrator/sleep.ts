@@ -2,8 +2,13 @@
  * Stops the tasks of a service that sleeps, and replaces them when it wakes. Their slots stay, so a
  * task keeps its history and its data, and an update during the sleep is an ordinary one.
  */
+
+import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
-import { checkRow } from "../../store/actions.ts";
+import type { Service } from "../../model/service.ts";
+import { readSleep, toAwake } from "../../model/sleep.ts";
+import { checkRow, updateRow } from "../../store/actions.ts";
+import type { Action } from "../../store/types.ts";
 import { setDesiredState } from "../common/rows.ts";
 import type { Slot } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
@@ -31,4 +36,10 @@ export function wakeSlot(context: ReconcileContext, slot: Slot): boolean {
   const task = createSuccessor(context, slot, target, [], null);
   context.builder.add([checkRow("services", context.service), task]);
   return true;
+}
+
+/** Returns null if the service is awake. `cause` completes the sentence "It was woken by ...". */
+export function wakeService(service: Service, cause: string, now: InstantMs): Action | null {
+  if (readSleep(service) === null) return null;
+  return updateRow("services", service, toAwake(service, cause, now));
 }

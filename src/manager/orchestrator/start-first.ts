@@ -1,8 +1,5 @@
 /** Checks whether a new task can run alongside the old one, as a start-first update requires. */
 
-import { dataLocation } from "../../features/volumes/control/data-location.ts";
-import { findVolumeNodeId } from "../../features/volumes/control/lookup.ts";
-import { slotHasOneWriter } from "../../features/volumes/control/writers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
 import { portKey } from "../../model/port.ts";
@@ -14,8 +11,11 @@ import { buildNodeView } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "../common/constraints.ts";
+import { dataLocation } from "../common/data-location.ts";
 import { isDirty } from "../common/dirty.ts";
 import { isLive, type Slot } from "../common/slots.ts";
+import { findVolumeNodeId } from "../common/task-volumes.ts";
+import { slotHasOneWriter } from "../common/writers.ts";
 import { homeNodeId } from "./homes.ts";
 
 /**

@@ -3,9 +3,6 @@
  * and the update's next state (swarmkit manager/orchestrator/update).
  */
 
-import { findMissingRight } from "../../features/access/control/automatic-rollback.ts";
-import { findQuotaExcess } from "../../features/access/control/quotas.ts";
-import { awaitsVolumeMove } from "../../features/volumes/control/lookup.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
@@ -34,8 +31,10 @@ import type { Action, View } from "../../store/types.ts";
 import { blockedSlotPollMs, progressDeadlineMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
+import { hooksOf } from "../hooks.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
+import { isKeptByFeature } from "./kept-tasks.ts";
 import { createSuccessor, endedAt } from "./restart.ts";
 import { restoreSpec } from "./restored-spec.ts";
 import { canStartFirst } from "./start-first.ts";
@@ -103,7 +102,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
     context,
     yield* filterInSteps(
       remainingSlots,
-      ({ slot }) => !slot.live.some((task) => awaitsVolumeMove(task, context.view)),
+      ({ slot }) => !slot.live.some((task) => isKeptByFeature(task, context.view)),
     ),
     slots,
   );
@@ -422,15 +421,11 @@ export function findRemovedFile({ task }: ServiceSpec, view: View): string | nul
 
 /** Applies the checks that the same rollback would have to pass as a user's request. */
 function findRefusal(service: Service, spec: ServiceSpec, view: View): string | null {
-  const command = `"docker service rollback ${spec.name}"`;
-  const missingRight = findMissingRight(view, service, spec);
-  if (missingRight !== null)
-    return `${missingRight}; deploy a working spec, or ask an admin to run ${command}`;
-  const excess = findQuotaExcess(view, service, spec);
-  return (
-    excess &&
-    `with the previous spec, ${excess}; deploy a working spec, or make room and run ${command}`
-  );
+  for (const hooks of hooksOf(view, "updates")) {
+    const refusal = hooks.refuseRollback?.(view, service, spec) ?? null;
+    if (refusal !== null) return refusal;
+  }
+  return null;
 }
 
 function startUpdate(context: ReconcileContext): Action {

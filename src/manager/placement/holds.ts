@@ -1,6 +1,5 @@
 /** Decides whether a pending task waits for a silent node, or for the previous task of its slot. */
 
-import { writerWaitReason } from "../../features/volumes/control/writers.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -15,6 +14,7 @@ import { occupiesNode } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { isLive } from "../common/slots.ts";
+import { writerWaitReason } from "../common/writers.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
 import { exclusiveWaitReason } from "./exclusive-hold.ts";
 

@@ -4,6 +4,7 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import {
@@ -58,7 +59,7 @@ const picky = aTaskSpec({
 });
 
 test("a pending task is assigned to a node, in its own action group", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [
     putNode(aNode("n")),
     putTask(pending("a")),
@@ -76,7 +77,7 @@ test("a pending task is assigned to a node, in its own action group", () => {
 });
 
 test("a task of a global service is checked only against its own node", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [
     putNode(aNode("n")),
     putNode(aNode("p", { spec: { ...aNode("p").spec, availability: "pause" } })),
@@ -95,7 +96,7 @@ test("a task of a global service is checked only against its own node", () => {
 });
 
 test("a task that fits nowhere gets a reason once, and keeps its timestamp", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [putNode(aNode("n")), putTask(pending("a", { spec: picky }))]);
   commit(store, ...decide(store));
   expect(task(store, "a").status).toMatchObject({
@@ -113,13 +114,13 @@ test.each<[string, Partial<Task>]>([
   ["to be shut down", { desired: "shutdown" }],
   ["without an address yet", { status: aStatus({ state: "new" }) }],
 ])("a task %s is left alone", (_name, over) => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   commit(store, [putNode(aNode("n")), putTask(pending("a", over))]);
   expect(decide(store)).toEqual([]);
 });
 
 test("the oldest task is placed first when only one fits", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const spec = aTaskSpec({ reservations: { nanoCpus: 3e9, memoryBytes: 0 } });
   commit(store, [putNode(aNode("n"))]);
   store.apply(2, { proposalId: "p", at: instant(10), groups: [[putTask(pending("z", { spec }))]] });
@@ -131,7 +132,7 @@ test("the oldest task is placed first when only one fits", () => {
 
 describe("placement is triggered", () => {
   function waitingStore(): Store {
-    const store = createStore();
+    const store = createStore(controlFeatures);
     const running = aTask("r", { nodeId: "n", status: aStatus({ state: "running" }) });
     commit(store, [putNode(aNode("n")), putTask(pending("w", { spec: picky })), putTask(running)]);
     commit(store, ...decide(store));
@@ -169,13 +170,13 @@ describe("placement is triggered", () => {
   });
 
   test("by nothing when no task is pending", () => {
-    const store = createStore();
+    const store = createStore(controlFeatures);
     expect(wakes(store, putNode(aNode("n")))).toBe(false);
   });
 });
 
 test("a cached node view is rebuilt when its tasks change or a failure expires", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const failed = Array.from({ length: 5 }, (_, i) => {
     const status = aStatus({ state: "failed", appliedAt: instant(0) });
     return putTask(aTask(`f${i}`, { nodeId: "a", status }));
@@ -251,7 +252,7 @@ describe("explainTask", () => {
     ],
   ];
   test.each(cases)("of a task that is %s", (_name, over, reason, nodes) => {
-    const store = createStore();
+    const store = createStore(controlFeatures);
     commit(store, [
       putNode(aNode("n")),
       putNode(aNode("m", { state: "down" })),
@@ -274,7 +275,7 @@ test("placement converges after one round from any state, and spreads tasks even
   });
   fc.assert(
     fc.property(shape, ({ nodes, tasks }) => {
-      const store = createStore();
+      const store = createStore(controlFeatures);
       commit(
         store,
         Array.from({ length: nodes }, (_, i) => putNode(aNode(`n${i}`))),
@@ -315,7 +316,7 @@ describe.each([
   const of = (name: string, id: string) => ({ serviceName: name, serviceId: id, spec });
 
   test("do not decide which is placed first", () => {
-    const store = createStore();
+    const store = createStore(controlFeatures);
     commit(store, [
       ...["n1", "n2"].map((id) => putNode(aNode(id))),
       putTask(pending(first, of("api", first))),
@@ -326,7 +327,7 @@ describe.each([
   });
 
   test("do not decide which is evicted", () => {
-    const store = createStore();
+    const store = createStore(controlFeatures);
     const running = { ...of("low", "low"), nodeId: "n", status: aStatus({ state: "running" }) };
     const labels = { "shoal.priority": "5" };
     commit(store, [

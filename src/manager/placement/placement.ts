@@ -6,7 +6,6 @@
 import { openQuotaGate } from "../../features/access/control/quota-gate.ts";
 import { withCurrentPolicy } from "../../features/policy/control/tasks.ts";
 import { hasAllowFrom } from "../../features/policy/model/network-policy.ts";
-import { dataLocation } from "../../features/volumes/control/data-location.ts";
 import {
   bindVolumes,
   planVolumePlacement,
@@ -27,6 +26,7 @@ import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import { type Controller, inSteps } from "../common/controller.ts";
+import { dataLocation } from "../common/data-location.ts";
 import { nodeViewsInSteps } from "../common/node-views.ts";
 import { isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
@@ -83,7 +83,7 @@ function awaitsPlacement(task: Task): boolean {
 /** Returns whether a task was already pending, and at most its reason has changed. */
 function onlyReasonChanged(before: Task | null, after: Task): boolean {
   if (before === null || !awaitsPlacement(before) || before.nodeId !== after.nodeId) return false;
-  // A task with volumes may have waited for its dependencies (volumes/control/writers.ts).
+  // A task with volumes may have waited for its dependencies (common/writers.ts).
   return before.desired === after.desired || after.spec.container.mounts.length === 0;
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNode, aServiceSpec, aTaskSpec, instant } from "../../model/testing/rows.ts";
@@ -43,7 +44,7 @@ test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, 
     {},
   ],
 ])("tasks %s", (_name, over, placed, waiting) => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const nodes = ["a", "b"].map((id) => [
     { table: "nodes", kind: "put", row: aNode(id), expect: null } as const,
   ]);

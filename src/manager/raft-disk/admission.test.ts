@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { present } from "../../lib/assert.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
@@ -8,7 +9,7 @@ import { admitsRequest, admitsUpkeep } from "./admission.ts";
 import { writeModes } from "./policy.ts";
 
 const specWith = (replicas: number) => testServiceSpec({ mode: { kind: "replicated", replicas } });
-const store = createStore();
+const store = createStore(controlFeatures);
 const rows = [
   insertRow("services", testService("s", specWith(2))),
   insertRow("nodes", testNode("n")),

@@ -1,6 +1,7 @@
 // Runs Raft nodes with their real logs on faulty disks in memory, under a test clock.
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
+import { controlFeatures } from "../../features/control-features.ts";
 import { openRecoveringLogOn } from "../../io/raft-log/raft-log.ts";
 import { FaultyLogDisk } from "../../io/testing/faulty-log-disk.ts";
 import { present } from "../../lib/assert.ts";
@@ -34,7 +35,7 @@ async function createCluster(size: number, seed = 1) {
     await log.save(saved);
     const random = seededRandom(seed * 10 + index);
     const config = { id, electionTicks, heartbeatTicks, asyncStorageWrites: true, random };
-    const store = createStore();
+    const store = createStore(controlFeatures);
     // The small segments stand for real ones.
     const reservedBytes = log.reservedBytes.bind(log);
     log.reservedBytes = () => reservedBytes() * 128;

@@ -1,13 +1,12 @@
 /** Reads what happened to tasks from a rehearsal. */
 
-import { ownsLabels } from "../../features/access/control/visibility.ts";
 import type { UserSpec } from "../../features/access/model/user.ts";
-import { nodeName } from "../../features/volumes/control/lookup.ts";
+import { ownsLabels } from "../../features/access/model/user.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
 import { formatSlot, slotKey, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
-import { getTaskLabels } from "../common/lookup.ts";
+import { getTaskLabels, nodeName } from "../common/lookup.ts";
 import { isLive } from "../common/slots.ts";
 import type { Rehearsal } from "./rehearse.ts";
 

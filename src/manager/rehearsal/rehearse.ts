@@ -14,8 +14,8 @@ import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Change, Store, StoreSnapshot, View } from "../../store/types.ts";
 import { isLive } from "../common/slots.ts";
 import { controlRollout } from "../control/rollouts.ts";
+import { hooksOf } from "../hooks.ts";
 import { IdealNodes, type NodeOptions } from "./ideal-nodes.ts";
-import { IdealVolumes } from "./ideal-volumes.ts";
 import { batchesFor, longestWaitMs, rehearsedTasksMax } from "./limits.ts";
 import { isShortened, type Size, shorten, shortenWrites } from "./shorten.ts";
 import { SimulatedLoop } from "./simulated-loop.ts";
@@ -89,7 +89,7 @@ function* copyStore(view: View, size: Size): Steps<Store> {
   );
   // The scheduler caches its view of a node by the row, and the leader's cache must stay valid.
   tables["nodes"] = yield* mapInSteps(view.table("nodes").all(), (node) => ({ ...node }));
-  const store = createStore();
+  const store = createStore(view.features);
   (yield* store.prepareLoad({ index: view.index, tables } as StoreSnapshot))();
   return store;
 }
@@ -99,7 +99,7 @@ class Run {
   readonly #options: RehearsalOptions;
   readonly #loop: SimulatedLoop;
   readonly #nodes: IdealNodes;
-  readonly #volumes: IdealVolumes;
+  readonly #featureNodes: readonly { start(): void }[];
   readonly #created = new Map<string, Task>();
   readonly #changed = new Map<string, Task>();
   readonly #waitReasons = new Map<string, string>();
@@ -114,7 +114,10 @@ class Run {
     this.#progressAt = options.now;
     this.#loop = new SimulatedLoop(store, options.now, options.random);
     this.#nodes = new IdealNodes(store, this.#loop, options);
-    this.#volumes = new IdealVolumes(store, this.#loop, (id) => this.#nodes.responds(id));
+    const context = { store, loop: this.#loop, responds: (id: string) => this.#nodes.responds(id) };
+    this.#featureNodes = hooksOf(store.view(), "controllers").flatMap(
+      (hooks) => hooks.simulateNodes?.(context) ?? [],
+    );
     store.watch(({ changes }) => {
       for (const change of changes) this.#record(change);
     });
@@ -123,7 +126,7 @@ class Run {
   *start(): Steps {
     yield* this.#loop.start(this.#options.hasNewLeader === true);
     yield* this.#nodes.start();
-    this.#volumes.start();
+    for (const nodes of this.#featureNodes) nodes.start();
     yield* this.#loop.pass();
   }
 

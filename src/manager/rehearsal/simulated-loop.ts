@@ -45,7 +45,7 @@ export class SimulatedLoop {
         throw new Error("a controller requests its next run in its decision, and sets no timer");
       },
     };
-    this.#queues = createControllers(clock, () => new Set())
+    this.#queues = createControllers(store.view(), clock, () => new Set())
       .filter(({ followsCalendar }) => followsCalendar !== true)
       .map((controller) => ({ controller, ready: new Set(), timers: new Map() }));
     store.watch(({ changes }) => {

@@ -2,6 +2,8 @@
  * A small cluster for control loop tests. It has a real store and loop, and simulated nodes that
  * follow a plan.
  */
+
+import { controlFeatures } from "../../features/control-features.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Node } from "../../model/node.ts";
@@ -79,7 +81,7 @@ export function createClusterFixture(
 }
 
 class SimulatedCluster implements ClusterFixture {
-  readonly store: Store = createStore();
+  readonly store: Store = createStore(controlFeatures);
   readonly clock: TestClock;
   readonly proposer: TestProposer;
   readonly loop: ControllerLoop;

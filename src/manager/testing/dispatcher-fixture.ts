@@ -1,4 +1,6 @@
 /** A test fixture with a dispatcher and agents that connect to it. */
+
+import { controlFeatures } from "../../features/control-features.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import { Timeouts } from "../../lib/timeouts.ts";
@@ -49,7 +51,7 @@ export interface DispatcherFixture {
 export function setUp(slowdown = 1): DispatcherFixture {
   const clock = createTestClock();
   const timeouts = new Timeouts(clock, slowdown);
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, clock);
   proposer.commit(
     [insertRow("clusters", testCluster())],

@@ -9,7 +9,7 @@ import { requireCluster } from "../../manager/common/lookup.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
 import { snapshotInSteps } from "../../store/pinned-reads.ts";
 import { createStore } from "../../store/store.ts";
-import type { Store } from "../../store/types.ts";
+import type { Feature, Store } from "../../store/types.ts";
 import {
   decode,
   decodeStore,
@@ -67,7 +67,7 @@ export function* encodeBackup({ store, ...metadata }: BackupContent): Steps<Uint
  * Decodes a backup's content. Throws ShoalError("invalid") if it was not produced by
  * `encodeBackup`.
  */
-export function decodeBackup(bytes: Uint8Array): BackupContent {
+export function decodeBackup(bytes: Uint8Array, features: readonly Feature[]): BackupContent {
   const value = decode(bytes, "a backup") as Partial<Record<string, unknown>> | null;
   const { state, term, nodeId, release, takenAtMs, isCurrent } = value ?? {};
   if (
@@ -76,14 +76,14 @@ export function decodeBackup(bytes: Uint8Array): BackupContent {
   ) {
     throw failure("invalid", "reading a backup: it does not hold the state of a swarm");
   }
-  const store = createStore();
+  const store = createStore(features);
   store.load(decodeStore(state));
   requireCluster(store.view());
   return { store, term, nodeId, release, takenAtMs, isCurrent: isCurrent === true };
 }
 
 export function summarizeBackup(bytes: Uint8Array): BackupSummary {
-  const { store, nodeId, release, takenAtMs, isCurrent } = decodeBackup(bytes);
+  const { store, nodeId, release, takenAtMs, isCurrent } = decodeBackup(bytes, []);
   const view = store.view();
   const { id, rootCa, spec } = requireCluster(view);
   const nodeName = (nodeId: string) =>
@@ -108,7 +108,7 @@ export function summarizeBackup(bytes: Uint8Array): BackupSummary {
 
 /** Returns the unlock key at the time of the backup. Throws `not-found` if autolock was off. */
 export function readUnlockKey(bytes: Uint8Array): string {
-  const { spec, unlockKey } = requireCluster(decodeBackup(bytes).store.view());
+  const { spec, unlockKey } = requireCluster(decodeBackup(bytes, []).store.view());
   if (spec.autoLockManagers && unlockKey) return unlockKey;
   throw failure(
     "not-found",

@@ -3,7 +3,6 @@
  * cluster.
  */
 
-import { doubtLocations } from "../../features/volumes/control/locate.ts";
 import { createNodeKey } from "../../io/cluster/certificates.ts";
 import { createManagerAuthority } from "../../io/cluster/external-authority.ts";
 import type { LogCipher } from "../../io/raft-log/cipher.ts";
@@ -19,6 +18,8 @@ import { issueNodeCertificate } from "../../manager/admission.ts";
 import { requireCluster } from "../../manager/common/lookup.ts";
 import { makeSoleManager } from "../../manager/control/one-manager.ts";
 import { updateCluster } from "../../manager/control/swarm.ts";
+import type { ControlFeature } from "../../manager/hooks.ts";
+import { hooksOf } from "../../manager/hooks.ts";
 import { loadSnapshot } from "../../manager/raft-node.ts";
 import type { ClusterSpec } from "../../model/cluster.ts";
 import { createStore } from "../../store/store.ts";
@@ -33,6 +34,7 @@ export interface SavedCluster {
   readonly term: number;
 }
 interface Dependencies {
+  readonly features: readonly ControlFeature[];
   readonly files: SwarmFiles;
   readonly clock: Clock;
   readonly random: Random;
@@ -45,14 +47,14 @@ interface Dependencies {
  */
 export async function readManagerLog(
   raftId: string,
-  { files, log }: Pick<Dependencies, "files" | "log">,
+  { features, files, log }: Pick<Dependencies, "features" | "files" | "log">,
 ): Promise<SavedCluster> {
   const directory = files.raftDirectory(raftId);
   await requireLogFiles(directory);
   const cipher = await openDataKeyCipher(files.keyFile);
   return await withLog(directory, cipher, log, async (storage) => {
     const { snapshot, entries, hardState } = await storage.load();
-    const store = createStore();
+    const store = createStore(features);
     if (snapshot !== null) loadSnapshot(store, snapshot);
     for (const entry of entries) {
       if (entry.index <= store.view().index) continue;
@@ -81,7 +83,11 @@ export async function initializeAsOnlyManager(
     const [result] = store.apply(store.view().index + 1, body).results;
     assert(result?.ok === true, "rows that were just read have not changed");
   };
-  write([...makeSoleManager(store.view(), state), ...doubtLocations(store.view())]);
+  const recovered = store.view();
+  write([
+    ...makeSoleManager(recovered, state),
+    ...hooksOf(recovered, "controllers").flatMap((hooks) => hooks.afterRecovery?.(recovered) ?? []),
+  ]);
   const { meta, spec: currentSpec } = requireCluster(store.view());
   const noRotation = { workerToken: false, managerToken: false, unlockKey: false };
   write(

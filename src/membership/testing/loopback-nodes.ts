@@ -8,6 +8,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { InitRequest, JoinSwarmRequest } from "../../backend/swarm.ts";
+import { controlFeatures } from "../../features/control-features.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { joinAddress } from "../../lib/host-port.ts";
@@ -16,7 +17,6 @@ import { currentLevel } from "../../model/feature-level.ts";
 import type { NodeDescription } from "../../model/node.ts";
 import { createAgent } from "../../worker/agent.ts";
 import { FakeExecutor, FakeNetworks, MemoryWorkerDb } from "../../worker/testing/fakes.ts";
-import { noVolumes } from "../../worker/testing/no-volumes.ts";
 import { createSwarmNode, type SwarmNode } from "../swarm-node.ts";
 import { swarmFiles } from "../swarm-state.ts";
 
@@ -54,6 +54,7 @@ export class LoopbackNodes {
    */
   open(dataRoot: string): SwarmNode {
     const node = createSwarmNode({
+      features: controlFeatures,
       beforeLeave: async () => {},
       files: swarmFiles(dataRoot),
       clock: systemClock,
@@ -66,7 +67,6 @@ export class LoopbackNodes {
           registered = resolve;
         });
         const agent = createAgent({
-          volumeHost: noVolumes,
           ...options,
           executor: new FakeExecutor(),
           networks: new FakeNetworks(),

@@ -2,14 +2,15 @@
  * Predicts how the host's firewall treats Shoal's traffic, and formats any problems as warnings for
  * `docker info`.
  */
-import { forwardingProblems, forwardsUnrelatedTraffic } from "../../doctor/forwarding.ts";
-import { type NftListing, parseIptables, parseNft } from "../../doctor/parse-rules.ts";
-import type { Ruleset } from "../../doctor/ruleset.ts";
+
 import { readTable } from "../../io/host/read.ts";
 import type { NativeResults } from "../../wire/native.ts";
 import type { Family } from "./forwarding.ts";
+import { forwardingProblems, forwardsUnrelatedTraffic } from "./forwarding-rules.ts";
 import type { IptablesResult } from "./iptables.ts";
+import { type NftListing, parseIptables, parseNft } from "./parse-rules.ts";
 import { runProgram } from "./programs.ts";
+import type { Ruleset } from "./ruleset.ts";
 
 export const warning = (message: string, ...remedy: readonly string[]): string =>
   [`WARNING: ${message}`, ...remedy].join("\n         ");

@@ -3,8 +3,6 @@
  * containers need. Only one pass runs at a time.
  */
 
-import { PolicyReconciler } from "../../features/policy/node/policy-reconciler.ts";
-import { HoldReconciler } from "../../features/sleep/node/hold-reconciler.ts";
 import { after, type Clock, sleep, waitAtMost } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -16,6 +14,7 @@ import { gatewayNetworkName } from "../plan/gateway-network.ts";
 import { forwardsIpv6, listHostInterfaces } from "../plan/host-interfaces.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { type NetworkState, planNetworks, sandboxPrefix } from "../plan/plan.ts";
+import { HoldReconciler } from "./hold-reconciler.ts";
 import type { HostFirewall } from "./host-firewall.ts";
 import {
   driftConfirmMs,
@@ -34,6 +33,7 @@ import {
 } from "./network-failures.ts";
 import type { NetworkUsers } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";
+import { PolicyReconciler } from "./policy-reconciler.ts";
 import { ResolverReconciler } from "./resolver-reconciler.ts";
 
 export interface NetworkReconcilerOptions {

@@ -3,13 +3,13 @@
  * kernel, and the simulator implements it in memory.
  */
 
-import type { PolicyTask } from "../../features/policy/node/policy.ts";
 import type { Container } from "../../model/container.ts";
 import type { NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import type { PolicyTask } from "../plan/policy.ts";
 import type { MeshTunnels } from "../plan/tunnels.ts";
 
 export interface NetworkAssignment {

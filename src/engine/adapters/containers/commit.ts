@@ -5,17 +5,17 @@
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerBackend, ContainerFiles } from "../../../backend/containers.ts";
-import { computeCommitConfig, containerToImageConfig } from "../../../image/format/committed.ts";
-import type { ImageStore } from "../../../image/format/image-store.ts";
-import {
-  familiarReference,
-  parseReference,
-  withDefaultTag,
-} from "../../../image/format/reference.ts";
 import { packArchive } from "../../../io/native/archives.ts";
 import { filterTar } from "../../../io/tar/tar-filter.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
+import { computeCommitConfig, containerToImageConfig } from "../../../specs/image/committed.ts";
+import type { ImageStore } from "../../../specs/image/image-store.ts";
+import {
+  familiarReference,
+  parseReference,
+  withDefaultTag,
+} from "../../../specs/image/reference.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
 import type { Engine } from "../../engine.ts";
 import { containerEvent } from "../../event-log.ts";

@@ -6,7 +6,6 @@
 import { stat } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import type { ContainerFiles, CopiedFile } from "../../../backend/containers.ts";
-import type { ImageStore } from "../../../image/format/image-store.ts";
 import { directorySize } from "../../../io/files/bytes-below.ts";
 import { followWithin, resolveWithin } from "../../../io/files/link-free-path.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
@@ -16,6 +15,7 @@ import { readTar } from "../../../io/tar/tar-reader.ts";
 import { PathView, requireResponsive } from "../../../io/user-paths/user-paths.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
+import type { ImageStore } from "../../../specs/image/image-store.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
 import { describeMountedImage } from "../../containers/image-mounts.ts";
 import type { ContainerRecords } from "../../containers/records.ts";

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { fakeBackend } from "../../../api/testing/fake-backend.ts";
 import { aFakeState } from "../../../api/testing/fake-state.ts";
 import { createStore } from "../../../store/store.ts";
+import { controlFeatures } from "../../control-features.ts";
 import type { UserSpec } from "../model/user.ts";
 import { restrictBackend } from "./restricted-backend.ts";
 
@@ -14,7 +15,7 @@ const ana: UserSpec = {
   grants: [],
 };
 const unrestricted = fakeBackend(aFakeState());
-const backend = restrictBackend(unrestricted, ana, () => createStore().view());
+const backend = restrictBackend(unrestricted, ana, () => createStore(controlFeatures).view());
 
 test("a user's backend does not contain the parts from which another backend could be derived", () => {
   expect(

@@ -12,11 +12,20 @@ import type { Labels } from "../../../model/stored.ts";
 import type { Volume } from "../../../model/volume.ts";
 import type { View } from "../../../store/types.ts";
 import { getVolumeOwner } from "../../volumes/model/volume-owner.ts";
-import { checkNewVolume, checkVolumeRemoval } from "../control/check.ts";
+import { checkNewVolume } from "../control/check.ts";
 import { redactVolumeEvent } from "../control/redact.ts";
-import { ownsLabels, restrictView } from "../control/visibility.ts";
+import { restrictView } from "../control/visibility.ts";
 import { isLimitedEvent, toLimitedContainer } from "../model/limited-views.ts";
-import { deny, hasRole, isShared, notFoundError, ownsStack, type UserSpec } from "../model/user.ts";
+import {
+  checkVolumeRemoval,
+  deny,
+  hasRole,
+  isShared,
+  notFoundError,
+  ownsLabels,
+  ownsStack,
+  type UserSpec,
+} from "../model/user.ts";
 
 export function restrictNodeObjects(
   { containers, volumes, system }: Backend,

@@ -21,10 +21,12 @@ import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { storeRemovedVolume } from "../../volumes/control/removed-row.ts";
 import {
+  checkVolumeRemoval,
   deny,
   formatStacks,
   getStack,
   hasRole,
+  ownsLabels,
   ownsStack,
   requireRole,
   stackLabel,
@@ -46,7 +48,7 @@ import {
 import { requireOwnName, restrictMounts } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
-import { ownsLabels, restrictView } from "./visibility.ts";
+import { restrictView } from "./visibility.ts";
 import { checkBackupAction } from "./volume-backups.ts";
 import { checkBackupSecret } from "./volume-labels.ts";
 
@@ -220,13 +222,6 @@ export function checkFile(
 export function checkNewVolume(user: UserSpec, view: View, driver: string, spec: VolumeSpec): void {
   requireRole(user, "deployer", "create a volume");
   checkFields(volumeRules, { ...spec, driver }, checkOwnership(user, view, "volume", null, spec));
-}
-
-/** `stack` is the owner of the data. A shared volume is read-only. */
-export function checkVolumeRemoval(user: UserSpec, stack: string | undefined): void {
-  requireRole(user, "deployer", "remove a volume");
-  if (!ownsStack(user, stack))
-    throw deny(user, "stack", "remove a volume that is not in the user's stacks");
 }
 
 /** Checks a change to the registry login of `stack`. `source` is null if the login is removed. */

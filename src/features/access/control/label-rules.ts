@@ -6,10 +6,9 @@ import { findLabel, type LabelDefinition, shoalLabels } from "../../../model/lab
 import { nvidiaRuntime } from "../../../model/runtimes.ts";
 import { isJob } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
-import { deny, formatStacks, getStack, ownsStack, stackLabel } from "../model/user.ts";
+import { deny, formatStacks, getStack, ownsLabels, ownsStack, stackLabel } from "../model/user.ts";
 import { checkPasswordSecret, checkRedirects, checkRoutes, checkTlsChoice } from "./http-rules.ts";
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
-import { ownsLabels } from "./visibility.ts";
 
 /** The rules of the labels that are declared as `checked`. */
 const labelRules: { readonly [N in keyof typeof shoalLabels]?: Rule<string> } = {

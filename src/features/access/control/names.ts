@@ -15,12 +15,12 @@ import {
   formatStacks,
   getStack,
   isShared,
+  ownsLabels,
   ownsStack,
   stackLabel,
   type UserSpec,
 } from "../model/user.ts";
 import type { RuleContext } from "./rule.ts";
-import { ownsLabels } from "./visibility.ts";
 
 /** Returns the stack of a new object. Throws unless both its label and its name are the user's. */
 export function requireOwnName(

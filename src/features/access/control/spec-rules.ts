@@ -23,6 +23,7 @@ import {
   describeSharing,
   formatPortRange,
   normalizeCapability,
+  ownsLabels,
   type SharedKind,
 } from "../model/user.ts";
 import { checkLabels } from "./label-rules.ts";
@@ -34,7 +35,7 @@ import {
   requireAdmin,
   requireGrant,
 } from "./rule.ts";
-import { isVisible, ownsLabels } from "./visibility.ts";
+import { isVisible } from "./visibility.ts";
 import { checkVolumeLabels } from "./volume-labels.ts";
 
 /** Containers have these by default, so adding one back after `cap_drop: ALL` needs no grant. */

@@ -3,11 +3,10 @@
 import { getTaskLabels } from "../../../manager/common/lookup.ts";
 import type { Secret } from "../../../model/secret.ts";
 import type { Service } from "../../../model/service.ts";
-import type { Labels } from "../../../model/stored.ts";
 import { readTaskApiAccess } from "../../../model/task-api.ts";
 import type { TableName, Tables, TableView, View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
-import { getStack, isShared, ownsStack, type UserSpec } from "../model/user.ts";
+import { isShared, ownsLabels, ownsStack, type UserSpec } from "../model/user.ts";
 
 type VisibilityRule<T extends TableName> = (user: UserSpec, row: Tables[T], view: View) => boolean;
 
@@ -27,10 +26,6 @@ const rules: { readonly [T in TableName]?: VisibilityRule<T> } = {
   registryLogins: (user, { stack }) => stack === "" || ownsStack(user, stack),
 };
 
-export function ownsLabels(user: UserSpec, labels: Labels): boolean {
-  return ownsStack(user, getStack(labels));
-}
-
 export function isVisible<T extends TableName>(
   user: UserSpec,
   view: View,
@@ -43,7 +38,7 @@ export function isVisible<T extends TableName>(
 /** Returns a view without the rows that the user cannot see, so that no lookup can find them. */
 export function restrictView(view: View, user: UserSpec): View {
   return {
-    index: view.index,
+    ...view,
     table: (name) => filterTable(view.table(name), (row) => isVisible(user, view, name, row)),
   };
 }

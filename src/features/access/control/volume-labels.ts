@@ -3,11 +3,11 @@ import { findLabel, labelText, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { setsVolumeLabels } from "../../../model/volume-declarations.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
-import { deny, describeSharing, isShared } from "../model/user.ts";
+import { deny, describeSharing, isShared, ownsLabels } from "../model/user.ts";
 import { checkLabels } from "./label-rules.ts";
 import { isOwnVolumeName, parseVolumeName } from "./names.ts";
 import { type RuleContext, requireAdmin } from "./rule.ts";
-import { isVisible, ownsLabels } from "./visibility.ts";
+import { isVisible } from "./visibility.ts";
 
 /**
  * A user can add, change or remove backup labels only for a destination that an admin has shared.

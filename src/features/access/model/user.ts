@@ -254,3 +254,14 @@ export const discoveryUser: User = {
   },
   certificates: [],
 };
+
+export function ownsLabels(user: UserSpec, labels: Labels): boolean {
+  return ownsStack(user, getStack(labels));
+}
+
+/** `stack` is the owner of the data. A shared volume is read-only. */
+export function checkVolumeRemoval(user: UserSpec, stack: string | undefined): void {
+  requireRole(user, "deployer", "remove a volume");
+  if (!ownsStack(user, stack))
+    throw deny(user, "stack", "remove a volume that is not in the user's stacks");
+}

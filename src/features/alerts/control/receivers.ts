@@ -3,6 +3,8 @@
 import { abbreviate } from "../../../lib/abbreviate.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
+import { rpcError } from "../../../manager/control/commit.ts";
+import type { Secret } from "../../../model/secret.ts";
 import { checkRow, insertRow, removeRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
@@ -147,5 +149,15 @@ export function listDeliveryFailures(view: View): readonly string[] {
     last === null
       ? []
       : `The receiver ${name} has been failing since ${formatTime(last.since).slice(0, 19)}Z: ${last.error}. Correct the cause, and run "shoal alert test ${name}".`,
+  );
+}
+
+/** Refuses the removal of a secret that a receiver uses. */
+export function checkReceiverSecret(view: View, { spec }: Secret): void {
+  const [receiver] = listSecretReceivers(view, spec.name);
+  if (receiver === undefined) return;
+  throw rpcError(
+    "invalid",
+    `secret '${spec.name}' is in use by the alert receiver ${receiver}; first run "shoal alert rm ${receiver}"`,
   );
 }

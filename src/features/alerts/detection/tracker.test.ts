@@ -18,6 +18,7 @@ import {
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
 import type { Action, ActionGroup, TableName, Tables } from "../../../store/types.ts";
+import { controlFeatures } from "../../control-features.ts";
 import type { HttpHost } from "../../http/model/host.ts";
 import { toUpgradeLabels, upgradeConfigName } from "../../maintenance/model/upgrade.ts";
 import { type ManagedVolume, newManagedVolume } from "../../volumes/model/managed-volume.ts";
@@ -35,7 +36,7 @@ const withConditions = (...conditions: NodeCondition[]) => ({
 });
 
 class Swarm {
-  readonly store = createStore();
+  readonly store = createStore(controlFeatures);
   readonly sent: MessageEntry[] = [];
   now = instant(100 * dayMs);
   writeCount = 0;

@@ -14,6 +14,7 @@ import { getHttpSettings, getHttpState } from "../control/lookup.ts";
 import { renewalsPerChangeMax, requestRenewals, selectRenewals } from "../control/renewal.ts";
 import { describeSettings, splitCertificates, updateHttpSettings } from "../control/settings.ts";
 import { describeEntryNodes, describeRoutes } from "../control/status.ts";
+import { HttpTraffic } from "../control/traffic-reports.ts";
 import { httpApiPath, type RenewalRequest, type RouteList } from "../model/status.ts";
 import type { RecentTraffic } from "../model/traffic.ts";
 import { MergedAccessLogs, type NodeLogReader } from "./access-logs.ts";
@@ -55,7 +56,7 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
       return { Nodes, Warnings: state === null ? [staleWarning] : [] };
     },
     async traffic() {
-      const traffic = swarm.manager().dispatcher()?.httpTraffic();
+      const traffic = swarm.manager().dispatcher()?.getPart(HttpTraffic).recent();
       if (traffic !== undefined) return traffic;
       throw failure("unavailable", "only the leader has the traffic of the HTTP routes");
     },
@@ -94,7 +95,7 @@ async function listRoutes({ swarm, store, clock }: HttpBackendOptions): Promise<
   const manager = swarm.manager();
   const [state, traffic] = await Promise.all([
     waitBriefly(clock, store.linearizedState()),
-    manager.dispatcher()?.httpTraffic() ??
+    manager.dispatcher()?.getPart(HttpTraffic).recent() ??
       waitBriefly(clock, getFromLeader<RecentTraffic>(swarm, `${httpApiPath}/traffic`)),
   ]);
   const user = store.restrictedUser;

@@ -4,6 +4,7 @@ import type { Node, SharedAddressStatus } from "../../../model/node.ts";
 import { aDescription, aNode, aTask, instant } from "../../../model/testing/rows.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
+import { controlFeatures } from "../../control-features.ts";
 import { type AddressHolder, defaultHttpSettings, type HttpSettings } from "../model/settings.ts";
 import { createAddressHolderController, stoppedHolderMsMax } from "./address-holder.ts";
 import { getHttpState, writeHttpState } from "./lookup.ts";
@@ -42,7 +43,7 @@ function listRows(id: string, entry: Entry) {
 
 /** Applies the controller's decisions, and checks that it then rests. */
 function settle({ nodes, holder, settings, elapsedMs = 0, hasNewLeader }: World) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const state = writeHttpState(store.view(), {
     settings: { ...defaultHttpSettings, mode: "on", address: ip, ...settings },
     addressHolder: holder ?? null,

@@ -6,11 +6,12 @@ import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { contains, parseCidr, parseIpv4 } from "../../../lib/ipv4.ts";
 import type { Controller } from "../../../manager/common/controller.ts";
+import { isProxyTask } from "../../../manager/common/proxy-network.ts";
 import { isShuttingDown, type Node, type SharedAddressStatus } from "../../../model/node.ts";
 import type { View } from "../../../store/types.ts";
 import type { AddressHolder } from "../model/settings.ts";
 import { isServingEntry } from "./entry-nodes.ts";
-import { getHttpState, isProxyNeeded, isProxyTask, writeHttpState } from "./lookup.ts";
+import { getHttpState, isProxyNeeded, writeHttpState } from "./lookup.ts";
 
 /** The address outlives a stopped daemon by at least 25 s, so it moves before it expires. */
 export const stoppedHolderMsMax = 20_000;

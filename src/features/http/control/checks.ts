@@ -2,6 +2,7 @@
 
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
+import { findHttpNetwork, hasRoutedServices } from "../../../manager/common/proxy-network.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import {
   formatRoute,
@@ -25,11 +26,9 @@ import {
   decodeSecret,
   findBuiltInTarget,
   findHost,
-  findHttpNetwork,
   findPasswords,
   findSecret,
   getHttpSettings,
-  hasRoutedServices,
   isProxyNeeded,
 } from "./lookup.ts";
 

@@ -1,5 +1,6 @@
 /** Selects the entry nodes, which run a proxy and serve every route. */
 
+import { findHttpNetwork, findProxyTask } from "../../../manager/common/proxy-network.ts";
 import { parseConstraints } from "../../../model/constraint.ts";
 import { canEncrypt, isEncrypted } from "../../../model/encryption.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
@@ -7,7 +8,7 @@ import type { Node } from "../../../model/node.ts";
 import { nodeMatches } from "../../../scheduler/constraint.ts";
 import type { View } from "../../../store/types.ts";
 import type { HttpSettings } from "../model/settings.ts";
-import { findHttpNetwork, findProxyTask, getHttpSettings } from "./lookup.ts";
+import { getHttpSettings } from "./lookup.ts";
 
 /** Returns the nodes that meet the constraints. Their availability does not matter. */
 export function listSelectedNodes(

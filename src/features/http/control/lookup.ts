@@ -1,12 +1,10 @@
 /** Finds the rows that HTTP routing depends on. */
+
+import { hasRoutedServices } from "../../../manager/common/proxy-network.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
-import { proxyContainerId } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
-import type { Network } from "../../../model/network.ts";
 import type { Secret } from "../../../model/secret.ts";
 import type { Labels } from "../../../model/stored.ts";
-import type { Task } from "../../../model/task.ts";
-import { isTerminal } from "../../../model/task-state.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import type { HttpHost } from "../model/host.ts";
@@ -50,33 +48,14 @@ export function findHost(view: View, name: string): HttpHost | undefined {
   return host;
 }
 
-export function findHttpNetwork(view: View): Network | undefined {
-  const [network] = view.table("networks").by("http", "yes");
-  return network;
-}
-
 export function findBuiltInTarget(settings: HttpSettings, host: string): BuiltInTarget | undefined {
   return builtInTargets.find((target) => settings.builtInHosts[target] === host);
-}
-
-export function hasRoutedServices(view: View): boolean {
-  return view.table("services").by("routed", "yes").next().done !== true;
 }
 
 /** Returns true if the entry nodes must run their proxies. */
 export function isProxyNeeded(view: View, settings: HttpSettings = getHttpSettings(view)): boolean {
   if (settings.mode !== "auto") return settings.mode === "on";
   return Object.values(settings.builtInHosts).some(Boolean) || hasRoutedServices(view);
-}
-
-export function isProxyTask({ attached }: Pick<Task, "attached">): boolean {
-  return attached?.id === proxyContainerId;
-}
-
-/** Returns the task that reserves the address of the node's proxy. Only an entry node has one. */
-export function findProxyTask(view: View, nodeId: string): Task | undefined {
-  const tasks = view.table("tasks").by("http-proxy", nodeId);
-  return [...tasks].find(({ status }) => !isTerminal(status.state));
 }
 
 /** Returns the first secret that exists. `names` are in lower case. */

@@ -5,6 +5,7 @@ import { errorMessage, failure, type ShoalError } from "../../../lib/errors.ts";
 import { getHost, getPort } from "../../../lib/host-port.ts";
 import { parseIpv4 } from "../../../lib/ipv4.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
+import { hasRoutedServices } from "../../../manager/common/proxy-network.ts";
 import { parseConstraints } from "../../../model/constraint.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { isJob } from "../../../model/service.ts";
@@ -22,7 +23,7 @@ import type { HttpSettingsChange, HttpSettingsJson } from "../model/status.ts";
 import { findPortConflict } from "./checks.ts";
 import { listSelectedNodes } from "./entry-nodes.ts";
 import { listClaimants } from "./hosts.ts";
-import { getHttpSettings, hasRoutedServices, isProxyNeeded, writeHttpState } from "./lookup.ts";
+import { getHttpSettings, isProxyNeeded, writeHttpState } from "./lookup.ts";
 
 /**
  * @limit HTTP settings and access logs: Constraints for entry nodes, and trusted proxies. Each kind

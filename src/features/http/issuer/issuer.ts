@@ -2,9 +2,9 @@
 import { setMaxListeners } from "node:events";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Log } from "../../../lib/log.ts";
+import { isProxyTask } from "../../../manager/common/proxy-network.ts";
 import type { ActionGroup, Change, Proposer, Store } from "../../../store/types.ts";
 import { isServingEntry } from "../control/entry-nodes.ts";
-import { isProxyTask } from "../control/lookup.ts";
 import type { HttpHost } from "../model/host.ts";
 import type { AcmeSource } from "./acme/acme-source.ts";
 import type { AcmeTransport } from "./adapters/acme-connection.ts";

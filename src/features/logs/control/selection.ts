@@ -4,8 +4,14 @@ import type { LogScope } from "../../../backend/logs.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
-import { ownsLabels, restrictView } from "../../access/control/visibility.ts";
-import { deny, formatStacks, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import { restrictView } from "../../access/control/visibility.ts";
+import {
+  deny,
+  formatStacks,
+  ownsLabels,
+  ownsStack,
+  type UserSpec,
+} from "../../access/model/user.ts";
 import { namedServicesMax } from "../model/limits.ts";
 import type { LogInventory, LogRights, LogSelector } from "../model/selector.ts";
 

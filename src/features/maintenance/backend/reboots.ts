@@ -4,7 +4,6 @@ import { predict } from "../../../daemon/common/predictions.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
-import { createSwarmProbes } from "../../../manager/swarm-probes.ts";
 import {
   abortReboot,
   beginReboot,
@@ -13,6 +12,7 @@ import {
   planReboot,
   setRebootWindow,
 } from "../control/requests.ts";
+import { createSwarmProbes } from "../control/swarm-probes.ts";
 
 export function createRebootBackend(
   store: StoreAccess,

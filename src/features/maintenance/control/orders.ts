@@ -1,6 +1,20 @@
-/** Finds the orders to reboot that the dispatcher passes on to nodes. */
+/** Passes the orders to reboot on to the nodes. */
+import type { SessionContext, SessionPart } from "../../../manager/dispatcher/session-part.ts";
 import type { Change } from "../../../store/types.ts";
 import type { ToAgent } from "../../../wire/session.ts";
+
+export class RebootOrders implements SessionPart {
+  readonly #sessions: SessionContext["sessions"];
+
+  constructor({ sessions }: SessionContext) {
+    this.#sessions = sessions;
+  }
+
+  observe(change: Change): void {
+    const order = findRebootOrder(change);
+    if (order !== null) this.#sessions.get(order.nodeId)?.channel.send(order.message);
+  }
+}
 
 /** Only a change is an order. A stored one may be from before the loss of another node. */
 export function findRebootOrder(

@@ -8,6 +8,7 @@ import type { Node } from "../../../model/node.ts";
 import type { View } from "../../../store/types.ts";
 import type { MeshPath, MeshReport } from "../../../wire/mesh.ts";
 import { describeMesh, nameOf } from "../control/progress.ts";
+import { MeshSessions } from "../control/sessions.ts";
 import {
   listedPathsMax,
   type NodePathsJson,
@@ -58,7 +59,9 @@ export async function queryPaths(
     relays: new Map(all.map((node) => [node.mesh?.relay, nameOf(node)])),
   };
   return await Promise.all(
-    nodes.map(async (node) => describeNode(node, await dispatcher.queryMesh(node.id), names)),
+    nodes.map(async (node) =>
+      describeNode(node, await dispatcher.getPart(MeshSessions).query(node.id), names),
+    ),
   );
 }
 

@@ -16,17 +16,18 @@ import {
 } from "../../../model/testing/rows.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
+import { controlFeatures } from "../../control-features.ts";
 import { reachableAt } from "../model/addresses.ts";
+import { isMeshStatus } from "../model/reported-status.ts";
 import { checkMeshJoin, checkMeshSwitch } from "./checks.ts";
 import { meshController } from "./controller.ts";
 import { describeMesh, meshWarnings } from "./progress.ts";
-import { isMeshStatus } from "./validate.ts";
 
 const ids = ["m", "w"];
 
 /** Creates a swarm with the manager `m` and the worker `w`. */
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const view = () => store.view();
   const node = (id: string) => view().table("nodes").get(id) ?? expect.fail(id);

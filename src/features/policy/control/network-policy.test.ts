@@ -27,6 +27,7 @@ import { createStore } from "../../../store/store.ts";
 import type { ActionGroup } from "../../../store/types.ts";
 import { stackLabel } from "../../access/model/user.ts";
 import { allowFromRules, parsePolicyPort } from "../model/allow-from.ts";
+import { controlFeatures } from "../../control-features.ts";
 import { checkNetworkPolicy, checkServicePolicy } from "./checks.ts";
 import { explainReach } from "./reach.ts";
 import { withCurrentPolicy } from "./tasks.ts";
@@ -43,7 +44,7 @@ function service(name: string, labels: Labels, target = "net") {
   return aService(name, { spec: aServiceSpec(name, { labels, task }) });
 }
 function viewWith(...actions: ActionGroup) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   createTestProposer(store, createTestClock()).commit(actions);
   return store.view();
 }
@@ -112,7 +113,7 @@ describe("a policy that would not be enforced", () => {
   });
 
   test("is refused on the host network, on the ingress network and with an unknown value", () => {
-    const view = createStore().view();
+    const view = createStore(controlFeatures).view();
     const onHost = service("web", { [allowFrom]: "api" }, "host");
     expect(() => checkServicePolicy(view, onHost.spec, null)).toThrow("uses the host network");
     const ingress = { ...network(stackPolicy).spec, ingress: true };

@@ -1,6 +1,7 @@
 /** Finds the network policy of tasks. It follows the labels that their service has now. */
 
 import { getTaskLabels } from "../../../manager/common/lookup.ts";
+import type { SessionPart } from "../../../manager/dispatcher/session-part.ts";
 import { isBelowLevel } from "../../../model/feature-level.ts";
 import { shoalLabels } from "../../../model/labels.ts";
 import type { Node } from "../../../model/node.ts";
@@ -73,4 +74,11 @@ function listEnforcingNodes(view: View, networkId: string): readonly string[] {
     }
   }
   return [...nodeIds].filter((id) => view.table("nodes").get(id)?.state !== "down");
+}
+
+/** Delays the start of a task until the policies on its networks know its address. */
+export class PolicyHolds implements SessionPart {
+  holdStarts(view: View): (task: Task) => readonly string[] {
+    return createEnforcingNodeFinder(view);
+  }
 }

@@ -1,6 +1,7 @@
 /** Evaluates each target of a service against the samples. */
 
 import type { InstantMs } from "../../../lib/clock.ts";
+import { findHttpNetwork, isProxyTask } from "../../../manager/common/proxy-network.ts";
 import { mayStillRoute } from "../../../model/node.ts";
 import type { ScaleTarget } from "../../../model/scale-policy.ts";
 import type { Service } from "../../../model/service.ts";
@@ -8,7 +9,6 @@ import type { Task } from "../../../model/task.ts";
 import { isBefore, isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import type { QueueReading, TrafficKind } from "../../../wire/scaling.ts";
-import { findHttpNetwork, isProxyTask } from "../../http/control/lookup.ts";
 import { getReplicas } from "../model/count.ts";
 import { downNodeMsMax } from "../model/limits.ts";
 import type { MetricJson } from "../model/status.ts";

@@ -2,12 +2,13 @@ import { expect, test } from "vitest";
 import { aService, aServiceSpec, aTask, instant } from "../../../model/testing/rows.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
+import { controlFeatures } from "../../control-features.ts";
 import { ScaleSamples } from "./samples.ts";
 
 const task = aTask("t1", { serviceId: "web", nodeId: "n1" });
 
 function setUp() {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const spec = aServiceSpec("web", { labels: { "shoal.scale": "0-1" } });
   const rows = [
     insertRow("services", aService("web", { spec })),

@@ -9,6 +9,7 @@ import { after, type Clock, type InstantMs, laterInstant } from "../../../lib/cl
 import { parseIpv4 } from "../../../lib/ipv4.ts";
 import { parseIpv6 } from "../../../lib/ipv6.ts";
 import type { Random } from "../../../lib/random.ts";
+import { wakeService } from "../../../manager/orchestrator/sleep.ts";
 import { readScalePolicy } from "../../../model/scale-policy.ts";
 import type { Service } from "../../../model/service.ts";
 import { canSleep, isAsleep, readSleep } from "../../../model/sleep.ts";
@@ -19,7 +20,6 @@ import { withReplicas } from "../../scaling/model/count.ts";
 import * as limits from "../model/limits.ts";
 import type { Wakefulness } from "../model/status.ts";
 import { checkSleep, describeNode, findUnfinishedWork, type SleepFacts } from "./obstacles.ts";
-import { wakeService } from "./wake.ts";
 
 export interface SleeperOptions {
   readonly view: () => View;

@@ -1,16 +1,10 @@
 /** Wakes a service for a client or a user. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { wakeService } from "../../../manager/orchestrator/sleep.ts";
 import type { Service } from "../../../model/service.ts";
-import { canSleep, readSleep, toAwake } from "../../../model/sleep.ts";
-import { updateRow } from "../../../store/actions.ts";
+import { canSleep } from "../../../model/sleep.ts";
 import type { Action } from "../../../store/types.ts";
-
-/** Returns null if the service is awake. `cause` completes the sentence "It was woken by ...". */
-export function wakeService(service: Service, cause: string, now: InstantMs): Action | null {
-  if (readSleep(service) === null) return null;
-  return updateRow("services", service, toAwake(service, cause, now));
-}
 
 /** Handles `shoal service wake`. */
 export function requestWake(service: Service, now: InstantMs): readonly Action[] {

@@ -5,6 +5,7 @@
 import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock.ts";
 import { CoalescedJob } from "../../../lib/coalesced-job.ts";
 import { errorMessage } from "../../../lib/errors.ts";
+import { planCounts, type SleepPlanInput } from "../../../overlay-net/plan/holds.ts";
 import type { TrafficCount } from "../../../wire/scaling.ts";
 import type { AssignedTask } from "../../../wire/session.ts";
 import type {
@@ -15,7 +16,6 @@ import type {
 } from "../../../wire/sleep.ts";
 import { wakeRepeatMs } from "../model/limits.ts";
 import { findKeptVolumes } from "./kept-volumes.ts";
-import { planCounts, type SleepPlanInput } from "./plan.ts";
 
 export interface SleepHost {
   /** Returns the connections by service ID. `opened` refers to the time since the previous call. */

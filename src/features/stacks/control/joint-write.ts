@@ -12,7 +12,7 @@ export function hideServices(view: View, names: readonly string[]): View {
   const hidden = new Set(names);
   const services = filterTable(view.table("services"), ({ spec }) => !hidden.has(spec.name));
   return {
-    index: view.index,
+    ...view,
     table: (name) =>
       name === "services" ? (services as TableView<typeof name>) : view.table(name),
   };

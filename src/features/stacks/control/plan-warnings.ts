@@ -1,5 +1,6 @@
 /** Finds the consequences of a deployment that its changed fields do not make obvious. */
 
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { connectionPoolWarnings } from "../../../manager/common/proxies.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { findChangedPaths } from "../../../model/changed-paths.ts";
@@ -13,7 +14,6 @@ import { writtenMounts } from "../../../model/volume-writers.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { policyWarnings } from "../../policy/control/refused-clients.ts";
-import { nodeName } from "../../volumes/control/lookup.ts";
 import { findListedCopies } from "../../volumes/control/node-lists.ts";
 import type { PlanWarningJson } from "../model/stack-plan.ts";
 import { listServiceRevisions } from "./service-revisions.ts";

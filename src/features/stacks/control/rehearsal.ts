@@ -55,7 +55,7 @@ export class ScratchStore {
       if (unusedTables.includes(name) || (name === "tasks" && !includesTasks)) continue;
       tables[name] = yield* mapInSteps(view.table(name).all(), (row) => row);
     }
-    const store = createStore();
+    const store = createStore(view.features);
     (yield* store.prepareLoad({ index: view.index, tables } as StoreSnapshot))();
     return new ScratchStore(store, now);
   }

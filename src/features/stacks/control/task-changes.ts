@@ -1,5 +1,6 @@
 /** Finds the tasks that a deployment changes, by comparing the current rows with a rehearsal. */
 import { eachInSteps, type Steps } from "../../../lib/steps.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { groupBySlot, isLive, type Slot } from "../../../manager/common/slots.ts";
 import { isFinished } from "../../../manager/orchestrator/restart.ts";
 import { findHold } from "../../../manager/placement/holds.ts";
@@ -14,7 +15,6 @@ import { describeShortening } from "../../../manager/rehearsal/shorten.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import { slotKey, type Task } from "../../../model/task.ts";
 import type { View } from "../../../store/types.ts";
-import { nodeName } from "../../volumes/control/lookup.ts";
 import { planVolumePlacement } from "../../volumes/control/placement.ts";
 import type { PlannedTaskJson, ServicePlanJson } from "../model/stack-plan.ts";
 import { findAbandonedData } from "./plan-warnings.ts";

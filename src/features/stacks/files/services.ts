@@ -1,6 +1,5 @@
 /** Converts the services of a stack file to Engine API specs, in the same way as the Docker CLI. */
 
-import { parseReference } from "../../../image/format/reference.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { dependsOnLabel } from "../../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
@@ -12,6 +11,7 @@ import type {
   TaskTemplateJson,
   UpdateConfigJson,
 } from "../../../specs/engine-types.ts";
+import { parseReference } from "../../../specs/image/reference.ts";
 import {
   normalizeCapabilities,
   normalizeImageReference,

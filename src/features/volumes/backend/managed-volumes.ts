@@ -7,8 +7,9 @@ import type {
 import type { StoreAccess, SwarmAccess } from "../../../daemon/common/store-access.ts";
 import { present } from "../../../lib/assert.ts";
 import { mapInSteps, type Steps } from "../../../lib/steps.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
-import { getVolumeStack, nodeName, requireVolume, serviceVolumes } from "../control/lookup.ts";
+import { getVolumeStack, requireVolume, serviceVolumes } from "../control/lookup.ts";
 import { displayState, listKeptCopies, volumeNotice } from "../control/status.ts";
 import {
   cancelTransfer,

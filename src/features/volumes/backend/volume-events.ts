@@ -2,11 +2,12 @@
 
 import type { EventLog } from "../../../engine/event-log.ts";
 import type { Log } from "../../../lib/log.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import type { Manager } from "../../../manager/manager.ts";
 import type { EngineEvent } from "../../../model/event.ts";
 import type { Change, View } from "../../../store/types.ts";
 import { stackLabel } from "../../access/model/user.ts";
-import { getVolumeStack, nodeName } from "../control/lookup.ts";
+import { getVolumeStack } from "../control/lookup.ts";
 import { findOperationChanges } from "../control/operations.ts";
 
 /** Creates a publisher that follows one manager at a time. Pass null to `follow` to stop it. */

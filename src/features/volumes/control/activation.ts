@@ -4,6 +4,7 @@
  */
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import {
@@ -13,7 +14,7 @@ import {
   type TransferredVolume,
 } from "../model/managed-volume.ts";
 import { type DeadlineContext, findExcessDowntime, findStall } from "./deadlines.ts";
-import { canGoBack, nodeName } from "./lookup.ts";
+import { canGoBack } from "./lookup.ts";
 import { withDowntime, withFailure } from "./outcomes.ts";
 import { switchCopies } from "./switch.ts";
 import { describeOutage } from "./targets.ts";

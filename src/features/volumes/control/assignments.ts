@@ -1,5 +1,6 @@
 /** Computes the volume assignments of a node from the rows. */
 
+import { templateTask } from "../../../manager/common/task-volumes.ts";
 import { listImagePulls } from "../../../model/image-mounts.ts";
 import type { Service } from "../../../model/service.ts";
 import { isPerSlot } from "../../../model/task-volumes.ts";
@@ -16,7 +17,6 @@ import {
 } from "../model/managed-volume.ts";
 import { assignBackup, assignRestore } from "./backups/jobs.ts";
 import { isFallbackReused } from "./fallback.ts";
-import { templateTask } from "./lookup.ts";
 
 export function volumeAssignments(view: View, nodeId: string): readonly VolumeAssignment[] {
   const volumes = view.table("volumes");

@@ -4,6 +4,7 @@
  */
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import { formatGoDuration } from "../../../lib/format-duration.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { isInFuture } from "../../../manager/common/slots.ts";
 import { taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
@@ -12,7 +13,6 @@ import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import type { Downtime, ManagedVolume } from "../model/managed-volume.ts";
 import { earlierReleaseStalledMsMax, stalledMsMax } from "./limits.ts";
-import { nodeName } from "./lookup.ts";
 import type { VolumeUsers } from "./targets.ts";
 
 export interface DeadlineContext {

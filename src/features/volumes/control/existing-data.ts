@@ -1,11 +1,12 @@
 /** Finds the nodes on which tasks have used a volume before it became a managed one. */
 
+import { dataLocation } from "../../../manager/common/data-location.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
+import { templateTask } from "../../../manager/common/task-volumes.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import { mountedVolumes } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
-import { dataLocation } from "./data-location.ts";
-import { nodeName, templateTask } from "./lookup.ts";
 
 /** The maximum number of nodes that the message about an ambiguous volume names. */
 const namedNodesMax = 10;

@@ -2,11 +2,15 @@
 
 import { failure } from "../../../lib/errors.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
-import { findVolume, isOnNode, taskVolumes } from "../../../manager/common/task-volumes.ts";
-import type { TemplateTask } from "../../../model/expand.ts";
+import {
+  findVolume,
+  isOnNode,
+  taskVolumes,
+  templateTask,
+} from "../../../manager/common/task-volumes.ts";
 import type { Node } from "../../../model/node.ts";
 import type { Service } from "../../../model/service.ts";
-import type { Mount, Task } from "../../../model/task.ts";
+import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import { isPerSlot, localVolumes } from "../../../model/task-volumes.ts";
 import {
@@ -46,13 +50,6 @@ export function awaitsVolumeMove(task: Task, view: View): boolean {
   );
 }
 
-/** Returns the node to which the managed volumes of a slot tie its next task, or null. */
-export function findVolumeNodeId(service: Service, slot: number, view: View): string | null {
-  if (slot === 0 || view.table("volumes").size === 0) return null;
-  const mounted = mountedVolumes(service.spec.task.container, templateTask(service, slot));
-  return mounted.flatMap(({ name }) => findVolume(view, name)?.nodeId ?? [])[0] ?? null;
-}
-
 /** Returns the tasks that are on the volume's node, mount the volume and have not ended. */
 export function tasksOnVolume(volume: ManagedVolume, view: View): readonly Task[] {
   return [...view.table("tasks").by("node", volume.nodeId ?? "")].filter(
@@ -76,17 +73,6 @@ export function serviceVolumes(service: Service, view: View): readonly VolumeDec
   return [...new Map(byLabelCount.map((item) => [item.name, item])).values()];
 }
 
-/** Returns the sources of a slot's local volumes whose location no row records. */
-export function unmanagedVolumes(service: Service, slot: number, view: View): readonly string[] {
-  const { container } = service.spec.task;
-  if (view.table("volumes").size === 0) return localVolumes(container);
-  const isManaged = (mount: Mount) =>
-    mountedVolumes({ mounts: [mount] }, templateTask(service, slot)).some(
-      ({ name }) => findVolume(view, name) !== undefined,
-    );
-  return localVolumes({ mounts: container.mounts.filter((mount) => !isManaged(mount)) });
-}
-
 /** Returns the services that mount a volume of this name. */
 export function servicesUsing(name: string, view: View): readonly Service[] {
   return [...view.table("services").by("mounts-volumes", "yes")].filter((service) =>
@@ -102,25 +88,8 @@ export function canGoBack({ activation, oldCopies }: ActivatingVolume, view: Vie
   return view.table("nodes").get(previous.nodeId)?.state === "ready";
 }
 
-export function nodeName(view: View, nodeId: string): string {
-  return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
-}
-
 export function hostnameOf({ id, description }: Node): string {
   return description?.hostname ?? id;
-}
-
-/** Returns the values for the templates of a slot that may have no task yet. */
-export function templateTask({ id, spec, job }: Service, slot: number): TemplateTask {
-  return {
-    id: "",
-    serviceId: id,
-    serviceName: spec.name,
-    serviceLabels: spec.labels,
-    slot,
-    nodeId: null,
-    ...(job !== undefined && { jobIteration: job.iteration }),
-  };
 }
 
 function liveSlots(service: Service, view: View): readonly number[] {

@@ -3,9 +3,9 @@
  * leftover, or the real data of a task that moved before its volume was managed.
  */
 
+import { nodeName } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
-import { nodeName } from "./lookup.ts";
 import { findListedCopies } from "./node-lists.ts";
 
 export function findNamesakeNodeIds(volume: ManagedVolume, view: View): readonly string[] {

@@ -1,6 +1,7 @@
 /** Sends each task to the node that has its managed volumes, or explains why it must wait. */
 
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Task, VolumeBinding } from "../../../model/task.ts";
@@ -10,7 +11,6 @@ import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { managedVolumesMax } from "./limits.ts";
-import { nodeName } from "./lookup.ts";
 import { describeActivation, unavailableReason } from "./status.ts";
 
 export type VolumePlacement =

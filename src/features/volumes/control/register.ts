@@ -3,6 +3,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Labels } from "../../../model/stored.ts";
@@ -14,7 +15,7 @@ import type { Action, View } from "../../../store/types.ts";
 import type { UnregisteredVolume } from "../../../wire/volumes.ts";
 import { newManagedVolume } from "../model/managed-volume.ts";
 import { managedVolumesMax } from "./limits.ts";
-import { getVolumeStack, nodeName } from "./lookup.ts";
+import { getVolumeStack } from "./lookup.ts";
 import { isStackName } from "./node-lists.ts";
 
 /** The maximum size of the labels of a volume that a node announces, as JSON. */

@@ -2,6 +2,7 @@
 
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { isInFuture } from "../../../manager/common/slots.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { updateRow } from "../../../store/actions.ts";
@@ -10,7 +11,6 @@ import { compareZones } from "../../distance/model/zones.ts";
 import type { ManagedVolume, Standby, VolumeCopy } from "../model/managed-volume.ts";
 import { findStall } from "./deadlines.ts";
 import { standbyRetryMs, standbyRetryMsMax, targetRecheckMs } from "./limits.ts";
-import { nodeName } from "./lookup.ts";
 import { isDataAvailable } from "./status.ts";
 import { chooseTarget, findGroup, nodeProblem } from "./targets.ts";
 import type { TransferContext } from "./transfers.ts";

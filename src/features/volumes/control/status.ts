@@ -1,5 +1,6 @@
 /** Describes the state of a managed volume for `service explain`, `volume ls` and `node drain`. */
 
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
@@ -15,7 +16,7 @@ import { isStoppedForBackup } from "../model/volume-backup.ts";
 import { stoppedMsMax } from "./backups/limits.ts";
 import { backupNotices, directoryCaveat } from "./backups/status.ts";
 import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
-import { awaitsVolumeMove, canGoBack, nodeName, servicesUsing, tasksOnVolume } from "./lookup.ts";
+import { awaitsVolumeMove, canGoBack, servicesUsing, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
 import { findSilentNodes } from "./node-lists.ts";
 import { sourceProblem } from "./targets.ts";

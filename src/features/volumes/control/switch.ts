@@ -1,5 +1,6 @@
 /** Makes another copy of a volume the valid one, and records what becomes of the previous copies. */
 
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import {
@@ -8,7 +9,6 @@ import {
   type TransferredVolume,
   withCopiesBefore,
 } from "../model/managed-volume.ts";
-import { nodeName } from "./lookup.ts";
 import { isDataAvailable } from "./status.ts";
 
 /** Returns the action group that commits a transfer. */

@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
+import { nodeName } from "../../../manager/common/lookup.ts";
 import { nodeViews } from "../../../manager/common/node-views.ts";
 import { taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
@@ -16,7 +17,7 @@ import { explainNodes } from "../../../scheduler/explain.ts";
 import { schedule } from "../../../scheduler/place.ts";
 import type { View } from "../../../store/types.ts";
 import { activationOf, type ManagedVolume } from "../model/managed-volume.ts";
-import { nodeName, serviceVolumes } from "./lookup.ts";
+import { serviceVolumes } from "./lookup.ts";
 
 /** The volumes of one node that tasks link to each other, and those tasks with their current spec. */
 export interface VolumeGroup {

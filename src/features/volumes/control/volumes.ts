@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
-import { lookUp } from "../../../manager/common/lookup.ts";
+import { lookUp, nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
@@ -23,7 +23,7 @@ import {
 import { cancelActivation } from "./activation.ts";
 import { cancelJobs } from "./backups/jobs.ts";
 import { startMove } from "./controller.ts";
-import { nodeName, requireVolume, servicesUsing, serviceVolumes } from "./lookup.ts";
+import { requireVolume, servicesUsing, serviceVolumes } from "./lookup.ts";
 import { describeForcedAdoption, findNamesakeNodeIds } from "./namesakes.ts";
 import { isDataAvailable, listKeptCopies, unavailableReason } from "./status.ts";
 import { withNewCopy } from "./switch.ts";

@@ -1,4 +1,10 @@
 /** Warns when several tasks write to one volume, which corrupts a database. */
+
+import {
+  findOtherWriters,
+  findTaskVolumes,
+  findWrittenVolumes,
+} from "../../../manager/common/writers.ts";
 import { isExclusive } from "../../../model/exclusive.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
@@ -11,7 +17,6 @@ import {
   writtenVolumeNames,
 } from "../../../model/volume-writers.ts";
 import type { View } from "../../../store/types.ts";
-import { findOtherWriters, findTaskVolumes, findWrittenVolumes } from "./writers.ts";
 
 const declareAdvice =
   "give the volume the label shoal.volume.writers=one, or shoal.volume.writers=many if that is intended";

@@ -5,11 +5,15 @@
 
 import { findUser } from "../../../engine/oci/user.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
-import { expandWord } from "../../dockerfile/expand.ts";
-import { parseMode } from "../../dockerfile/file-mode.ts";
-import type { CopyInstruction, Instruction } from "../../dockerfile/instructions.ts";
-import { InstructionError } from "../../dockerfile/parse-error.ts";
-import { afterStep, type StageState, stageVariables } from "../../dockerfile/stage-state.ts";
+import { expandWord } from "../../../specs/dockerfile/expand.ts";
+import { parseMode } from "../../../specs/dockerfile/file-mode.ts";
+import type { CopyInstruction, Instruction } from "../../../specs/dockerfile/instructions.ts";
+import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
+import {
+  afterStep,
+  type StageState,
+  stageVariables,
+} from "../../../specs/dockerfile/stage-state.ts";
 import { readLayeredFile } from "../../store/layers/layered-files.ts";
 import { fetchRepository } from "../git.ts";
 import { isGitAddress, isHttpUrl } from "../remote.ts";

@@ -11,13 +11,17 @@ import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
+import { resolvePath } from "../../../specs/dockerfile/configure.ts";
+import { type HeredocText, heredocContent } from "../../../specs/dockerfile/heredoc.ts";
+import {
+  isPathPattern,
+  parseNamePattern,
+  pathBudget,
+} from "../../../specs/dockerfile/path-match.ts";
+import { matchesWhole } from "../../../specs/dockerfile/pattern.ts";
+import { detectCompression } from "../../../specs/image/compression.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
 import { isNativeError } from "../../../wire/native-core.ts";
-import { resolvePath } from "../../dockerfile/configure.ts";
-import { type HeredocText, heredocContent } from "../../dockerfile/heredoc.ts";
-import { isPathPattern, parseNamePattern, pathBudget } from "../../dockerfile/path-match.ts";
-import { matchesWhole } from "../../dockerfile/pattern.ts";
-import { detectCompression } from "../../format/compression.ts";
 import { download } from "../remote.ts";
 
 export interface CopySource {

@@ -11,10 +11,10 @@ import { computeArchiveDigest, rewriteArchive } from "../../../io/tar/tar-entrie
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
+import { resolvePath } from "../../../specs/dockerfile/configure.ts";
+import type { ModeChange } from "../../../specs/dockerfile/file-mode.ts";
+import { createIgnoreMatcher } from "../../../specs/dockerfile/ignore.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
-import { resolvePath } from "../../dockerfile/configure.ts";
-import type { ModeChange } from "../../dockerfile/file-mode.ts";
-import { createIgnoreMatcher } from "../../dockerfile/ignore.ts";
 import type { CopySource } from "./copy-sources.ts";
 
 export interface Owner {

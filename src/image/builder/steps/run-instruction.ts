@@ -4,17 +4,17 @@ import { chmod, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { mountTargets } from "../../../engine/adapters/containers/files.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
-import { commandLine } from "../../dockerfile/configure.ts";
-import { expandWord } from "../../dockerfile/expand.ts";
-import type { Instruction, RunInstruction } from "../../dockerfile/instructions.ts";
-import { withLineNumber } from "../../dockerfile/parse-error.ts";
-import { type RunMount, readRunMount } from "../../dockerfile/run-mount.ts";
+import { commandLine } from "../../../specs/dockerfile/configure.ts";
+import { expandWord } from "../../../specs/dockerfile/expand.ts";
+import type { Instruction, RunInstruction } from "../../../specs/dockerfile/instructions.ts";
+import { withLineNumber } from "../../../specs/dockerfile/parse-error.ts";
+import { type RunMount, readRunMount } from "../../../specs/dockerfile/run-mount.ts";
 import {
   afterStep,
   argEnvironment,
   type StageState,
   stageVariables,
-} from "../../dockerfile/stage-state.ts";
+} from "../../../specs/dockerfile/stage-state.ts";
 import { CommandFailure } from "../report.ts";
 import { findSources } from "./copy-sources.ts";
 import { computeSourceKeys } from "./copy-step.ts";

@@ -11,8 +11,8 @@ import { removeTree } from "../../../io/files/remove-tree.ts";
 import { failure } from "../../../lib/errors.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Mount } from "../../../model/task.ts";
-import { resolvePath } from "../../dockerfile/configure.ts";
-import type { RunMount } from "../../dockerfile/run-mount.ts";
+import { resolvePath } from "../../../specs/dockerfile/configure.ts";
+import type { RunMount } from "../../../specs/dockerfile/run-mount.ts";
 
 /** Returns the directory that a mount's `from` option refers to. */
 export type RootResolver = (from: string | null, isWritable: boolean) => Promise<string>;

@@ -7,7 +7,7 @@ import type { BuildClient } from "../../../backend/builds.ts";
 import { mountFileSystem, unmountFileSystem } from "../../../io/files/mount.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Mount } from "../../../model/task.ts";
-import type { RunMount } from "../../dockerfile/run-mount.ts";
+import type { RunMount } from "../../../specs/dockerfile/run-mount.ts";
 import { mountDefaults } from "./run-mounts.ts";
 
 /**

@@ -4,10 +4,10 @@
  * change the configuration get a chained digest instead.
  */
 import { createHash } from "node:crypto";
-import { imageSize } from "../../dockerfile/image-size.ts";
-import type { Instruction } from "../../dockerfile/instructions.ts";
-import { type StageState, withoutTimestamps } from "../../dockerfile/stage-state.ts";
-import { writeConfig } from "../../format/config.ts";
+import { imageSize } from "../../../specs/dockerfile/image-size.ts";
+import type { Instruction } from "../../../specs/dockerfile/instructions.ts";
+import { type StageState, withoutTimestamps } from "../../../specs/dockerfile/stage-state.ts";
+import { writeConfig } from "../../../specs/image/config.ts";
 import { computeDigest } from "../../store/content/content-store.ts";
 
 /** Maximum size of a configuration that is hashed in full for every step, in bytes. */

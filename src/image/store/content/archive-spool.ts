@@ -14,9 +14,9 @@ import {
   type Compression,
   compressionHeadBytes,
   detectCompression,
-} from "../../format/compression.ts";
-import { archivePath, documentBytesMax } from "../../format/manifest.ts";
-import type { Descriptor } from "../../format/registry.ts";
+} from "../../../specs/image/compression.ts";
+import { archivePath, documentBytesMax } from "../../../specs/image/manifest.ts";
+import type { Descriptor } from "../../../specs/image/registry.ts";
 
 /**
  * Maximum uncompressed size of an archive, in bytes.

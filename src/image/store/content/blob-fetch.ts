@@ -13,8 +13,8 @@ import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
-import { type ContentStore, type Digest, digestHex } from "../../format/content-store.ts";
-import type { BlobSource, Descriptor } from "../../format/registry.ts";
+import { type ContentStore, type Digest, digestHex } from "../../../specs/image/content-store.ts";
+import type { BlobSource, Descriptor } from "../../../specs/image/registry.ts";
 import { retryTransfer } from "./retry-transfer.ts";
 
 /** The default number of concurrent downloads. */

@@ -6,8 +6,8 @@ import { removeDurably, syncDirectory, writeFileAtomic } from "../../../io/files
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../../io/files/own-files.ts";
 import { failure } from "../../../lib/errors.ts";
-import type { ContentStore, Digest } from "../../format/content-store.ts";
-import { digestHex, isDigest } from "../../format/content-store.ts";
+import type { ContentStore, Digest } from "../../../specs/image/content-store.ts";
+import { digestHex, isDigest } from "../../../specs/image/content-store.ts";
 
 /** The chunk size for streaming a blob, in bytes. */
 const readChunkBytes = 512 * 1024;

@@ -9,11 +9,11 @@ import { waitForDrain } from "../../../io/cluster/drained.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { bracketHost, getHost } from "../../../lib/host-port.ts";
+import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
+import type { ImageContents, ImageStore } from "../../../specs/image/image-store.ts";
+import { isFromRegistry } from "../../../specs/image/origin.ts";
+import { parseReference } from "../../../specs/image/reference.ts";
 import type { NamedImage } from "../../../wire/session.ts";
-import { type Digest, isDigest } from "../../format/content-store.ts";
-import type { ImageContents, ImageStore } from "../../format/image-store.ts";
-import { isFromRegistry } from "../../format/origin.ts";
-import { parseReference } from "../../format/reference.ts";
 import { computeDigest } from "./content-store.ts";
 
 /**

@@ -9,10 +9,10 @@ import { readBytes } from "../../../io/http-client/read.ts";
 import { abortable } from "../../../lib/abortable.ts";
 import { after, type Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
+import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
+import { manifestKind, parseOciManifest } from "../../../specs/image/manifest.ts";
+import type { BlobSource, Descriptor } from "../../../specs/image/registry.ts";
 import type { NamedImage } from "../../../wire/session.ts";
-import { type Digest, isDigest } from "../../format/content-store.ts";
-import { manifestKind, parseOciManifest } from "../../format/manifest.ts";
-import type { BlobSource, Descriptor } from "../../format/registry.ts";
 import { computeDigest } from "./content-store.ts";
 import { SourceBusy } from "./retry-transfer.ts";
 

@@ -13,8 +13,8 @@ import { removeRecursively, removeTree } from "../../../io/files/remove-tree.ts"
 import { errorMessage } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
-import { type Digest, digestHex } from "../../format/content-store.ts";
-import type { LayerSize } from "../../format/image-store.ts";
+import { type Digest, digestHex } from "../../../specs/image/content-store.ts";
+import type { LayerSize } from "../../../specs/image/image-store.ts";
 import type { SpooledFile } from "../content/archive-spool.ts";
 
 /**

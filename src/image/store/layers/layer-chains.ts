@@ -1,5 +1,5 @@
 /** Chain IDs, which identify a layer together with all layers below it (image-spec config.md). */
-import type { Digest } from "../../format/content-store.ts";
+import type { Digest } from "../../../specs/image/content-store.ts";
 import { computeDigest } from "../content/content-store.ts";
 
 /** Returns the chain ID of each layer, lowest first. */

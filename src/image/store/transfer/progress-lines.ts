@@ -5,7 +5,7 @@
 
 import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
-import type { PullProgress } from "../../format/registry.ts";
+import type { PullProgress } from "../../../specs/image/registry.ts";
 
 /** Minimum interval between byte count updates for one layer. */
 const updateIntervalMs = 100;

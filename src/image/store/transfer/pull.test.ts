@@ -10,8 +10,8 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { systemClock } from "../../../io/host/system-clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
-import type { ImageStore } from "../../format/image-store.ts";
-import type { BlobSource, Descriptor, PullProgress } from "../../format/registry.ts";
+import type { ImageStore } from "../../../specs/image/image-store.ts";
+import type { BlobSource, Descriptor, PullProgress } from "../../../specs/image/registry.ts";
 import { openImageStore } from "../store.ts";
 
 let root: string;

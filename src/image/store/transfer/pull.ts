@@ -6,19 +6,19 @@
 import { usableBytes } from "../../../io/files/disk-full.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
-import { configBytesMax } from "../../dockerfile/image-size.ts";
-import { type ConfigFile, parseConfig } from "../../format/config.ts";
-import { type Digest, digestHex } from "../../format/content-store.ts";
+import { configBytesMax } from "../../../specs/dockerfile/image-size.ts";
+import { type ConfigFile, parseConfig } from "../../../specs/image/config.ts";
+import { type Digest, digestHex } from "../../../specs/image/content-store.ts";
 import {
   checkImageTypes,
   indexDepthMax,
   manifestKind,
   parseIndex,
   parseOciManifest,
-} from "../../format/manifest.ts";
-import { bestPlatformMatch, type Platform, platformName } from "../../format/platform.ts";
-import type { Reference } from "../../format/reference.ts";
-import type { BlobSource, Descriptor, PullProgress } from "../../format/registry.ts";
+} from "../../../specs/image/manifest.ts";
+import { bestPlatformMatch, type Platform, platformName } from "../../../specs/image/platform.ts";
+import type { Reference } from "../../../specs/image/reference.ts";
+import type { BlobSource, Descriptor, PullProgress } from "../../../specs/image/registry.ts";
 import type { ImageCatalog } from "../catalog.ts";
 import type { FetchState } from "../content/blob-fetch.ts";
 import { computeDigest } from "../content/content-store.ts";

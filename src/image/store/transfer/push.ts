@@ -10,16 +10,21 @@ import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { PushedTag } from "../../../model/registry.ts";
-import { detectCompression } from "../../format/compression.ts";
-import { parseStoredConfig } from "../../format/config.ts";
-import { type Digest, digestHex } from "../../format/content-store.ts";
+import { detectCompression } from "../../../specs/image/compression.ts";
+import { parseStoredConfig } from "../../../specs/image/config.ts";
+import { type Digest, digestHex } from "../../../specs/image/content-store.ts";
 import {
   familiarName,
   familiarReference,
   parseReference,
   type Reference,
-} from "../../format/reference.ts";
-import type { Descriptor, ImageTarget, PullProgress, Upload } from "../../format/registry.ts";
+} from "../../../specs/image/reference.ts";
+import type {
+  Descriptor,
+  ImageTarget,
+  PullProgress,
+  Upload,
+} from "../../../specs/image/registry.ts";
 import type { ImageCatalog } from "../catalog.ts";
 import { spoolFile } from "../content/archive-spool.ts";
 import { computeDigest } from "../content/content-store.ts";

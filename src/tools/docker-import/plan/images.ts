@@ -1,5 +1,5 @@
 /** Checks that Docker still has the images that run, and finds their digests in a registry. */
-import { familiarName, parseReference } from "../../../image/format/reference.ts";
+import { familiarName, parseReference } from "../../../specs/image/reference.ts";
 import type { Reporter } from "./convert.ts";
 import type { ContainerWorkload, ServiceWorkload } from "./workloads.ts";
 

@@ -1,6 +1,7 @@
 /** Finds out whether Shoal's nodes can get an image by the digest that its registry has for it. */
-import { parseReference } from "../../../image/format/reference.ts";
+
 import { errorMessage, ShoalError } from "../../../lib/errors.ts";
+import { parseReference } from "../../../specs/image/reference.ts";
 import { describeRefusal } from "../deadline.ts";
 import { copyTimeoutMs, imageIdleMs, slowRequestTimeoutMs } from "../limits.ts";
 import type { Session } from "../session.ts";

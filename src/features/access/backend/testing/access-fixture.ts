@@ -32,6 +32,7 @@ import { aCluster, aNetwork, aNode, aStatus, aTask } from "../../../../model/tes
 import { insertRow } from "../../../../store/actions.ts";
 import { createStore } from "../../../../store/store.ts";
 import type { Store } from "../../../../store/types.ts";
+import { controlFeatures } from "../../../control-features.ts";
 import { createVolumeEvents } from "../../../volumes/backend/volume-events.ts";
 import { newManagedVolume } from "../../../volumes/model/managed-volume.ts";
 import type { AuditEntry } from "../../model/audit.ts";
@@ -79,7 +80,7 @@ export interface AccessFixture {
 export async function openAccessFixture(
   overrides: Partial<ClusterBackendOptions> = {},
 ): Promise<AccessFixture> {
-  const [store, clock, state] = [createStore(), createTestClock(), aFakeState()];
+  const [store, clock, state] = [createStore(controlFeatures), createTestClock(), aFakeState()];
   const proposer = createTestProposer(store, clock);
   const audit: AccessFixture["audit"] = [];
   const backend = createBackend(store, proposer, clock, state, audit, overrides);

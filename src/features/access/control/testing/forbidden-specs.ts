@@ -13,6 +13,7 @@ import {
 import { insertRow } from "../../../../store/actions.ts";
 import { createStore } from "../../../../store/store.ts";
 import type { Action, View } from "../../../../store/types.ts";
+import { controlFeatures } from "../../../control-features.ts";
 import { stackLabel, type UserSpec } from "../../model/user.ts";
 
 export const ana: UserSpec = {
@@ -184,7 +185,7 @@ export function createSwarmView(...rows: readonly Action[]): View {
     service(aServiceSpec("shop_eu_web", { labels: { [stackLabel]: "shop_eu" } })),
     ...rows,
   ];
-  const store = createStore();
+  const store = createStore(controlFeatures);
   store.apply(1, { proposalId: "p", at: instant(0), groups: [group] });
   return store.view();
 }

@@ -4,7 +4,6 @@ import { type CliResult, runCli } from "../../../../cli/testing/fixture-engine.t
 import type { ClusterBackendOptions } from "../../../../daemon/backend/cluster.ts";
 import { present } from "../../../../lib/assert.ts";
 import { after } from "../../../../lib/clock.ts";
-import { httpProxyController } from "../../../../manager/allocator/http-proxies.ts";
 import { lookUp } from "../../../../manager/common/lookup.ts";
 import { createTestRandom } from "../../../../manager/testing/random.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
@@ -22,6 +21,7 @@ import {
 import { stackLabel } from "../../../access/model/user.ts";
 import { httpHostController } from "../../control/hosts.ts";
 import { findHost } from "../../control/lookup.ts";
+import { httpProxyController } from "../../control/proxy-tasks.ts";
 import type { Certificate, HttpHost } from "../../model/host.ts";
 
 export const dayMs = 86_400_000;

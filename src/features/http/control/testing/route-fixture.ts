@@ -1,6 +1,5 @@
 /** A simulated swarm with the controllers for routes, whose services change as they do through the API. */
 import { allocatorController } from "../../../../manager/allocator/allocator.ts";
-import { httpProxyController } from "../../../../manager/allocator/http-proxies.ts";
 import { networkRemovalController } from "../../../../manager/allocator/network-removal.ts";
 import { lookUp } from "../../../../manager/common/lookup.ts";
 import { createFile } from "../../../../manager/control/secrets.ts";
@@ -26,6 +25,7 @@ import type { Certificate } from "../../model/host.ts";
 import type { HttpSettings } from "../../model/settings.ts";
 import { httpHostController } from "../hosts.ts";
 import { getHttpSettings, writeHttpState } from "../lookup.ts";
+import { httpProxyController } from "../proxy-tasks.ts";
 import { toProxyHost } from "../routes.ts";
 
 export const passwordLine: string = `ana:$2y$05$${"a".repeat(53)}`;

@@ -14,6 +14,7 @@ import type { Task } from "../../../../model/task.ts";
 import { insertRow, updateRow } from "../../../../store/actions.ts";
 import { createStore } from "../../../../store/store.ts";
 import type { Store } from "../../../../store/types.ts";
+import { controlFeatures } from "../../../control-features.ts";
 import { findHost, getHttpSettings, writeHttpState } from "../../control/lookup.ts";
 import type { Certificate, CertificateSource, HttpHost, Issuance } from "../../model/host.ts";
 import type { AcmeSettings } from "../../model/settings.ts";
@@ -64,7 +65,7 @@ export type Interceptor = (
 ) => Promise<HttpResponse>;
 
 export class IssuerFixture {
-  readonly store: Store = createStore();
+  readonly store: Store = createStore(controlFeatures);
   readonly clock: SkippingClock = new SkippingClock();
   readonly proposer: TestProposer = createTestProposer(this.store, this.clock);
   /** The requests that were sent, apart from those for nonces. */

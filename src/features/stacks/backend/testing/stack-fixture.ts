@@ -9,7 +9,6 @@ import {
   createClusterBackend,
 } from "../../../../daemon/backend/cluster.ts";
 import { allocatorController } from "../../../../manager/allocator/allocator.ts";
-import { httpProxyController } from "../../../../manager/allocator/http-proxies.ts";
 import { lookUp } from "../../../../manager/common/lookup.ts";
 import { orchestratorControllers } from "../../../../manager/orchestrator/controllers.ts";
 import { placementController } from "../../../../manager/placement/placement.ts";
@@ -28,6 +27,7 @@ import { isTerminal } from "../../../../model/task-state.ts";
 import { aNetwork } from "../../../../model/testing/rows.ts";
 import { insertRow } from "../../../../store/actions.ts";
 import type { UserSpec } from "../../../access/model/user.ts";
+import { httpProxyController } from "../../../http/control/proxy-tasks.ts";
 import { readYaml } from "../../files/adapters/yaml.ts";
 import { toDesiredStack } from "../../files/desired-stack.ts";
 import { createStack } from "../../files/stack.ts";

@@ -13,6 +13,7 @@ import { insertRow, updateRow } from "../../../../store/actions.ts";
 import { createStore } from "../../../../store/store.ts";
 import type { ActionGroup } from "../../../../store/types.ts";
 import type { BackupOutcome } from "../../../../wire/backups.ts";
+import { controlFeatures } from "../../../control-features.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import { requireVolume } from "../lookup.ts";
 import { volumeNotice } from "../status.ts";
@@ -26,7 +27,7 @@ const dayMs = 24 * 60 * minuteMs;
 
 /** Creates volumes on node n1 that are backed up every day at 02:30. The time is midnight. */
 function setUp(...names: string[]) {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom(1);
   let now = Date.parse("2027-01-01T00:00Z") as InstantMs;
@@ -280,7 +281,7 @@ test("a snapshot that does not restore is reported until a verification succeeds
 });
 
 test("the label shoal.backup.check is refused while a manager would ignore it", () => {
-  const store = createStore();
+  const store = createStore(controlFeatures);
   const description = testDescription({ featureLevel: featureLevels.delivery });
   const manager = { raftId: "1", address: "192.0.2.1:2377" };
   createTestProposer(store, createTestClock()).commit([

@@ -3,7 +3,7 @@ import type { InstantMs } from "../../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../../lib/errors.ts";
 import type { Random } from "../../../../lib/random.ts";
 import { requireLevel } from "../../../../manager/common/feature-levels.ts";
-import { lookUp } from "../../../../manager/common/lookup.ts";
+import { lookUp, nodeName } from "../../../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../../../manager/common/task-volumes.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels, hasLevel } from "../../../../model/feature-level.ts";
@@ -18,7 +18,7 @@ import { type BackupSnapshot, toStoredSnapshot } from "../../model/backup-snapsh
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import type { RestoreSource } from "../../model/volume-backup.ts";
 import { managedVolumesMax } from "../limits.ts";
-import { nodeName, requireVolume, servicesUsing } from "../lookup.ts";
+import { requireVolume, servicesUsing } from "../lookup.ts";
 import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../targets.ts";
 import { newTransfer } from "../transfers.ts";
 import { requireNoTransfer } from "../volumes.ts";

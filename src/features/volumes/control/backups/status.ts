@@ -1,13 +1,13 @@
 /** Describes the backups of a volume for `service explain` and `volume ls`. */
 
 import { errorMessage, failure } from "../../../../lib/errors.ts";
+import { nodeName } from "../../../../manager/common/lookup.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels, hasLevel } from "../../../../model/feature-level.ts";
 import type { Secret } from "../../../../model/secret.ts";
 import type { View } from "../../../../store/types.ts";
 import { parseBackupRepository } from "../../model/backup-repository.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
-import { nodeName } from "../lookup.ts";
 import { findSecret } from "./jobs.ts";
 
 /** Returns the reason why the volume's node cannot start a backup now, or null. */

@@ -5,10 +5,10 @@ import type { Duplex } from "node:stream";
 import { createVolumeStore } from "../../../../engine/adapters/containers/volume-store.ts";
 import type { Engine } from "../../../../engine/engine.ts";
 import { canWrite } from "../../../../engine/volumes/freeze.ts";
-import type { TaskImages } from "../../../../image/format/task-images.ts";
 import type { Clock } from "../../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../../lib/errors.ts";
 import type { Log } from "../../../../lib/log.ts";
+import type { TaskImages } from "../../../../specs/image/task-images.ts";
 import type {
   CopySource,
   HolderAssignment,

@@ -1,0 +1,36 @@
+/** Joins HTTP routes to the control plane. */
+import type { ControlFeature } from "../../../manager/hooks.ts";
+import { createAddressHolderController } from "./address-holder.ts";
+import {
+  checkHttpNetwork,
+  checkNetworkRemoval,
+  checkSecretRenewal,
+  checkServiceRoutes,
+  listSecretUsers,
+} from "./checks.ts";
+import { httpHostController } from "./hosts.ts";
+import { httpProxyController } from "./proxy-tasks.ts";
+import { HttpSessions } from "./sessions.ts";
+import { HttpTraffic } from "./traffic-reports.ts";
+import { listHttpWarnings } from "./warnings.ts";
+
+export const httpFeature: ControlFeature = {
+  name: "http",
+  controllers: {
+    beforeAllocation: (clock) => [
+      httpHostController,
+      httpProxyController,
+      createAddressHolderController(clock),
+    ],
+  },
+  sessionParts: [HttpSessions, HttpTraffic],
+  admission: {
+    checkService: checkServiceRoutes,
+    checkRollback: checkServiceRoutes,
+    checkNetwork: checkHttpNetwork,
+    checkNetworkRemoval,
+    checkSecretRenewal,
+    listSecretUsers,
+  },
+  verdicts: { warnAboutSwarm: listHttpWarnings },
+};

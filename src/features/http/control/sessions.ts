@@ -1,0 +1,165 @@
+/** Sends the routes and certificates to the entry nodes. */
+
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
+import {
+  findHttpNetwork,
+  findProxyTask,
+  isProxyTask,
+} from "../../../manager/common/proxy-network.ts";
+import type {
+  NodeSession,
+  SessionContext,
+  SessionPart,
+} from "../../../manager/dispatcher/session-part.ts";
+import { readRouting } from "../../../model/http-routes.ts";
+import type { Change, View } from "../../../store/types.ts";
+import type { ProxyHost, ProxyService } from "../../../wire/http.ts";
+import { isServingEntry } from "./entry-nodes.ts";
+import { toProxyHost, toProxyService, toProxySettings } from "./routes.ts";
+
+/** The items that all entry nodes have received, and those that may have changed since. */
+class SentItems<T> {
+  readonly items = new Map<string, T>();
+  readonly stale = new Set<string>();
+
+  refresh(build: (key: string) => T | null): { put: T[]; removed: string[] } {
+    const put: T[] = [];
+    const removed: string[] = [];
+    for (const key of this.stale) {
+      const item = build(key);
+      if (item === null) {
+        if (this.items.delete(key)) removed.push(key);
+      } else if (!isDeepEqual(item, this.items.get(key))) {
+        this.items.set(key, item);
+        put.push(item);
+      }
+    }
+    this.stale.clear();
+    return { put, removed };
+  }
+}
+
+export class HttpSessions implements SessionPart {
+  readonly #sessions: ReadonlyMap<string, NodeSession>;
+  readonly #requestFlush: () => void;
+  readonly #hosts = new SentItems<ProxyHost>();
+  readonly #services = new SentItems<ProxyService>();
+  /** The settings that each session of an entry node has received, as JSON. */
+  readonly #sentSettings = new WeakMap<NodeSession, string>();
+  #isStale = false;
+
+  constructor({ sessions, requestFlush }: SessionContext) {
+    this.#requestFlush = requestFlush;
+    this.#sessions = sessions;
+  }
+
+  start(view: View): void {
+    for (const { id, spec } of view.table("services").by("routed", "yes")) {
+      this.#services.stale.add(id);
+      for (const host of readRouting(spec.labels).hosts) this.#hosts.stale.add(host);
+    }
+    for (const { name } of view.table("httpHosts").all()) this.#hosts.stale.add(name);
+    this.#isStale = this.#hosts.stale.size + this.#services.stale.size > 0;
+  }
+
+  observe(change: Change, view: View): void {
+    this.#isStale = this.#markStale(change, view) || this.#isStale;
+    if (this.#isStale) this.#requestFlush();
+  }
+
+  sessionOpened(session: NodeSession, view: View): void {
+    if (findProxyTask(view, session.nodeId) !== undefined) {
+      if (this.#isStale) this.flush(view);
+      else this.#send([session], view);
+    } else if (findHttpNetwork(view) !== undefined || view.table("http").size > 0) {
+      revoke(session, view);
+    }
+  }
+
+  flush(view: View): void {
+    if (!this.#isStale) return;
+    this.#isStale = false;
+    this.#send(this.#sessions.values(), view);
+  }
+
+  /** `sessions` must be all sessions if any item is stale. */
+  #send(sessions: Iterable<NodeSession>, view: View): void {
+    const hosts = this.#hosts.refresh((name) => toProxyHost(view, name));
+    const services = this.#services.refresh((id) => toProxyService(view, id));
+    const hasChanges = [hosts, services].some(
+      ({ put, removed }) => put.length + removed.length > 0,
+    );
+    const hasActiveEntry = hasActiveEntryNode(view);
+    for (const session of sessions) {
+      if (findProxyTask(view, session.nodeId) === undefined) {
+        if (this.#sentSettings.delete(session)) revoke(session, view);
+        continue;
+      }
+      const settings = toProxySettings(view, session.nodeId, hasActiveEntry);
+      const [before, text] = [this.#sentSettings.get(session), JSON.stringify(settings)];
+      if (before === text && !hasChanges) continue;
+      this.#sentSettings.set(session, text);
+      const isComplete = before === undefined;
+      session.channel.send({
+        kind: "http",
+        isComplete,
+        settings,
+        hosts: isComplete ? [...this.#hosts.items.values()] : hosts.put,
+        services: isComplete ? [...this.#services.items.values()] : services.put,
+        removedHosts: isComplete ? [] : hosts.removed,
+        removedServices: isComplete ? [] : services.removed,
+      });
+    }
+  }
+
+  #markStale({ table, before, after }: Change, view: View): boolean {
+    switch (table) {
+      case "services": {
+        const [was, is] = [before, after].map((row) => readRouting(row?.spec.labels ?? {}).hosts);
+        if (!was?.length && !is?.length) return false;
+        this.#services.stale.add((after ?? before)?.id ?? "");
+        if (isDeepEqual(before?.spec.labels, after?.spec.labels)) return true;
+        for (const host of [...(was ?? []), ...(is ?? [])]) this.#hosts.stale.add(host);
+        return true;
+      }
+      case "httpHosts":
+        this.#hosts.stale.add((after ?? before)?.name ?? "");
+        return true;
+      case "secrets":
+        for (const name of [before, after].flatMap((row) => row?.spec.name.toLowerCase() ?? [])) {
+          for (const { id } of view.table("services").by("http-secret", name)) {
+            this.#services.stale.add(id);
+          }
+        }
+        return this.#services.stale.size > 0;
+      case "http":
+        for (const row of [before, after]) {
+          for (const host of Object.values(row?.settings.builtInHosts ?? {})) {
+            if (host !== null) this.#hosts.stale.add(host);
+          }
+        }
+        return true;
+      case "tasks":
+        return isProxyTask(after ?? before ?? {});
+      case "nodes":
+        return after !== null && findProxyTask(view, after.id) !== undefined;
+      default:
+        return false;
+    }
+  }
+}
+
+function hasActiveEntryNode(view: View): boolean {
+  for (const { nodeId } of view.table("tasks").by("http-proxy", "all")) {
+    const node = view.table("nodes").get(nodeId ?? "");
+    if (node && node.spec.availability !== "drain" && isServingEntry(view, node)) return true;
+  }
+  return false;
+}
+
+/** Makes a node that is no entry node forget the keys that it may have. */
+function revoke({ channel, nodeId }: NodeSession, view: View): void {
+  const settings = toProxySettings(view, nodeId, false);
+  const nothing = { hosts: [], services: [], removedHosts: [], removedServices: [] };
+  channel.send({ kind: "http", isComplete: true, settings, ...nothing });
+}

@@ -1,0 +1,14 @@
+/** Joins network policy to the control plane. */
+import type { ControlFeature } from "../../../manager/hooks.ts";
+import { checkNetworkPolicy, checkServicePolicy } from "./checks.ts";
+import { PolicyHolds } from "./tasks.ts";
+
+export const policyFeature: ControlFeature = {
+  name: "policy",
+  sessionParts: [PolicyHolds],
+  admission: {
+    checkService: checkServicePolicy,
+    checkRollback: checkServicePolicy,
+    checkNetwork: checkNetworkPolicy,
+  },
+};

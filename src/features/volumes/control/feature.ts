@@ -1,0 +1,38 @@
+/** Joins managed volumes and their backups to the control plane. */
+import type { ControlFeature } from "../../../manager/hooks.ts";
+import { backupController } from "./backups/controller.ts";
+import { volumeController } from "./controller.ts";
+import { volumeDeclarationController } from "./declare.ts";
+import { createFallbackController } from "./fallback.ts";
+import { IdealVolumes } from "./ideal-volumes.ts";
+import { doubtLocations } from "./locate.ts";
+import { awaitsVolumeMove } from "./lookup.ts";
+import { nodeListController } from "./node-lists.ts";
+import { missingSecretWarnings } from "./protection-warnings.ts";
+import { VolumeSessions } from "./sessions.ts";
+import { checkVolumeDeclarations } from "./volumes.ts";
+import { exclusiveSharingWarnings } from "./writer-warnings.ts";
+
+export const volumesFeature: ControlFeature = {
+  name: "volumes",
+  controllers: {
+    beforePlacement: (clock) => [
+      volumeDeclarationController,
+      volumeController,
+      createFallbackController(clock),
+      nodeListController,
+      backupController,
+    ],
+    simulateNodes: (context) => new IdealVolumes(context),
+    afterRecovery: doubtLocations,
+  },
+  sessionParts: [VolumeSessions],
+  admission: { checkService: checkVolumeDeclarations },
+  updates: { keepsTask: awaitsVolumeMove },
+  verdicts: {
+    warnAboutService: (service, view) => [
+      ...exclusiveSharingWarnings(service, view),
+      ...missingSecretWarnings(service.spec, view),
+    ],
+  },
+};

@@ -1,0 +1,100 @@
+/**
+ * The places where a feature joins the control plane. The composition root gives the store its list
+ * of features, and every view carries that list. A decision therefore applies the same rules on the
+ * leader, in a backend and in a rehearsal.
+ */
+import type { Clock, InstantMs } from "../lib/clock.ts";
+import type { Random } from "../lib/random.ts";
+import type { ClusterSpec } from "../model/cluster.ts";
+import type { Network, NetworkSpec } from "../model/network.ts";
+import type { Secret } from "../model/secret.ts";
+import type { Service, ServiceSpec } from "../model/service.ts";
+import type { Task } from "../model/task.ts";
+import type { RaftStatus } from "../raft/types.ts";
+import type { ActionGroup, Feature, Store, View } from "../store/types.ts";
+import type { Controller } from "./common/controller.ts";
+import type { SessionPartClass } from "./dispatcher/session-part.ts";
+
+export interface ControlFeature extends Feature {
+  readonly controllers?: ControllerHooks;
+  /** What the feature exchanges with the nodes. */
+  readonly sessionParts?: readonly SessionPartClass[];
+  readonly admission?: AdmissionHooks;
+  readonly updates?: UpdateHooks;
+  readonly verdicts?: VerdictHooks;
+}
+
+/** Returns one kind of hooks of all features that have it, in the order of their list. */
+export function hooksOf<K extends keyof ControlFeature>(
+  { features }: Pick<View, "features">,
+  kind: K,
+): readonly NonNullable<ControlFeature[K]>[] {
+  const hooks: NonNullable<ControlFeature[K]>[] = [];
+  for (const feature of features as readonly ControlFeature[]) {
+    const found = feature[kind];
+    if (found !== undefined) hooks.push(found);
+  }
+  return hooks;
+}
+
+/** The feature's controllers, by their position in each pass. */
+export interface ControllerHooks {
+  beforeOrchestration?(clock: Clock): readonly Controller[];
+  beforeAllocation?(clock: Clock): readonly Controller[];
+  beforePlacement?(clock: Clock): readonly Controller[];
+  /** These run last, and in no rehearsal. */
+  onLeaderOnly?(context: LeaderContext): readonly Controller[];
+  /** Plays the nodes' part in a rehearsal, if the controllers wait for their reports. */
+  simulateNodes?(context: RehearsalContext): { start(): void };
+  /** Returns the first writes of a swarm that was restored, or has lost its other managers. */
+  afterRecovery?(view: View): ActionGroup;
+}
+
+export interface LeaderContext {
+  readonly raft: { status(): RaftStatus };
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+export interface RehearsalContext {
+  readonly store: Store;
+  readonly loop: {
+    now(): InstantMs;
+    reportAfter(delayMs: number, report: () => ActionGroup | null): void;
+  };
+  responds(nodeId: string): boolean;
+}
+
+/** Each check throws a ShoalError to refuse a user's request. */
+export interface AdmissionHooks {
+  /** `current` is null for a new service. */
+  checkService?(view: View, spec: ServiceSpec, current: Service | null): void;
+  checkRollback?(view: View, spec: ServiceSpec, current: Service): void;
+  checkNetwork?(view: View, spec: NetworkSpec): void;
+  checkNetworkRemoval?(view: View, network: Network): void;
+  checkSecretRenewal?(view: View, secret: Secret, spec: Secret["spec"]): void;
+  checkSecretRemoval?(view: View, secret: Secret): void;
+  /** Returns the services that use a secret without mounting it. They prevent its removal. */
+  listSecretUsers?(view: View, secret: Secret): Iterable<Service>;
+  checkSwarm?(view: View, spec: ClusterSpec): void;
+  /** The first two releases send no feature level. */
+  checkJoin?(view: View, featureLevel: number | undefined): void;
+}
+
+/** Holds on what the orchestrator does to a service. */
+export interface UpdateHooks {
+  /** Returns true if the feature will stop the task itself, so that it must not be replaced yet. */
+  keepsTask?(task: Task, view: View): boolean;
+  /** Returns why a failed update must not restore `spec` automatically, with the remedy, or null. */
+  refuseRollback?(view: View, service: Service, spec: ServiceSpec): string | null;
+}
+
+/** What the feature adds to warnings and explanations. */
+export interface VerdictHooks {
+  /** Returns lines for `docker info`. */
+  warnAboutSwarm?(view: View, now: InstantMs): readonly string[];
+  /** Returns warnings for the response to a create or an update, and for `docker info`. */
+  warnAboutSpec?(spec: ServiceSpec): readonly string[];
+  /** Returns warnings that only `docker info` shows. */
+  warnAboutService?(service: Service, view: View): readonly string[];
+}
