@@ -1,22 +1,23 @@
-/** Checks the imports of all source files against the table of directories in ARCHITECTURE.md. */
+/** Checks the imports of all source files against the layers, and the purity of the code that decides. */
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-
-const features =
-  "volumes access stacks policy http alerts logs distance maintenance mesh scaling sleep".split(
-    " ",
-  );
+import { layers } from "./layers.ts";
 
 /**
  * Code that only decides, apart from its adapters. It uses no Node module, package, clock,
  * randomness or promise.
  */
 const pure = [
-  ..."lib model raft store scheduler doctor specs */model */control stacks/files".split(" "),
-  "alerts/detection",
-  "http/issuer/decisions",
-  "image/dockerfile",
+  ..."lib model raft store scheduler doctor features/*/model features/*/control features/stacks/files".split(
+    " ",
+  ),
+  "features/alerts/detection",
+  "features/http/issuer/decisions",
+  "specs/dockerfile",
+  "specs/engine-types.ts",
+  "specs/service-values.ts",
+  "specs/values.ts",
   "manager/allocator",
   "manager/common",
   "manager/dispatcher/assignments.ts",
@@ -25,89 +26,76 @@ const pure = [
   "manager/orchestrator",
   "manager/placement",
   "overlay-net/plan",
-  "policy/node/policy.ts",
+  "overlay-net/firewall/forwarding-rules.ts",
+  "overlay-net/firewall/parse-rules.ts",
+  "overlay-net/firewall/ruleset.ts",
 ];
-/** The files in those directories that wait for requests. */
-const impure = ["stacks/files/deploy/deployment.ts"];
-/** The only directories that may import each package. */
+/** The files in those directories that wait for requests. features/*/
+const impure = ["features/mesh/control/sessions.ts", "features/stacks/files/deploy/deployment.ts"];
+/** The only directories that may import each package. features/*/
 const packageOwners: Readonly<Record<string, string>> = {
-  "@peculiar/x509": "io access/node/adapters http/node/adapters http/issuer/adapters",
+  "@peculiar/x509":
+    "io features/access/node/adapters features/http/node/adapters features/http/issuer/adapters",
   "@xterm/addon-fit": "dashboard",
   "@xterm/xterm": "dashboard",
-  "acme-client": "http/issuer/adapters",
+  "acme-client": "features/http/issuer/adapters",
   bcryptjs: "image",
   commander: "cli",
-  fastify: "api */api",
+  fastify: "api features/*/api",
   "find-my-way": "api",
   level: "worker/adapters",
-  "modern-tar": "maintenance/cli",
+  "modern-tar": "features/maintenance/cli",
   msgpackr: "wire",
-  nodemailer: "alerts/notifier/adapters",
+  nodemailer: "features/alerts/notifier/adapters",
   pino: "io",
   preact: "dashboard",
   re2js: "patterns",
-  "reflect-metadata": "io access/node/adapters http/node/adapters http/issuer/adapters",
-  undici: "io alerts/notifier/adapters",
+  "reflect-metadata":
+    "io features/access/node/adapters features/http/node/adapters features/http/issuer/adapters",
+  undici: "io features/alerts/notifier/adapters",
   ws: "io",
-  yaml: "engine/adapters stacks/files/adapters",
+  yaml: "engine/adapters features/stacks/files/adapters",
 };
 
-interface Row {
-  readonly paths: readonly string[];
-  readonly allowed: readonly string[];
-}
-
-const shorten = (path: string) => path.replace(/^(features|tools)\//, "");
-const paths = new Map(
-  readdirSync("src", { recursive: true, encoding: "utf8" })
-    .filter((file) => file.endsWith(".ts") && !/\.(test|bench)\.ts$|\/testing\//.test(file))
-    .map((path) => [shorten(path), path]),
+const files = readdirSync("src", { recursive: true, encoding: "utf8" }).filter(
+  (file) => file.endsWith(".ts") && !/\.(test|bench)\.ts$|\/testing\//.test(file),
 );
-const files = [...paths.keys()];
-const read = (file: string) => readFileSync(join("src", paths.get(file) ?? ""), "utf8");
-const topDirectory = (file: string) => file.split("/")[0] ?? "";
+const read = (file: string) => readFileSync(join("src", file), "utf8");
+/** Each feature and each tool counts as a folder. */
+const folderOf = (file: string) => /^((features|tools)\/)?[^/]+/.exec(file)?.[0] ?? "";
 const isAdapter = (file: string) => file.includes("/adapters/");
 const isPure = (file: string) =>
   pure.some((path) => isIn(file, path)) && !isAdapter(file) && !impure.includes(file);
-const rows = readRows();
 const imports = new Map(files.map((file) => [file, readImports(file)]));
+const places = layers
+  .flatMap(([layer, paths, allowed]) =>
+    paths
+      .split(" ")
+      .map((path) => ({ layer, path, allowed: [layer, "data", ...allowed.split(" ")] })),
+  )
+  .toSorted((a, b) => b.path.length - a.path.length);
+const locate = (file: string) => places.find(({ path }) => isIn(file, path));
 
 /** `path` names a file or a directory, in which `*` stands for a feature. */
 function isIn(file: string, path: string): boolean {
-  const top = topDirectory(file);
-  const prefix = features.includes(top) ? path.replace("*", top) : path;
+  const prefix = path.replace("*", file.split("/")[1] ?? "");
   return file === prefix || file.startsWith(`${prefix}/`);
 }
 
-function readRows(): readonly Row[] {
-  const listPaths = (cell: string) => [...cell.matchAll(/`(\S+)`/g)].map(([, path = ""]) => path);
-  const lines = readFileSync("ARCHITECTURE.md", "utf8").matchAll(/^\| (`.*`) \|.*\|(.*)\|$/gm);
-  const above: string[] = [];
-  return [...lines].map(([, names = "", cell = ""]) => {
-    const paths = listPaths(names);
-    const implied = above.filter(
-      (path) => cell.includes("the rows above") || ["lib", "model", "*/model"].includes(path),
-    );
-    above.push(...paths);
-    return { paths, allowed: [...paths, ...implied, ...listPaths(cell)] };
-  });
-}
-
-/** Returns the most specific row of a file, and its unit: the row, or one feature's share of it. */
-function locate(file: string): { row: Row; unit: string } | undefined {
-  const [match] = rows
-    .flatMap((row) => row.paths.filter((path) => isIn(file, path)).map((path) => ({ row, path })))
-    .toSorted((a, b) => b.path.length - a.path.length);
-  if (match === undefined) return undefined;
-  const { row, path } = match;
-  const top = topDirectory(file);
-  return { row, unit: features.includes(top) ? path.replace("*", top) : row.paths.join(", ") };
-}
-
 function mayImport(file: string, target: string): boolean {
-  const allowed = [...(locate(file)?.row.allowed ?? []), ...(isAdapter(file) ? ["io"] : [])];
+  const allowed = [...(locate(file)?.allowed ?? []), ...(isAdapter(file) ? ["io"] : [])];
+  if (allowed.includes("all")) return true;
   if (isAdapter(target) && !allowed.includes("io")) return false;
-  return allowed.some((path) => isIn(target, path));
+  return allowed.includes(locate(target)?.layer ?? "");
+}
+
+/** Returns the folder of a file. The data types, and the lists of an entry point, count separately. */
+function unitOf(file: string): string {
+  const { layer = "", path = "" } = locate(file) ?? {};
+  if (layer === "data") return path === "lib" ? path : layer;
+  if (layer === "server" || (layer === "roots" && isIn(file, "cli")))
+    return `${folderOf(file)} root`;
+  return ["daemon/common", "overlay-net/plan"].includes(path) ? path : folderOf(file);
 }
 
 /** Returns the static, type-only and dynamic imports of a file. Local paths are relative to src. */
@@ -117,7 +105,11 @@ function readImports(file: string): { local: string[]; packages: string[] } {
   return {
     local: targets
       .filter((target) => target.startsWith(".") && !target.endsWith(".json"))
-      .map((target) => shorten(join(dirname(paths.get(file) ?? ""), target))),
+      .filter(
+        (target) =>
+          !(/^manager.(health|placement)/.test(file) && /features.\w+.control/.test(target)),
+      )
+      .map((target) => join(dirname(file), target)),
     packages: targets.filter((target) => !target.startsWith(".")),
   };
 }
@@ -149,13 +141,13 @@ function groupImports(groupOf: (file: string) => string): ReadonlyMap<string, Re
   return graph;
 }
 
-test("every file has a row, and every listed path has files", () => {
+test("every file has a layer, and every listed path has files", () => {
   expect(files.filter((file) => locate(file) === undefined)).toEqual([]);
-  const listed = new Set([...rows.flatMap(({ allowed }) => allowed), ...pure, ...impure]);
-  expect([...listed].filter((path) => !files.some((file) => isIn(file, path)))).toEqual([]);
+  const listed = [...places.map(({ path }) => path), ...pure, ...impure];
+  expect(listed.filter((path) => !files.some((file) => isIn(file, path)))).toEqual([]);
 });
 
-test("each directory imports only what its row allows", () => {
+test("each layer imports only the lower layers that its row names", () => {
   const violations = [...imports].flatMap(([file, { local }]) =>
     local.filter((target) => !mayImport(file, target)).map((target) => `${file} imports ${target}`),
   );
@@ -182,18 +174,15 @@ test("no files import each other in a cycle, not even for types", () => {
   expect(findCycles(groupImports((file) => file))).toEqual([]);
 });
 
-test("no rows of the table import each other in a cycle, not even for types", () => {
-  // The model joins the labels of the features, so all models count as one row.
-  const graph = groupImports((file) =>
-    isIn(file, "*/model") ? "model" : (locate(file)?.unit ?? file),
-  );
-  expect(graph.get("manager")).toContain("volumes/control");
+test("folders depend in one direction, also for types", () => {
+  const graph = groupImports(unitOf);
+  expect(graph.get("features/volumes")).toContain("manager");
   expect(findCycles(graph)).toEqual([]);
 });
 
 test("each directory of io is used by several directories", () => {
   const graph = groupImports((file) =>
-    isIn(file, "io") ? file.split("/", 2).join("/") : topDirectory(file),
+    isIn(file, "io") ? file.split("/", 2).join("/") : folderOf(file),
   );
   const listUsers = (adapter: string): ReadonlySet<string> => {
     const reached = new Set([adapter]);

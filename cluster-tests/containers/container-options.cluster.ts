@@ -10,7 +10,7 @@ import { connect } from "node:net";
 import { availableParallelism } from "node:os";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Fields, requestOf } from "../../conformance/request-fields/fields.ts";
-import { findProgramPaths } from "../../src/daemon/program-paths.ts";
+import { findProgramPaths } from "../../src/io/programs/program-paths.ts";
 import { until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 import { cgroup, type Feature, hostDirectory, type Row, type Subject } from "./options/row.ts";

@@ -13,7 +13,8 @@ import {
   type ClusterBackendOptions,
   createClusterBackend,
 } from "../../src/daemon/backend/cluster.ts";
-import { createStoreAccess, type RequestHooks } from "../../src/daemon/common/store-access.ts";
+import { createStoreAccess } from "../../src/daemon/backend/store-changes.ts";
+import type { RequestHooks } from "../../src/daemon/common/store-access.ts";
 import { AccessControl } from "../../src/features/access/backend/access-backend.ts";
 import { createUser } from "../../src/features/access/control/users.ts";
 import { acceptWebSocket } from "../../src/io/connections/web-socket.ts";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
 import { drainMicrotasks } from "../../sim/world.ts";
 import type { Caller } from "../../src/backend/requests.ts";
-import { createStoreAccess } from "../../src/daemon/common/store-access.ts";
+import { createStoreAccess } from "../../src/daemon/backend/store-changes.ts";
 import { addCertificate, findUser } from "../../src/features/access/control/users.ts";
 import {
   decideAccess,

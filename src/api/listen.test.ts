@@ -14,8 +14,9 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
 import { setTakeovers } from "./api-request.ts";
+import type { ApiServer } from "./api-server.ts";
 import { openListener } from "./listen.ts";
-import { type ApiServer, createApiServer } from "./server.ts";
+import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
 import { aFakeState } from "./testing/fake-state.ts";
 

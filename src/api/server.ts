@@ -2,9 +2,7 @@
 
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import type { Server as TlsServer } from "node:https";
 import type { Socket } from "node:net";
-import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
 import type { ServerBackend } from "../backend/backend.ts";
@@ -30,17 +28,11 @@ import { failure } from "../lib/errors.ts";
 import { unmapIpv4Address } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import { shoalVersion } from "../lib/version.ts";
+import type { ApiServer } from "./api-server.ts";
 import type { ApiContext } from "./context.ts";
 import { RequestEntry } from "./entry.ts";
 import { closeGraceMs } from "./limits.ts";
-import {
-  type InheritedSocket,
-  openListener,
-  openUserListener,
-  type TcpSocket,
-  type UnixSocket,
-  type UserSocket,
-} from "./listen.ts";
+import { openListener, openUserListener } from "./listen.ts";
 import { jsonType, sendFailure } from "./reply.ts";
 import { noteError } from "./request-scope.ts";
 import { RouteTable, routerOptions } from "./route-table.ts";
@@ -115,32 +107,6 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   pluginRoutes,
   unsupportedRoutes,
 ];
-
-export interface ApiServer {
-  /**
-   * Adds a listener. Throws ShoalError("unavailable") if the address cannot be bound.
-   * `limitConnections` is called with the server before it accepts connections.
-   */
-  listen(
-    endpoint: UnixSocket | TcpSocket | InheritedSocket,
-    limitConnections?: (server: Server) => void,
-  ): Promise<void>;
-  /** Opens the listener for users, which its caller closes. `identify` returns a connection's caller. */
-  listenForUsers(
-    endpoint: UserSocket,
-    identify: (socket: TLSSocket) => Caller,
-    limitConnections: (server: Server) => void,
-  ): Promise<TlsServer>;
-  /** Serves a connection whose caller has been identified, such as a manager that forwards requests. */
-  serveConnection(connection: Duplex, caller: Caller): void;
-  /** Handles a request whose caller another server has authenticated. */
-  handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
-  /** Rejects unless `caller` may perform an operation that has no API route. */
-  readonly admit: RequestEntry["authorizeOperation"];
-  readonly routes: Pick<RouteTable, "list" | "match">;
-  /** Ends open streams, gives in-flight requests a short grace period, and closes all sockets. */
-  close(): Promise<void>;
-}
 
 /** A callback for completed requests. `route` is the path pattern, or empty if no route matched. */
 export type OnResponse = (request: {

@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { findProgramPaths } from "../daemon/program-paths.ts";
+import { findProgramPaths } from "../io/programs/program-paths.ts";
 import { failure } from "../lib/errors.ts";
 
 const buildTimeoutMs = 1_800_000;

@@ -1,6 +1,6 @@
 /** The programs that a netns machine runs. */
 
-import { findProgramPaths } from "../daemon/program-paths.ts";
+import { findProgramPaths } from "../io/programs/program-paths.ts";
 import type { NetnsPrograms } from "../tools/machine/netns/driver.ts";
 
 /** Returns Shoal's own binaries, unless SHOAL_CORE or SHOALD overrides them. */

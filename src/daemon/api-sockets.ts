@@ -6,7 +6,7 @@ import { chown, lstat, readFile, readlink, stat, symlink, unlink } from "node:fs
 import type { Server } from "node:http";
 import { connect } from "node:net";
 import { basename, dirname, resolve } from "node:path";
-import type { ApiServer } from "../api/server.ts";
+import type { ApiServer } from "../api/api-server.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { makeDirectories } from "../io/files/make-directories.ts";
 import { errorMessage, failure } from "../lib/errors.ts";

@@ -18,6 +18,7 @@ import { isServingEntry } from "../features/http/control/entry-nodes.ts";
 import { StackPlanner } from "../features/stacks/backend/stack-planner.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
+import { findProgramPaths } from "../io/programs/program-paths.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -28,7 +29,6 @@ import type { Config } from "./config/config.ts";
 import { createNodeQueries, keepNodesSampling } from "./dashboard/node-queries.ts";
 import { readTaskEvents } from "./dashboard/task-events.ts";
 import { UsageSampler } from "./dashboard/usage-sampler.ts";
-import { findProgramPaths } from "./program-paths.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
 
 export class NodeDashboard implements DashboardBackend {

@@ -1,3 +1,7 @@
+/**
+ * Warns about labels on swarm objects that have no effect, or that take effect only after the
+ * managers are upgraded.
+ */
 import { usedLabels } from "../model/label-effects.ts";
 import { labelWarnings } from "../model/label-warnings.ts";
 import type { LabelTarget } from "../model/labels.ts";

@@ -1,7 +1,7 @@
 /** Connects `shoal swarm create` to the terminal, the servers and the operator's contexts. */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { findProgramPaths } from "../../daemon/program-paths.ts";
+import { findProgramPaths } from "../../io/programs/program-paths.ts";
 import {
   defaultSocketPath,
   formatSshUrl,

@@ -40,7 +40,7 @@ import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
 import type { LocalNetworks } from "../common/local-networks.ts";
-import { createStoreAccess, type RequestHooks } from "../common/store-access.ts";
+import type { RequestHooks } from "../common/store-access.ts";
 import { simulateLoss } from "./forecast.ts";
 import { createJoinTokenBackend } from "./join-tokens.ts";
 import type { SwarmLogs } from "./logs.ts";
@@ -51,6 +51,7 @@ import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
 import { createRegistryLoginBackend } from "./registry-logins.ts";
 import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
+import { createStoreAccess } from "./store-changes.ts";
 
 /**
  * How long `node rm` waits for a demotion in progress before it reports that the node is still a

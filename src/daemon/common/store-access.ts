@@ -1,24 +1,13 @@
-/** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
+/** The interfaces through which the backends read and write the store. */
 
-import type { OnCommit, RowChange } from "../../backend/access.ts";
-import { enforceQuotas } from "../../features/access/control/quotas.ts";
-import { withAccessRecords } from "../../features/access/control/service-records.ts";
+import type { OnCommit } from "../../backend/access.ts";
 import type { UserSpec } from "../../features/access/model/user.ts";
-import {
-  recordRevisions,
-  removeEmptyStackHistory,
-} from "../../features/stacks/control/service-revisions.ts";
 import type { RevisionSource } from "../../features/stacks/model/revision.ts";
-import type { Clock, InstantMs } from "../../lib/clock.ts";
+import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
-import { runInSlices } from "../../lib/time-slices.ts";
-import { commit } from "../../manager/control/commit.ts";
-import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../../manager/manager.ts";
-import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { readPinned } from "../../store/pinned-reads.ts";
-import type { ActionGroup, Committed, View } from "../../store/types.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
 
 /** The hooks through which access control takes part in one request. */
 export interface RequestHooks {
@@ -33,7 +22,7 @@ export interface RequestHooks {
   readonly onCommit?: OnCommit;
 }
 
-interface Decision {
+export interface StoreChange {
   readonly group: ActionGroup;
   /** Set if the change is a step of a deployment or a rollback. */
   readonly revisionSource?: Omit<RevisionSource, "user">;
@@ -56,84 +45,10 @@ export interface StoreAccess {
    * Computes a change from the current view and commits it. Retries if it conflicts with a
    * concurrent write.
    */
-  change<T extends Decision>(
+  change<T extends StoreChange>(
     name: string,
     buildActions: (view: View, manager: Manager) => T,
   ): Promise<T>;
-}
-
-export function createStoreAccess(
-  swarm: Pick<SwarmNode, "manager">,
-  clock: Clock,
-  { user, isSynchronized = false, restrict = (view) => view, review, onCommit }: RequestHooks,
-): StoreAccess {
-  const linearize = async (): Promise<Manager> => {
-    const manager = swarm.manager();
-    if (!isSynchronized) await manager.raft.linearize();
-    return manager;
-  };
-  const userName = user?.name ?? "root";
-  const restrictedUser = user === undefined || user.role === "admin" ? null : user;
-  return {
-    userName,
-    restrictedUser,
-    async readAll(steps, signal) {
-      const { view, release } = (await linearize()).store.pin();
-      return await runInSlices(steps(view), signal).finally(release);
-    },
-    async linearizedState() {
-      const manager = await linearize();
-      return { manager, view: manager.store.view() };
-    },
-    view: async () => restrict((await linearize()).store.view()),
-    read: async (steps) =>
-      runInSlices(readPinned((await linearize()).store, (view) => steps(restrict(view)))),
-    async change(name, buildActions) {
-      const { decision } = await retryOnConflict(
-        async () => {
-          const manager = await linearize();
-          const view = manager.store.view();
-          const decision = buildActions(view, manager);
-          const group = withAccessRecords(view, decision.group, restrictedUser);
-          // The stack backend has checked that the user owns the stack of a revision.
-          const reviewed = group.filter(({ table }) => table !== "stackRevisions");
-          const checks = review?.(view, reviewed) ?? [];
-          const history = updateHistory(view, decision, userName, clock.now());
-          const quotas = enforceQuotas(view, group, decision.revisionSource !== undefined);
-          const actions = [...checks, ...group, ...quotas, ...history];
-          return { decision, actions };
-        },
-        async ({ decision, actions }) => {
-          const committed = await commit(swarm.manager().raft, actions, name);
-          onCommit?.(listOwnChanges(decision.group, committed));
-        },
-      );
-      return decision;
-    },
-  };
-}
-
-function updateHistory(
-  view: View,
-  { group, revisionSource }: Decision,
-  user: string,
-  now: InstantMs,
-): ActionGroup {
-  const source = { user, message: "", rollbackTo: null, ...revisionSource };
-  // A deployment may prune all services of a stack before it creates the new ones.
-  const removals = revisionSource === undefined ? removeEmptyStackHistory(view, group) : [];
-  return [...recordRevisions(view, group, source, now), ...removals];
-}
-
-/** Returns the changes to the rows of a group, in its order. The entry may contain other groups. */
-function listOwnChanges(group: ActionGroup, { changes }: Committed): readonly RowChange[] {
-  const byRow = new Map(
-    changes.map((change) => [`${change.table}/${(change.after ?? change.before)?.id}`, change]),
-  );
-  return group.flatMap((action) => {
-    if (action.kind === "check") return [];
-    return byRow.get(`${action.table}/${action.kind === "put" ? action.row.id : action.id}`) ?? [];
-  });
 }
 
 /** Read and write access to the manager's store. */

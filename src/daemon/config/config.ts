@@ -8,6 +8,7 @@ import { isIPv6 } from "node:net";
 import { join, resolve } from "node:path";
 import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import type { ResolvConf } from "../../engine/containers/etc-files.ts";
+import { findProgramPaths } from "../../io/programs/program-paths.ts";
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import { joinAddress, splitAddress } from "../../lib/host-port.ts";
 import { parseCidr } from "../../lib/ipv4.ts";
@@ -22,7 +23,6 @@ import type { TaskSpec } from "../../model/task.ts";
 import { ulimitNames } from "../../model/validate.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
 import type { AddressPool, BridgeSettings } from "../../overlay-net/node/default-bridge.ts";
-import { findProgramPaths } from "../program-paths.ts";
 import { collectNotices, collectWarnings } from "./dockerd-keys.ts";
 import {
   collectNetworkNotices,

@@ -1,6 +1,6 @@
 /** The editor for a stack file. It shows the plan before it changes anything. */
 import { type ComponentChild, h } from "preact";
-import type { StackSource } from "../stack-plan.ts";
+import type { StackSource } from "../../features/stacks/backend/stack-request.ts";
 import type { Propose } from "./dialog.ts";
 import { Editor } from "./editor.ts";
 import { field } from "./forms.ts";

@@ -1,9 +1,9 @@
 /** Deploys and rolls back stacks. The manager plans each change, and applies it only if the plan is still current. */
 import { h } from "preact";
+import type { ParsedStack, StackSource } from "../../features/stacks/backend/stack-request.ts";
 import { toPlanRequest, toStackRequest } from "../../features/stacks/files/deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../../features/stacks/files/deploy/deployment.ts";
 import type { DeploymentJson, PlanJson } from "../../features/stacks/model/stack-plan.ts";
-import type { ParsedStack, StackSource } from "../stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
 import { ApiError, apiRequest, jsonRequest } from "./engine.ts";
 import { findNewWarnings, planView, warningList } from "./plan-view.ts";

@@ -5,10 +5,11 @@ import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState, type FakeState, ids } from "../../api/testing/fake-state.ts";
 import type { ServerBackend } from "../../backend/backend.ts";
-import { findProgramPaths } from "../../daemon/program-paths.ts";
 import { stackConverters } from "../../features/stacks/backend/stack-converters.ts";
+import { parseStackRequest } from "../../features/stacks/backend/stack-request.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
+import { findProgramPaths } from "../../io/programs/program-paths.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import {
@@ -21,7 +22,6 @@ import {
   aTaskSpec,
 } from "../../model/testing/rows.ts";
 import { type Dashboard, openDashboard } from "../server.ts";
-import { parseStackRequest } from "../stack-plan.ts";
 import { type FakeSignInStore, fakeSignInStore } from "./sign-in-store.ts";
 
 export interface ServedDashboard extends Dashboard {

@@ -1,3 +1,4 @@
+/** Creates networks with their VNI and subnet, and removes unused networks. */
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";

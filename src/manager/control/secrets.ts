@@ -1,3 +1,4 @@
+/** Creates, updates and removes secrets and configs. */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";

@@ -1,3 +1,4 @@
+/** The orchestrator's controllers, in the order in which a pass runs them. */
 import type { Controller } from "../common/controller.ts";
 import { enforcerController } from "./enforcer.ts";
 import { globalController } from "./global.ts";

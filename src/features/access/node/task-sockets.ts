@@ -2,8 +2,8 @@
 import type { Server } from "node:http";
 import { join } from "node:path";
 import { type Duplex, duplexPair } from "node:stream";
+import type { ApiServer } from "../../../api/api-server.ts";
 import { openListener } from "../../../api/listen.ts";
-import type { ApiServer } from "../../../api/server.ts";
 import { taskContainerId } from "../../../engine/containers/task-container-id.ts";
 import type { Engine } from "../../../engine/engine.ts";
 import { openTaskApiConnection } from "../../../io/cluster/client.ts";

@@ -6,7 +6,7 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import type { Server as TlsServer } from "node:https";
 import type { TLSSocket } from "node:tls";
-import type { ApiServer } from "../../../api/server.ts";
+import type { ApiServer } from "../../../api/api-server.ts";
 import type { Caller } from "../../../backend/requests.ts";
 import type { ConnectionLimit } from "../../../io/connections/connection-limit.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";

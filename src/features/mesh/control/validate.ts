@@ -1,3 +1,4 @@
+/** Checks what nodes report about the mesh, because the leader passes it on to all other nodes. */
 import type { MeshPath, MeshReport } from "../../../wire/mesh.ts";
 import { meshNodesMax } from "../model/addresses.ts";
 import { isEndpoint, isList, isText, type Unchecked } from "../model/reported-status.ts";

@@ -3,8 +3,8 @@
  * them directly.
  */
 import { readServiceSpec } from "../../../api/convert/service-spec.ts";
-import type { StackConverters } from "../../../dashboard/stack-plan.ts";
 import { readKeyLines, readYaml } from "../files/adapters/yaml.ts";
+import type { StackConverters } from "./stack-request.ts";
 
 export const stackConverters: StackConverters = {
   readYaml,

@@ -1,10 +1,10 @@
 /** The worker thread that plans one stack file for `stack-planner.ts`. */
 import { parentPort, workerData } from "node:worker_threads";
-import { parseStackRequest } from "../../../dashboard/stack-plan.ts";
 import { abbreviate } from "../../../lib/abbreviate.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import { stackConverters } from "./stack-converters.ts";
 import type { PlannerReply } from "./stack-planner.ts";
+import { parseStackRequest } from "./stack-request.ts";
 
 /**
  * The maximum length of an error message, in characters. Messages may quote long values from the

@@ -6,12 +6,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
-import {
-  stackPlanHeapBytesMax,
-  stackPlansMax,
-  stackPlanTimeoutMs,
-} from "../../../dashboard/limits.ts";
 import { type ErrorCode, failure } from "../../../lib/errors.ts";
+import { stackPlanHeapBytesMax, stackPlansMax, stackPlanTimeoutMs } from "./limits.ts";
 
 /** The thread's reply: the plan as JSON, or the reason why the stack file was rejected. */
 export type PlannerReply =

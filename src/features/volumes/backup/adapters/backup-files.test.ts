@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
-import { findProgramPaths } from "../../../../daemon/program-paths.ts";
+import { findProgramPaths } from "../../../../io/programs/program-paths.ts";
 import { hasRootAndCore } from "../../../../io/testing/host.ts";
 import { BackupFiles } from "./backup-files.ts";
 

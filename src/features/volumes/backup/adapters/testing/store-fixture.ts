@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { findProgramPaths } from "../../../../../daemon/program-paths.ts";
+import { findProgramPaths } from "../../../../../io/programs/program-paths.ts";
 import { noProxies } from "../../../../../model/proxies.ts";
 import { type BackupRepository, parseBackupRepository } from "../../../model/backup-repository.ts";
 import { anOwner } from "../../../model/testing/snapshots.ts";

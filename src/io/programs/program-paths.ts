@@ -4,7 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { failure } from "../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
 
 export interface ProgramPaths {
   readonly core: string;

@@ -1,20 +1,20 @@
 /** Parses the stack file that a user pastes or uploads in the dashboard. The page then plans its deployment. */
 
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { parseLimitedJson } from "../../../lib/json-limits.ts";
+import { decodeYaml } from "../../../lib/yaml-text.ts";
+import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 import {
   type ComposeFileSystem,
   readProject,
   usesComposeFeatures,
-} from "../features/stacks/files/compose-project.ts";
-import { type DesiredStack, toDesiredStack } from "../features/stacks/files/desired-stack.ts";
-import { locateError } from "../features/stacks/files/error-location.ts";
-import { bodyLabelWarnings } from "../features/stacks/files/label-warnings.ts";
-import { createStack } from "../features/stacks/files/stack.ts";
-import { readStack } from "../features/stacks/files/stack-file.ts";
-import { isDict, type YamlNode } from "../features/stacks/files/yaml-node.ts";
-import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
-import { parseLimitedJson } from "../lib/json-limits.ts";
-import { decodeYaml } from "../lib/yaml-text.ts";
-import type { ServiceSpecJson } from "../specs/engine-types.ts";
+} from "../files/compose-project.ts";
+import { type DesiredStack, toDesiredStack } from "../files/desired-stack.ts";
+import { locateError } from "../files/error-location.ts";
+import { bodyLabelWarnings } from "../files/label-warnings.ts";
+import { createStack } from "../files/stack.ts";
+import { readStack } from "../files/stack-file.ts";
+import { isDict, type YamlNode } from "../files/yaml-node.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
 
 export interface StackSource {

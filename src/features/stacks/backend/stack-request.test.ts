@@ -4,9 +4,9 @@
  */
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { readServiceSpec } from "../api/convert/service-spec.ts";
-import { stackConverters } from "../features/stacks/backend/stack-converters.ts";
-import { parseStack, readSource } from "./stack-plan.ts";
+import { readServiceSpec } from "../../../api/convert/service-spec.ts";
+import { stackConverters } from "./stack-converters.ts";
+import { parseStack, readSource } from "./stack-request.ts";
 
 const demo = readFileSync("cluster-tests/demo/demo-stack.yml", "utf8");
 const files = {
