@@ -4,7 +4,7 @@ import type { Server as TlsServer } from "node:https";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import type { Backend } from "../backend/backend.ts";
-import type { Caller, Principal } from "../backend/requests.ts";
+import type { Caller, Operation, Principal } from "../backend/requests.ts";
 import type { InheritedSocket, TcpSocket, UnixSocket, UserSocket } from "./listen.ts";
 import type { RouteTable } from "./route-table.ts";
 

@@ -21,6 +21,7 @@ import type { Service, ServiceSpec } from "../../../../model/service.ts";
 import type { Labels } from "../../../../model/stored.ts";
 import { instant } from "../../../../model/testing/rows.ts";
 import type { ActionGroup, View } from "../../../../store/types.ts";
+import { sleepingDependencyController } from "../../../sleep/control/dependencies.ts";
 import type { Certificate } from "../../model/host.ts";
 import type { HttpSettings } from "../../model/settings.ts";
 import { httpHostController } from "../hosts.ts";
@@ -54,6 +55,7 @@ export class RouteFixture {
 
   constructor() {
     const controllers = [
+      sleepingDependencyController,
       ...orchestratorControllers,
       ...[httpHostController, httpProxyController, allocatorController, networkRemovalController],
     ];
