@@ -1,4 +1,5 @@
 /** The interface of an API server, for the code that gives it connections. */
+
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import type { Server as TlsServer } from "node:https";
 import type { Duplex } from "node:stream";
