@@ -92,7 +92,7 @@ test.each(Array.from({ length: seeds }, (_, index) => index + 1))(
       const leader = present(cluster.leader(), "a leader");
       const spec = testServiceSpec({
         name: `web${published}`,
-        labels: { "shoal.scale": "0-1", "shoal.scale.idle": "10s" },
+        labels: { "shoal.scale": "0-1", "shoal.sleep.after": "10s" },
         ports: [{ name: "", protocol: "tcp", mode: "ingress", published, target: 80 }],
       });
       const { id, group } = createService(leader.store.view(), spec, random, world.now());

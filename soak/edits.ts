@@ -130,7 +130,7 @@ function drawJob({ random, release }: EditContext): Job {
     { "shoal.schedule.overlap": "replace" },
     { "shoal.schedule.missed": "skip" },
     { "shoal.schedule.timezone": "Europe/Berlin" },
-    { "shoal.timeout": "10m" },
+    { "shoal.job.timeout": "10m" },
   ]);
   return {
     release,

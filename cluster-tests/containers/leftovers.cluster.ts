@@ -227,15 +227,15 @@ test("a job's labels are checked, and its timeout ends its container", async () 
   await createJob("daily", "shoal.schedule=@daily");
   await untilState("daily", "scheduled", 10_000);
   await expect(createJob("never", "shoal.schedule=0 0 30 2 *")).rejects.toThrow("never occurs");
-  await createJob("limited", "shoal.timeout=2s");
+  await createJob("limited", "shoal.job.timeout=2s");
   const { Summary } = await untilState("limited", "failed", 10_000);
-  expect(Summary).toBe("the run was stopped because it exceeded shoal.timeout=2s");
+  expect(Summary).toBe("the run was stopped because it exceeded shoal.job.timeout=2s");
   await until("the task to stop", async () => {
     const states = (await node.tasks("limited")).map(({ Status }) => Status.State);
     return states.join() === "shutdown" || null;
   });
   expect(await node.docker("service", "ps", "--no-trunc", "limited")).toContain(
-    "exceeded shoal.timeout",
+    "exceeded shoal.job.timeout",
   );
   await node.docker("service", "rm", "daily", "limited");
 });

@@ -38,7 +38,7 @@ it(
 it(
   "a sleeping service wakes for a client",
   async () => {
-    const labels = ["-l", "shoal.scale=0-1", "-l", "shoal.scale.idle=10s"];
+    const labels = ["-l", "shoal.scale=0-1", "-l", "shoal.sleep.after=10s"];
     const flags = ["-d", "--no-resolve-image", "--name", "dozer", "-p", "8081:80", ...labels];
     await docker(
       "vm-m1",

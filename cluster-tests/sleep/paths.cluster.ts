@@ -80,7 +80,7 @@ test.skipIf(!isLong)(
   { timeout },
   async () => {
     const route = await must("ip", ["route", "get", sites.addresses[0] ?? ""]);
-    const ignore = `shoal.scale.ignore=${/src (\S+)/.exec(route)?.[1]}`;
+    const ignore = `shoal.sleep.ignore=${/src (\S+)/.exec(route)?.[1]}`;
     const monitored = await site.createWeb("monitored", "-l", ignore);
     const app = await site.createWeb("app", "-l", "shoal.depends_on=monitored");
     const busy = "httpd -p 80; while :; do timeout 1 yes >/dev/null; sleep 2; done";

@@ -19,7 +19,7 @@ export const sleepFlags: readonly string[] = [
   "-l",
   "shoal.scale=0-1",
   "-l",
-  "shoal.scale.idle=10s",
+  "shoal.sleep.after=10s",
 ];
 /** The server is not listening for a moment after its start, as real ones are not. */
 export const webCommand: readonly string[] = [

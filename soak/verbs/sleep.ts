@@ -7,7 +7,7 @@ import { atRest, settled, type Verb } from "./verb.ts";
 
 const name = "dozer";
 const port = 8_090;
-const labels = ["shoal.scale=0-1", "shoal.scale.idle=10s", "shoal.scale.ignore=192.0.2.0/24"];
+const labels = ["shoal.scale=0-1", "shoal.sleep.after=10s", "shoal.sleep.ignore=192.0.2.0/24"];
 /** A node that has just restarted delays the sleep. */
 const sleepMsMax = 90_000;
 

@@ -15,8 +15,13 @@ import { isDirty } from "./common/dirty.ts";
 import { checkServiceLabels } from "./control/service-labels.ts";
 import { serviceLabelWarnings } from "./label-warnings.ts";
 
+/** The name that the label had at its own feature level. */
+const firstName = ({ key, renamed }: LabelDefinition) => renamed?.from ?? key;
+
 /** Returns the label with the first of its documented values that differs from its default. */
-function sample({ key, parser, fallback, values, taskPart }: LabelDefinition): Labels {
+function sample(definition: LabelDefinition): Labels {
+  const { parser, fallback, values, taskPart } = definition;
+  const key = firstName(definition);
   const examples = [...values.matchAll(/`(.*?)`/g)].map(([, text = ""]) => text);
   const value = examples.find(
     (text) => parser.parse(text) !== fallback && taskPart?.(parser.parse(text)) !== null,
@@ -56,7 +61,8 @@ const labels = allLabels.filter(
 );
 
 test.each(labels)("$key follows its declaration", (definition) => {
-  const { key, change, level, nodeLevel, withOlderManager } = definition;
+  const { change, level, nodeLevel, withOlderManager } = definition;
+  const key = firstName(definition);
   const [without, spec] = [specWith(definition, {}), specWith(definition)];
   expect(replacesTask(without, spec)).toBe(change === "replaces-task");
   expect(replacesTask(spec, without)).toBe(change === "replaces-task");

@@ -28,6 +28,8 @@ export type LabelChange = "replaces-task" | "next-task" | "live";
 interface LabelDeclaration<T> {
   /** In every key, `_` and `-` are interchangeable. */
   readonly key: string;
+  /** The earlier key, which works for ever, and the level that managers need for the current one. */
+  readonly renamed?: { readonly from: string; readonly level: FeatureLevel };
   /** The objects on which the label has an effect. */
   readonly targets: readonly LabelTarget[];
   readonly parser: LabelParser<NonNullable<T>>;
@@ -70,7 +72,10 @@ interface LabelDeclaration<T> {
 export interface LabelDefinition<T = unknown> extends LabelDeclaration<T> {
   /** The value of an absent label. */
   readonly fallback: T;
-  /** All accepted spellings, starting with `key`. */
+  /**
+   * All accepted keys, in the order of their precedence. The earlier name comes first, because a
+   * release that stored both names applied only that one.
+   */
   readonly spellings: readonly string[];
 }
 
@@ -80,10 +85,11 @@ export function label<T>(
     readonly default: null extends NoInfer<T> ? null : string;
   },
 ): LabelDefinition<T> {
-  const { key, parser, default: text }: LabelDeclaration<T> = declaration;
+  const { key, renamed, parser, default: text }: LabelDeclaration<T> = declaration;
   const fallback = text === null ? null : parser.parse(text);
   assert(fallback !== undefined, `the default of ${key} is a valid value`);
-  return { ...declaration, fallback: fallback as T, spellings: listSpellings(key) };
+  const spellings = (renamed ? [renamed.from, key] : [key]).flatMap(listSpellings);
+  return { ...declaration, fallback: fallback as T, spellings };
 }
 
 function listSpellings(key: string): string[] {
@@ -93,4 +99,11 @@ function listSpellings(key: string): string[] {
     [first],
   );
   return [...new Set([key, ...variants])];
+}
+
+/** Returns the current or the earlier name of a label, whichever `spelling` spells. */
+export function findName({ key, renamed }: LabelDefinition, spelling: string): string {
+  return renamed !== undefined && listSpellings(renamed.from).includes(spelling)
+    ? renamed.from
+    : key;
 }

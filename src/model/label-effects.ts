@@ -1,5 +1,6 @@
 /** Derives from the label table what a change of labels does, and which releases can apply them. */
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
+import { findName } from "./label-definition.ts";
 import {
   allLabels,
   findLabel,
@@ -16,6 +17,8 @@ export interface UsedLabel {
   readonly definition: LabelDefinition;
   /** The key as it is spelled on the object. */
   readonly key: string;
+  /** The current or the earlier name, whichever `key` spells. */
+  readonly name: string;
   /** The feature level that managers need for this spelling and this value. */
   readonly managerLevel: FeatureLevel;
 }
@@ -54,13 +57,15 @@ export function usedLabels(target: LabelTarget, labels: Labels): UsedLabel[] {
     const text = labels[key] ?? "";
     if (definition === undefined || !definition.targets.includes(target)) continue;
     if (definition.isInternal === true || text === definition.neutralValue) continue;
+    const name = findName(definition, key);
     const managerLevel = Math.max(
       definition.level,
+      name === definition.key ? (definition.renamed?.level ?? 0) : 0,
       definition.parser.valueLevel?.(text) ?? 0,
       // Earlier releases know only one spelling of each label.
-      key.startsWith(definition.key) ? 0 : featureLevels.stagedFailover,
+      key.startsWith(name) ? 0 : featureLevels.stagedFailover,
     ) as FeatureLevel;
-    used.push({ definition, key, managerLevel });
+    used.push({ definition, key, name, managerLevel });
   }
   return used;
 }

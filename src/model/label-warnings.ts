@@ -1,6 +1,13 @@
 /** Finds `shoal.*` labels that have no effect. They cause warnings, not errors, because any label is valid in Docker. */
+import { isDeepEqual } from "../lib/deep-equal.ts";
 import { editDistance } from "../lib/edit-distance.ts";
-import { allLabels, findLabel, type LabelDefinition, type LabelTarget } from "./labels.ts";
+import {
+  allLabels,
+  findLabel,
+  type LabelDefinition,
+  type LabelTarget,
+  labelKey,
+} from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
 /** The maximum number of warnings for one set of labels. */
@@ -33,9 +40,9 @@ function findIgnoreReason(target: LabelTarget, key: string, labels: Labels): str
   if (definition.isInternal === true) return null;
   if (!definition.targets.includes(target)) return `set it ${describeTargets(definition, target)}`;
   if (!definition.spellings.includes(key)) return null;
-  const effectiveKey =
-    definition.spellings.find((spelling) => labels[spelling] !== undefined) ?? key;
-  return labels[effectiveKey] === labels[key] ? null : `"${effectiveKey}" overrides it`;
+  const effectiveKey = labelKey(definition, labels);
+  const [effective, own] = [effectiveKey, key].map((x) => definition.parser.parse(labels[x] ?? ""));
+  return isDeepEqual(effective, own) ? null : `"${effectiveKey}" overrides it`;
 }
 
 function describeTargets({ targets }: LabelDefinition, actualTarget: LabelTarget): string {
@@ -45,13 +52,14 @@ function describeTargets({ targets }: LabelDefinition, actualTarget: LabelTarget
   return `on ${targets.map((candidate) => (candidate === "swarm" ? "the swarm" : `a ${candidate}`)).join(" or ")}`;
 }
 
-/** Returns the label whose key is most similar to `key`. Separators and case are ignored. */
+/** Returns the label whose current or earlier name is most similar to `key`. Separators and case are ignored. */
 export function nearestLabel(key: string): LabelDefinition {
   const input = normalized(key.slice(0, keyLengthMax));
   const scored = allLabels
     .filter(({ isInternal }) => isInternal !== true)
-    .map((definition) => {
-      const normalizedKey = normalized(definition.key);
+    .flatMap((definition) => definition.spellings.map((spelling) => ({ definition, spelling })))
+    .map(({ definition, spelling }) => {
+      const normalizedKey = normalized(spelling);
       // A truncated key, such as shoal.restart, matches the label that starts with it, unless
       // another label differs by only one letter.
       const distanceMax = normalizedKey.startsWith(input) ? 1.5 : Number.POSITIVE_INFINITY;

@@ -20,9 +20,12 @@ test.each([
   [{ "shoal.restart.delay_max": "2s" }, 2_000],
   [{ "shoal.restart.delay-max": "2s" }, 2_000],
   [{ "shoal.restart.delay-max": "2s", "shoal.restart.delay_max": "3s" }, 3_000],
+  [{ "shoal.restart.max-delay": "2s" }, 2_000],
+  [{ "shoal.restart.max_delay": "2s" }, 2_000],
+  [{ "shoal.restart.max-delay": "2s", "shoal.restart.delay-max": "3s" }, 3_000],
   [{ "shoal.restart.delay_max": "soon" }, null],
 ])("%j is read as %s", (labels, value) => {
-  expect(readLabel(shoalLabels.restartDelayMax, labels)).toBe(value);
+  expect(readLabel(shoalLabels.restartMaxDelay, labels)).toBe(value);
 });
 
 test.each([
@@ -40,16 +43,17 @@ test.each([
 });
 
 test.each([
-  ["service", "shoal.stickey", 'the most similar label is "shoal.sticky"'],
+  ["service", "shoal.stickey", 'the most similar label is "shoal.placement.sticky"'],
   ["service", "shoal.antiaffinity", '"shoal.anti-affinity"'],
+  ["service", "shoal.sleep", '"shoal.sleep.after"'],
   ["service", "shoal.shedule", '"shoal.schedule"'],
   ["service", "Shoal.Priority", '"shoal.priority"'],
-  ["service", "shoal.restart", '"shoal.restart.delay_max"'],
+  ["service", "shoal.restart", '"shoal.restart.max-delay"'],
   ["volume", "shoal.volumes", '"shoal.volume"'],
   ["volume", "shoal.volum", '"shoal.volume"'],
   ["service", "shoal.renew", "set it on a secret or a config"],
   ["container", "shoal.sticky", "deploy.labels in a stack file"],
-  ["container", "shoal.stiky", '"shoal.sticky" on a service'],
+  ["container", "shoal.stiky", '"shoal.placement.sticky" on a service'],
   ["node", "shoal.rebalance", "set it on a service or the swarm"],
   ["network", "shoal.\u001b[31m", '"shoal.?[31m"'],
 ] as const)("the %s label %j causes a warning", (target, key, text) => {

@@ -3,8 +3,9 @@
  * label-list.ts names, read it with `readLabel`, and run `npm run reference`.
  */
 
+import { isDeepEqual } from "../lib/deep-equal.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
-import type { LabelDefinition, LabelTarget } from "./label-definition.ts";
+import { findName, type LabelDefinition, type LabelTarget } from "./label-definition.ts";
 import * as declared from "./label-list.ts";
 import type { Labels } from "./stored.ts";
 
@@ -17,12 +18,17 @@ export const allLabels: readonly LabelDefinition[] = Object.values(shoalLabels).
   a.key < b.key ? -1 : 1,
 );
 
-/** Returns the text of a label in any spelling. The declared spelling takes precedence. */
+/** Returns the text of a label under any of its names and spellings. */
 export function labelText({ spellings }: LabelDefinition, labels: Labels): string | undefined {
   for (const key of spellings) {
     if (labels[key] !== undefined) return labels[key];
   }
   return undefined;
+}
+
+/** Returns the key under which `labelText` finds a label, or its current name if it is not set. */
+export function labelKey({ key, spellings }: LabelDefinition, labels: Labels): string {
+  return spellings.find((spelling) => labels[spelling] !== undefined) ?? key;
 }
 
 /**
@@ -47,14 +53,26 @@ export function findLabel(key: string): LabelDefinition | undefined {
   );
 }
 
-/** Throws ShoalError("invalid") for the first label of this target that has an invalid value. */
+/**
+ * Throws ShoalError("invalid") for the first label of this target that has an invalid value, or
+ * another value under its earlier name.
+ */
 export function validateLabelValues(target: LabelTarget, labels: Labels): void {
   for (const key of Object.keys(labels)) {
     const definition = key.startsWith("shoal.") ? findLabel(key) : undefined;
     if (definition === undefined || !definition.targets.includes(target)) continue;
     const text = labels[key] ?? "";
-    if (definition.parser.parse(text) !== undefined) continue;
-    throw invalidLabel(key, text, `expected ${definition.parser.expected}`);
+    const value = definition.parser.parse(text);
+    if (value === undefined)
+      throw invalidLabel(key, text, `expected ${definition.parser.expected}`);
+    const earlier = labelKey(definition, labels);
+    if (findName(definition, earlier) === findName(definition, key)) continue;
+    if (isDeepEqual(value, definition.parser.parse(labels[earlier] ?? ""))) continue;
+    throw invalidLabel(
+      key,
+      text,
+      `${earlier} is the earlier name of this label and has another value; remove ${earlier}`,
+    );
   }
 }
 

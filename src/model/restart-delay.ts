@@ -19,7 +19,7 @@ export function restartDelayMs(
   previousDelayMs: number,
   runtimeMs: number,
 ): number {
-  const maxDelayMs = readLabel(shoalLabels.restartDelayMax, labels);
+  const maxDelayMs = readLabel(shoalLabels.restartMaxDelay, labels);
   if (maxDelayMs === null) return delayMs;
   const initialDelayMs = Math.min(maxDelayMs, Math.max(delayMs, delayMsMin));
   return runtimeMs >= maxDelayMs

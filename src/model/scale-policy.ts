@@ -4,7 +4,14 @@ import type { QueueAddress, ScaleRange } from "../features/scaling/model/labels.
 import { isClusterNetwork } from "./endpoint.ts";
 import { isExclusive } from "./exclusive.ts";
 import { isRouted } from "./http-routes.ts";
-import { invalidLabel, type LabelDefinition, labelText, readLabel, shoalLabels } from "./labels.ts";
+import {
+  invalidLabel,
+  type LabelDefinition,
+  labelKey,
+  labelText,
+  readLabel,
+  shoalLabels,
+} from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 import { findSleepConflict } from "./sleep-conflicts.ts";
 import { isPerSlot, localVolumes } from "./task-volumes.ts";
@@ -32,10 +39,10 @@ export interface ScalePolicy extends ScaleRange {
 
 type Conflict = readonly [LabelDefinition, reason: string];
 
-const { scale, scaleConnections, scaleCpu, scaleDownAfter, scaleIdle, scaleIgnore } = shoalLabels;
+const { scale, scaleConnections, scaleCpu, scaleDownAfter, sleepAfter, sleepIgnore } = shoalLabels;
 const { scalePerTask, scaleQueue, scaleRequests } = shoalLabels;
 const metricLabels = [scaleCpu, scaleConnections, scaleRequests, scaleQueue];
-const sleepLabels = [scaleIdle, scaleIgnore];
+const sleepLabels = [sleepAfter, sleepIgnore];
 const dependentLabels = [...metricLabels, scalePerTask, scaleDownAfter, ...sleepLabels];
 
 /** A target of this many cores is probably a percentage without its sign. */
@@ -61,7 +68,7 @@ export function clampToRange(replicas: number, { min, max }: ScaleRange): number
 export function validateScalePolicy(spec: ServiceSpec): void {
   const [label, reason] = findConflict(spec) ?? [];
   if (label === undefined || reason === undefined) return;
-  throw invalidLabel(label.key, labelText(label, spec.labels) ?? "", reason);
+  throw invalidLabel(labelKey(label, spec.labels), labelText(label, spec.labels) ?? "", reason);
 }
 
 export function scaleWarnings({ labels }: ServiceSpec): string[] {
@@ -89,8 +96,8 @@ function parsePolicy({ labels, task }: ServiceSpec): ScalePolicy | null {
     targets: targets.flatMap(([metric, perTask]) => (perTask ? { metric, perTask } : [])),
     queue,
     downAfterMs: readLabel(scaleDownAfter, labels),
-    idleMs: readLabel(scaleIdle, labels),
-    ignoredSubnets: readLabel(scaleIgnore, labels) ?? [],
+    idleMs: readLabel(sleepAfter, labels),
+    ignoredSubnets: readLabel(sleepIgnore, labels) ?? [],
   };
 }
 

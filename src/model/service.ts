@@ -170,7 +170,7 @@ export interface JobStatus {
    * The time at which a scheduled job's spec was written. Scheduled times before it are ignored.
    */
   readonly scheduledAt?: InstantMs;
-  /** The time at which the current run was ended because it exceeded `shoal.timeout`. */
+  /** The time at which the current run was ended because it exceeded `shoal.job.timeout`. */
   readonly timedOutAt?: InstantMs;
   /** Environment variables, as `NAME=value`, that only the tasks of one run get. */
   readonly variables?: { readonly iteration: number; readonly env: readonly string[] };
@@ -236,7 +236,7 @@ export interface Service extends Stored {
    * absent if a user has updated `spec` since.
    */
   readonly renewedAt?: InstantMs | null;
-  /** Maps each slot of a sticky service (label shoal.sticky) to the node that it is pinned to. */
+  /** Maps each slot of a sticky service (label shoal.placement.sticky) to the node that it is pinned to. */
   readonly homes?: Readonly<Record<string, string>>;
   /**
    * Maps each slot to the location of its data when its tasks were last removed by scaling or by a

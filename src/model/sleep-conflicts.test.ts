@@ -38,7 +38,7 @@ test.each<Partial<ServiceSpec>>([
 });
 
 test("ignored subnets cause a warning only together with a route", () => {
-  const labels = { "shoal.scale.ignore": "192.0.2.0/24" };
+  const labels = { "shoal.sleep.ignore": "192.0.2.0/24" };
   expect(sleepWarnings(sleeping({ labels }))).toEqual([]);
   expect(
     sleepWarnings(sleeping({ labels: { ...labels, "shoal.http": "a.test:80" } })),

@@ -3,7 +3,7 @@
 import { clientAddressMode } from "./client-address.ts";
 import { isClusterNetwork, publishesIngress } from "./endpoint.ts";
 import { isRouted } from "./http-routes.ts";
-import { labelText, shoalLabels } from "./labels.ts";
+import { labelKey, labelText, shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 
 /** Returns why the service must not sleep, with the change that would allow it, or null. */
@@ -34,8 +34,8 @@ export function findSleepConflict(spec: ServiceSpec): string | null {
 }
 
 export function sleepWarnings({ labels }: ServiceSpec): string[] {
-  const { key } = shoalLabels.scaleIgnore;
-  if (labelText(shoalLabels.scaleIgnore, labels) === undefined || !isRouted(labels)) return [];
+  const key = labelKey(shoalLabels.sleepIgnore, labels);
+  if (labelText(shoalLabels.sleepIgnore, labels) === undefined || !isRouted(labels)) return [];
   return [
     `${key} does not apply to HTTP routes, so every request wakes the service; use shoal.http.allow to refuse clients`,
   ];

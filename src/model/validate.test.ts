@@ -110,7 +110,7 @@ const bad = [
   [container({ env: ["=x"] }), "invalid environment variable: =x"],
   [container({ stopGraceNs: -1 }), "stop-grace-period cannot be negative"],
   [
-    aServiceSpec("web", { labels: { "shoal.restart.delay_max": "5" } }),
+    aServiceSpec("web", { labels: { "shoal.restart.max-delay": "5" } }),
     "expected a positive duration",
   ],
   [container({ stopSignal: "FOO" }), "invalid stop signal: FOO"],

@@ -24,11 +24,18 @@ export function renderLabels(): string {
     ...allLabels
       .filter(({ isInternal }) => isInternal === true)
       .map(({ key, effect }) => `${code(key)}: ${effect}`),
+    "## Names",
+    "A label is named `shoal.TOPIC`, or `shoal.TOPIC.OPTION` if the option, such as a timeout, could also belong to another topic. Its words are in their usual order, as in `max-delay`.",
+    "The earlier names below keep working, and a change to the current name replaces no task. Both names with different values are refused. So is the current name while a manager runs a release that does not know it.",
+    renderTable(
+      ["Earlier name", "Current name"],
+      labels.flatMap(({ key, renamed }) => (renamed ? [[code(renamed.from), code(key)]] : [])),
+    ),
     "## Who may set a label",
     `A deployer needs [a permission](permissions.md) for some or all values of ${listKeys(({ access }) => access === "checked")}. Only admins may set ${listKeys(({ access }) => access === "admin")}, except that they can share a destination of backups. Every deployer may set the others.`,
     "## Warnings",
     "An invalid value is refused. A label that is misspelled or set on the wrong kind of object is stored, as in Docker, and causes a warning that names the most similar label. Check `docker info` on a manager after `docker stack deploy`, which does not print all warnings.",
-    `During an [upgrade](../operate/upgrade.md#mixed-versions), a label that a manager does not know is refused, and the error names that manager. So is a schedule with a macro such as \`@daily\`. These labels are instead stored with a warning, and have no effect while that manager leads: ${listKeys(({ withOlderManager }) => withOlderManager === "warning")}.`,
+    `During an [upgrade](../operate/upgrade.md#mixed-versions), a label that a manager does not know is refused, and the error names that manager. So is a schedule with a macro such as \`@daily\`. These labels are instead stored with a warning, and have no effect while that manager leads (under their earlier name, if they have one): ${listKeys(({ withOlderManager }) => withOlderManager === "warning")}.`,
   ]);
 }
 

@@ -26,22 +26,37 @@ export function managersHaveLevel(view: View, level: FeatureLevel): boolean {
 }
 
 /** Throws `failed-precondition`, naming a manager that is too old for `feature`. */
-export function requireLevel(view: View, level: FeatureLevel, feature = "this feature"): void {
+export function requireLevel(
+  view: View,
+  level: FeatureLevel,
+  feature = "this feature",
+  advice = "upgrade it first",
+): void {
   const outdatedManager = managerBelowLevel(view, level);
   if (outdatedManager === undefined) return;
   throw failure(
     "failed-precondition",
-    `manager ${outdatedManager.description?.hostname} runs an earlier release that does not support ${feature}; upgrade it first`,
+    `manager ${outdatedManager.description?.hostname} runs an earlier release that does not support ${feature}; ${advice}`,
   );
 }
 
 /** Throws `failed-precondition` for a label that must not be set while a manager would ignore it. */
 export function requireLabelSupport(view: View, labels: readonly UsedLabel[]): void {
-  for (const { definition, managerLevel } of labels) {
-    if (definition.withOlderManager !== "refused") continue;
-    const feature = `the label ${definition.key}`;
-    requireLevel(view, definition.level, feature);
-    requireLevel(view, managerLevel, `this value of ${feature}`);
+  for (const { definition, name, managerLevel } of labels) {
+    const { key, level, renamed, withOlderManager } = definition;
+    const feature = `the label ${name}`;
+    const isRefused = withOlderManager === "refused";
+    if (isRefused) requireLevel(view, level, feature);
+    // A new name is always refused, because a user who switches to it would lose a working label.
+    if (renamed !== undefined && name === key) {
+      requireLevel(
+        view,
+        renamed.level,
+        feature,
+        `upgrade it first, or use the earlier name ${renamed.from}`,
+      );
+    }
+    if (isRefused) requireLevel(view, managerLevel, `this value of ${feature}`);
   }
 }
 
@@ -71,8 +86,8 @@ function unsupportedFeature(view: View, level: number): string | undefined {
     // were since removed.
     if (view.table(table).size > 0 || managersHaveLevel(view, requiredLevel)) return feature;
   }
-  for (const { definition, managerLevel } of labelsInUse(view)) {
-    if (managerLevel > level) return `the label ${definition.key}, which this swarm uses`;
+  for (const { name, managerLevel } of labelsInUse(view)) {
+    if (managerLevel > level) return `the label ${name}, which this swarm uses`;
   }
   if (level >= featureLevels.runtimes) return undefined;
   for (const { spec } of view.table("services").all()) {

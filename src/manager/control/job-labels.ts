@@ -1,7 +1,13 @@
 /** Checks the schedule and the timeout of a job. A value that is already stored is always accepted. */
 import { errorMessage } from "../../lib/errors.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import { invalidLabel, type LabelDefinition, labelText, shoalLabels } from "../../model/labels.ts";
+import {
+  invalidLabel,
+  type LabelDefinition,
+  labelKey,
+  labelText,
+  shoalLabels,
+} from "../../model/labels.ts";
 import { isEverDue, parseSchedule, usesScheduleMacro } from "../../model/schedule.ts";
 import { isJob, type ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
@@ -12,7 +18,11 @@ export function checkJobLabels(view: View, spec: ServiceSpec, before: ServiceSpe
   const isNew = (label: LabelDefinition) =>
     ![undefined, labelText(label, before?.labels ?? {})].includes(labelText(label, spec.labels));
   const refuse = (label: LabelDefinition, reason: string) => {
-    const error = invalidLabel(label.key, labelText(label, spec.labels) ?? "", reason);
+    const error = invalidLabel(
+      labelKey(label, spec.labels),
+      labelText(label, spec.labels) ?? "",
+      reason,
+    );
     return rpcError("invalid", errorMessage(error));
   };
   if (isNew(shoalLabels.timeout) && !isJob(spec)) {

@@ -74,7 +74,9 @@ test("a schedule that never comes is refused, unless the job already has it", ()
     createService(store.view(), spec, createTestRandom(), instant(0));
   proposer.commit([insertRow("clusters", testCluster())]);
   expect(() => create(never)).toThrow("shoal.schedule=0 0 30 2 *: this date never occurs");
-  expect(() => create(testServiceSpec({ labels: { "shoal.timeout": "1m" } }))).toThrow("jobs only");
+  expect(() => create(testServiceSpec({ labels: { "shoal.job.timeout": "1m" } }))).toThrow(
+    "jobs only",
+  );
   const { id, group } = create(specOf(0, {}));
   const read = () => lookUp(store.view(), "services", id);
   proposer.commit(group);

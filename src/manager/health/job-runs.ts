@@ -1,7 +1,7 @@
 /** Finds the scheduled runs that a long run keeps from starting, and judges a run that takes too long. */
 import { type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
-import { labelText, shoalLabels } from "../../model/labels.ts";
+import { labelKey, labelText, shoalLabels } from "../../model/labels.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import type { Service } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
@@ -41,7 +41,7 @@ export function withOverrun(
   { spec, job }: Service,
   skippedRuns: number,
 ): Verdict {
-  const { key } = shoalLabels.timeout;
+  const key = labelKey(shoalLabels.timeout, spec.labels);
   if (job?.timedOutAt !== undefined) {
     const timeout = labelText(shoalLabels.timeout, spec.labels);
     return {

@@ -84,7 +84,7 @@ test.for<[string, Partial<ServiceSpec>, Partial<TaskSpec>]>([
   ["one replica for each node", {}, placed({ maxReplicas: 1 })],
   ["a constraint", { mode: replicas(1) }, placed({ constraints: ["node.id==n1"] })],
   ["a local volume", {}, withVolume],
-  ["a sticky service", { labels: { "shoal.sticky": "true" } }, {}],
+  ["a sticky service", { labels: { "shoal.placement.sticky": "true" } }, {}],
   [
     "start-first",
     { mode: { kind: "global" }, update: { ...defaultUpdate, order: "start-first" } },

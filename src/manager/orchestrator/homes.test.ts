@@ -10,7 +10,7 @@ import { orchestratorControllers } from "./controllers.ts";
 const second = 1_000;
 const specOf = (replicas: number, version = 0): ServiceSpec =>
   testServiceSpec({
-    labels: { "shoal.sticky": "true" },
+    labels: { "shoal.placement.sticky": "true" },
     mode: { kind: "replicated", replicas },
     task: testTaskSpec({ forceUpdate: version }),
   });

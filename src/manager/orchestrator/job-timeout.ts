@@ -1,4 +1,4 @@
-/** The controller that ends a job's run when it has lasted longer than `shoal.timeout`. */
+/** The controller that ends a job's run when it has lasted longer than `shoal.job.timeout`. */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Service } from "../../model/service.ts";

@@ -52,7 +52,7 @@ describe("a task that ends", () => {
       ({ afterMs: made.indexOf(id) === 4 ? 9 * second : 100, state: "failed" }) as const;
     world.plan = { ...healthyPlan, end };
     const spec = testServiceSpec({
-      labels: { "shoal.restart.delay_max": "8s" },
+      labels: { "shoal.restart.max-delay": "8s" },
       task: testTaskSpec({ restart: policy({ delayNs: 1e9 }) }),
     });
     world.createService("web", spec);

@@ -131,7 +131,7 @@ describe.each([
   });
 
   test("is stopped at its timeout under any leader, and runs again at its next time", async () => {
-    const { world, runs, health } = startHanging({ "shoal.timeout": "5m" });
+    const { world, runs, health } = startHanging({ "shoal.job.timeout": "5m" });
     await world.clock.advance(11 * minute);
     expect(health()).toMatchObject({ state: "running", running: 1 });
     world.loop.stop();
@@ -145,7 +145,7 @@ describe.each([
 
 test("a run that has completed in time does not time out later", async () => {
   const { world } = start();
-  world.updateService("job", specOf(0, { "shoal.timeout": "1m" }));
+  world.updateService("job", specOf(0, { "shoal.job.timeout": "1m" }));
   await world.clock.advance(10 * minute);
   expect(world.service("job").job).toMatchObject({ iteration: 0, startedAt: expect.any(Number) });
   expect(world.service("job").job?.timedOutAt).toBeUndefined();

@@ -53,7 +53,8 @@ export const scheduleTimeZone: LabelDefinition<string> = label({
 
 export const timeout: LabelDefinition<number | null> = label({
   ...common,
-  key: "shoal.timeout",
+  key: "shoal.job.timeout",
+  renamed: { from: "shoal.timeout", level: featureLevels.labelNames },
   parser: parse.positiveLongDurationMs,
   default: null,
   level: featureLevels.housekeeping,

@@ -60,7 +60,8 @@ export const priority: LabelDefinition<number> = label({
 
 export const sticky: LabelDefinition<boolean> = label({
   ...common,
-  key: "shoal.sticky",
+  key: "shoal.placement.sticky",
+  renamed: { from: "shoal.sticky", level: featureLevels.labelNames },
   parser: parse.boolean,
   default: "false",
   change: "live",

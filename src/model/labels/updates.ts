@@ -107,9 +107,10 @@ export const dependsOn: LabelDefinition<string | null> = label({
     "[Delays the start of tasks](../operate/services.md#startup-order) until these services are ready.",
 });
 
-export const restartDelayMax: LabelDefinition<number | null> = label({
+export const restartMaxDelay: LabelDefinition<number | null> = label({
   ...common,
-  key: "shoal.restart.delay_max",
+  key: "shoal.restart.max-delay",
+  renamed: { from: "shoal.restart.delay_max", level: featureLevels.labelNames },
   parser: parse.positiveDurationMs,
   default: null,
   level: featureLevels.secrets,

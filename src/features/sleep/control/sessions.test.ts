@@ -21,7 +21,7 @@ import { requestWake } from "./wake.ts";
 
 const nodeIds = ["n1", "n2"];
 const idle: SleepAnswer = { kind: "idle", idleMs: null };
-const sleepLabels = { "shoal.scale": "0-1", "shoal.scale.idle": "30s" };
+const sleepLabels = { "shoal.scale": "0-1", "shoal.sleep.after": "30s" };
 
 async function start(labels: Labels = {}, task: TaskSpec = testTaskSpec()) {
   const swarm = new RouteFixture();

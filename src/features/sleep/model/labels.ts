@@ -4,8 +4,9 @@ import { type LabelDefinition, label } from "../../../model/label-definition.ts"
 import * as parse from "../../../model/label-parsers.ts";
 import { allowedSubnets } from "../../http/model/label-parsers.ts";
 
-export const scaleIdle: LabelDefinition<number> = label({
-  key: "shoal.scale.idle",
+export const sleepAfter: LabelDefinition<number> = label({
+  key: "shoal.sleep.after",
+  renamed: { from: "shoal.scale.idle", level: featureLevels.labelNames },
   parser: parse.durationBetween("10s", "30d", "15m"),
   default: "15m",
   targets: ["service"],
@@ -15,11 +16,13 @@ export const scaleIdle: LabelDefinition<number> = label({
   nodeLevel: null,
   access: "free",
   values: "a duration from `10s` to `30d`",
-  effect: "The time without clients after which a service with the minimum 0 sleeps.",
+  effect:
+    "The time without clients after which the service [sleeps](../operate/sleep.md), if `shoal.scale` begins with 0.",
 });
 
-export const scaleIgnore: LabelDefinition<readonly string[] | null> = label({
-  key: "shoal.scale.ignore",
+export const sleepIgnore: LabelDefinition<readonly string[] | null> = label({
+  key: "shoal.sleep.ignore",
+  renamed: { from: "shoal.scale.ignore", level: featureLevels.labelNames },
   parser: allowedSubnets,
   default: null,
   targets: ["service"],

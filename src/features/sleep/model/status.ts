@@ -11,7 +11,7 @@ export interface Wakefulness {
 
 export interface SleepJson {
   readonly IsAsleep: boolean;
-  /** The value of `shoal.scale.idle`. */
+  /** The value of `shoal.sleep.after`. */
   readonly AfterSeconds: number;
   /** The time since the last client. Null while the service sleeps, or if the leader did not answer. */
   readonly IdleSeconds: number | null;
