@@ -28,7 +28,9 @@ class Scene {
     );
   }
   async addReceiver(name: string, flags = ""): Promise<void> {
-    await this.run(`shoal alert add ${name} --url ${this.site.receiverUrl}/${name} ${flags}`);
+    await this.run(
+      `shoal alert receiver create ${name} --url ${this.site.receiverUrl}/${name} ${flags}`,
+    );
   }
   async kill(node: string, fault = "kill"): Promise<void> {
     this.operator.faults.set(node, fault);
@@ -165,7 +167,9 @@ for (const survivor of [0, 2]) {
     `manager ${survivor + 1} reports a lost quorum once within two minutes, also if it restarts`,
     async (scene) => {
       const { managers } = scene.site;
-      await scene.run(`shoal alert add monitor --heartbeat ${scene.site.receiverUrl}/monitor`);
+      await scene.run(
+        `shoal alert receiver create monitor --heartbeat ${scene.site.receiverUrl}/monitor`,
+      );
       const countHeartbeats = () =>
         scene.site.inbox.requests.filter(({ receiver }) => receiver === "monitor").length;
       await scene.wait(2.5);
@@ -249,7 +253,7 @@ scenario(
 scenario(
   "a silence withholds a message until it ends, and a failing receiver delays no other",
   async (scene) => {
-    await scene.run("shoal alert add broken --url http://typo.test/hook-token");
+    await scene.run("shoal alert receiver create broken --url http://typo.test/hook-token");
     await scene.create("web", "--env FLAW=crash --label com.docker.stack.namespace=shop");
     await scene.create("db", "--env FLAW=crash --label shoal.alert=off");
     await scene.run("shoal alert silence shop 3m");
@@ -262,7 +266,7 @@ scenario(
     expect(scene.messages()).toEqual(["firing: Service web is in a crash loop"]);
     expect(await scene.run("shoal alert silences -q")).toBe("");
     const listing =
-      (await scene.run("shoal alert ls")) + (await scene.run("shoal alert receivers"));
+      (await scene.run("shoal alert ls")) + (await scene.run("shoal alert receiver ls"));
     expect(listing).toContain("The receiver broken has been failing since");
     expect(listing).not.toContain("hook-token");
     await scene.wait(11);

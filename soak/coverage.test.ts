@@ -3,7 +3,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { createRandom } from "../sim/random.ts";
-import type { CommandSpec, GroupSpec } from "../src/cli/command.ts";
+import { type CommandSpec, type GroupSpec, listSubcommands } from "../src/cli/command.ts";
+import { listCurrent } from "../src/cli/flag.ts";
 import { loadCommandTree } from "../src/cli/program.ts";
 import { allLabels, findLabel } from "../src/model/labels.ts";
 import { allThemes, drawStackFile, editStackFile } from "./edits.ts";
@@ -26,7 +27,7 @@ const source = [
   .replace(/^\s*(\/\/|\/?\*).*$|\.note\([^;]*;/gm, "");
 
 function listCommands(spec: CommandSpec | GroupSpec): string[] {
-  const below = ("commands" in spec ? spec.commands : (spec.below ?? [])).flatMap(listCommands);
+  const below = listCurrent(listSubcommands(spec)).flatMap(listCommands);
   return [
     ...("commands" in spec ? [] : [spec.name]),
     ...below.map((rest) => `${spec.name} ${rest}`),

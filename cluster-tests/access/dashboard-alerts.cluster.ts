@@ -116,7 +116,9 @@ async function managesAlerts(): Promise<void> {
   const address = (await swarm.addresses()).get(manager) ?? "";
   const host = / src (\S+)/.exec(await must("ip", ["route", "get", address]))?.[1];
   await once(server.listen(0, host), "listening");
-  await shoal(`alert add team --url http://${host}:${(server.address() as AddressInfo).port}/`);
+  await shoal(
+    `alert receiver create team --url http://${host}:${(server.address() as AddressInfo).port}/`,
+  );
   await docker("service", "update", "-d", "--constraint-add", "node.labels.gpu==yes", "shop_api");
 
   await browser.click("Cluster");

@@ -46,10 +46,10 @@ beforeAll(async () => {
   });
   if (!isLong) await shoal("swarm update --alert-calm 0s --alert-delay 3s");
   await swarm.dockerRun(first, ["secret", "create", "hook", "-"], `${webhooks.url}/ops\n`);
-  await shoal(`alert add hangs --format slack --url ${webhooks.url}/hangs`);
-  signingKey = (await shoal("alert add ops --secret hook")).trim();
+  await shoal(`alert receiver create hangs --format slack --url ${webhooks.url}/hangs`);
+  signingKey = (await shoal("alert receiver create ops --secret hook")).trim();
   await shoal(
-    `alert add mail --format mail --url smtp://${mail.address} --from swarm@a.test --to ops@b.test`,
+    `alert receiver create mail --format mail --url smtp://${mail.address} --from swarm@a.test --to ops@b.test`,
   );
 });
 afterAll(() => {
@@ -112,7 +112,7 @@ test(
         const { Warnings } = await swarm.api<{ Warnings: string[] | null }>(first, "/info");
         return /receiver hangs .* did not answer within 10 s/.test(String(Warnings)) || null;
       });
-      await shoal("alert rm hangs");
+      await shoal("alert receiver rm hangs");
     }),
 );
 

@@ -72,11 +72,11 @@ test.runIf(isLong)(
     expect(await Promise.all(calls)).toEqual(["check check install", "check check", "check check"]);
     expect(await shoal("swarm upgrade --status")).toMatchObject({ code: 1 });
     expect((await shoal("node reboot install-w1")).err).toContain("an upgrade has not ended");
-    expect((await shoal("swarm upgrade --abort")).out).toContain("is aborted");
+    expect((await shoal("swarm abort-upgrade")).out).toContain("is aborted");
 
     expect((await shoal("node reboot install-w1")).err).toContain("the reboot command failed");
     expect((await shoal(upgrade)).err).toContain("the reboot of install-w1 has not ended");
-    expect(await shoal("node reboot --abort")).toMatchObject({ code: 0 });
+    expect(await shoal("node abort-reboot")).toMatchObject({ code: 0 });
     expect(await shoal("node reboot --status")).toMatchObject({ code: 0 });
   },
 );

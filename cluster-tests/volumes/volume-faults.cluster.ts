@@ -144,7 +144,7 @@ async function inject(fault: string, roles: Roles, name: string): Promise<() => 
     return () => rm(filler);
   }
   if (fault === "operator cancels") {
-    const advice = `more than 15s, or with "shoal volume cancel ${name}"`;
+    const advice = `more than 15s, or with "shoal volume abort ${name}"`;
     await until(
       "the advice",
       async () => (await volumes.shoal("service", "explain", name)).includes(advice) || null,

@@ -213,7 +213,7 @@ groups:
           severity: warning
         annotations:
           summary: Alerts do not reach the receiver {{ $labels.subject }}
-          description: Correct the cause, and run "shoal alert test {{ $labels.subject }}".
+          description: Correct the cause, and run "shoal alert receiver test {{ $labels.subject }}".
       - alert: SwarmTaskWaits
         expr: shoal_tasks_longest_wait_seconds > 300 and on (instance) swarm_manager_leader == 1
         labels:

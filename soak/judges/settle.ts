@@ -314,7 +314,7 @@ function isAcceptable(
   book: StackBook | undefined,
 ): boolean {
   if (dataLossPattern.test(line)) return book?.isDataDestroyed === true && /missing/.test(cause);
-  return !/volume cancel|node (rm|fence)|volume rm/.test(line);
+  return !/volume abort|node (rm|fence)|volume rm/.test(line);
 }
 
 async function correct(

@@ -19,9 +19,9 @@ export async function addReceivers(operator: Operator): Promise<void> {
   inbox.clear();
   const flags = `--alert-delay ${alertDelayMs}ms --alert-calm ${alertCalmMs}ms`;
   await operator.must("root", `shoal swarm update ${flags}`);
-  await operator.must("root", `shoal alert add all --url ${url}/all`);
-  await operator.must("root", `shoal alert add shop --stack shop --url ${url}/shop`);
-  await operator.must("root", `shoal alert add monitor --heartbeat ${url}/monitor`);
+  await operator.must("root", `shoal alert receiver create all --url ${url}/all`);
+  await operator.must("root", `shoal alert receiver create shop --stack shop --url ${url}/shop`);
+  await operator.must("root", `shoal alert receiver create monitor --heartbeat ${url}/monitor`);
 }
 
 /** Call it once all services and volumes are removed, which ends their alerts. */
@@ -42,7 +42,7 @@ export async function removeReceivers(operator: Operator): Promise<void> {
   if (!site.inbox.requests.some(({ receiver }) => receiver === "monitor")) {
     throw new BrokenPromise("alerts", "the monitor gets no heartbeat");
   }
-  await operator.must("root", `shoal alert rm ${receivers.join(" ")}`);
+  await operator.must("root", `shoal alert receiver rm ${receivers.join(" ")}`);
 }
 
 async function listAlerts(operator: Operator): Promise<AlertList["Alerts"]> {
@@ -139,8 +139,8 @@ const testReceiver: Verb = {
   async run({ operator }) {
     const { requests } = operator.site.inbox;
     const start = requests.length;
-    await operator.must("root", "shoal alert receivers");
-    if ((await operator.must("root", "shoal alert test shop")) === null) return;
+    await operator.must("root", "shoal alert receiver ls");
+    if ((await operator.must("root", "shoal alert receiver test shop")) === null) return;
     if (requests.slice(start).some(({ receiver }) => receiver === "shop")) return;
     throw new BrokenPromise("exit-code", "a test message that succeeded has not arrived");
   },

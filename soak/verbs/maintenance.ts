@@ -46,7 +46,7 @@ async function serveReboots(operator: Operator, idleMs: number): Promise<readonl
       throw new BrokenPromise("exit-code", "a reboot does not happen", JSON.stringify(status));
     }
     // A service that has not recovered holds the lock, and `settle` judges that service.
-    await operator.must("root", "shoal node reboot --abort", { unless: /no reboot is/ });
+    await operator.must("root", "shoal node abort-reboot", { unless: /no reboot is/ });
     return rebooted;
   }
 }

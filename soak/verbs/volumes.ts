@@ -50,7 +50,7 @@ const cancel: Verb = {
   theme: "volumes",
   weight: (situation) => when(findVolume(situation)?.Transfer != null, 8),
   run: async ({ operator, book }) =>
-    void (await operator.run("root", `shoal volume cancel ${book.volume}`)),
+    void (await operator.run("root", `shoal volume abort ${book.volume}`)),
 };
 
 const promote: Verb = {

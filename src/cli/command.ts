@@ -6,7 +6,7 @@
 import { Command, CommanderError, Option } from "commander";
 import { errorMessage } from "../lib/errors.ts";
 import type { Cli } from "./cli.ts";
-import { type FlagSpec, Flags, invalidValueMessage, parseFlagValue } from "./flag.ts";
+import { type FlagSpec, Flags, invalidValueMessage, listCurrent, parseFlagValue } from "./flag.ts";
 import { cut, parseBoolean } from "./go-values.ts";
 import { flagHelp } from "./help.ts";
 import { commandHint } from "./suggestions.ts";
@@ -34,7 +34,9 @@ export interface CommandSpec {
    */
   readonly helpAliases?: readonly string[];
   /** Subcommands. A first argument that matches none of them is passed to this command. */
-  readonly below?: readonly CommandSpec[];
+  readonly below?: readonly (CommandSpec | GroupSpec)[];
+  /** The command that replaces this one. This one keeps working, but the help omits it. */
+  readonly replacedBy?: string;
   /** Runs the command and returns its exit code. Undefined means 0. */
   run(context: CommandContext): Promise<number | undefined>;
 }
@@ -82,7 +84,7 @@ export function buildCommand(
     group.action(async () => {
       const [word] = group.args;
       if (word !== undefined) {
-        const commandNames = spec.commands.map(({ name }) => name);
+        const commandNames = listCurrent(spec.commands).map(({ name }) => name);
         throw new CommandError(
           `${path.split(" ")[0]}: unknown command: ${fullName} ${word}${commandHint(fullName, word, commandNames)}\n\nUsage:  ${fullName}\n\nRun '${fullName} --help' for more information`,
           1,
@@ -317,12 +319,19 @@ function groupHelp(spec: GroupSpec, fullName: string): string {
   return `Usage:  ${fullName} COMMAND\n\n${spec.summary}\n\n${options}Commands:\n${commandLines(spec.commands)}\n\nRun '${fullName} COMMAND --help' for more information on a command.\n`;
 }
 
-function commandLines(commands: readonly (CommandSpec | GroupSpec)[]): string {
+function commandLines(specs: readonly (CommandSpec | GroupSpec)[]): string {
+  const commands = listCurrent(specs);
   const width = Math.max(11, ...commands.map((command) => command.name.length + 1));
-  return [...commands]
+  return commands
     .sort((a, b) => a.name.localeCompare(b.name))
     .map((command) => `  ${command.name.padEnd(width)} ${command.summary}`)
     .join("\n");
+}
+
+export function listSubcommands(
+  spec: CommandSpec | GroupSpec,
+): readonly (CommandSpec | GroupSpec)[] {
+  return "commands" in spec ? spec.commands : (spec.below ?? []);
 }
 
 /** The shells for which the CLI generates completion scripts. */

@@ -1,6 +1,6 @@
 /** Generates shell completion scripts from the command specs. */
-import type { CommandSpec, GroupSpec, Shell } from "./command.ts";
-import type { FlagSpec } from "./flag.ts";
+import { type CommandSpec, type GroupSpec, listSubcommands, type Shell } from "./command.ts";
+import { type FlagSpec, listCurrent } from "./flag.ts";
 
 /** A command, with the subcommands and flags that can follow it. */
 interface CompletionEntry {
@@ -41,8 +41,8 @@ function collectEntries(
   return [
     entry,
     ...commands.flatMap((spec) => {
-      const subcommands = "commands" in spec ? spec.commands : [];
-      const flags = [...("flags" in spec ? (spec.flags ?? []) : []), helpFlag];
+      const subcommands = listCurrent(listSubcommands(spec));
+      const flags = [...listCurrent(spec.flags ?? []), helpFlag];
       const names = [spec.name, ...("aliases" in spec ? (spec.aliases ?? []) : [])];
       return names.flatMap((name) =>
         collectEntries(

@@ -36,8 +36,17 @@ export interface FlagSpec {
   readonly help: string;
   /** The default value to show in the help. */
   readonly default?: string;
+  /** The command that replaces this flag. The flag keeps working, but the help omits it. */
+  readonly replacedBy?: string;
   /** Checks a value that has its own syntax, and throws the reason if it is invalid. */
   readonly check?: (text: string) => unknown;
+}
+
+/** Returns the commands or flags that the help, the hints and the completion show. */
+export function listCurrent<T extends { readonly name: string; readonly replacedBy?: string }>(
+  specs: readonly T[],
+): T[] {
+  return specs.filter(({ replacedBy }) => replacedBy === undefined);
 }
 
 /**

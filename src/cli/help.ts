@@ -1,5 +1,5 @@
 /** Formats the flag list for help output, wrapped to 80 columns as in pflag. */
-import type { FlagSpec } from "./flag.ts";
+import { type FlagSpec, listCurrent } from "./flag.ts";
 
 const helpColumns = 80;
 const kindLabels: Readonly<Record<string, string>> = {
@@ -10,19 +10,10 @@ const kindLabels: Readonly<Record<string, string>> = {
 
 /** Formats one entry per flag, sorted by name, with the descriptions aligned in one column. */
 export function flagHelp(flags: readonly FlagSpec[]): string {
-  const rows = [...flags]
+  const rows = listCurrent(flags)
     .sort((a, b) => a.name.localeCompare(b.name))
-    .map((flag) => {
-      const kind = flag.shown ?? kindLabels[flag.kind] ?? flag.kind;
-      const dashes = flag.short === undefined ? "    " : `-${flag.short}, `;
-      const quoted = flag.kind === "string" && flag.default !== undefined;
-      const defaultSuffix =
-        flag.default === undefined
-          ? ""
-          : ` (default ${quoted ? `"${flag.default}"` : flag.default})`;
-      const left = `  ${dashes}--${flag.name}${kind === "" ? "" : ` ${kind}`}`;
-      return { left, text: `${flag.help}${defaultSuffix}` };
-    });
+    .map(describeFlag)
+    .map(({ syntax, text }) => ({ left: `  ${syntax}`, text }));
   const column = Math.max(...rows.map((row) => row.left.length)) + 3;
   return rows
     .map(({ left, text }) => {
@@ -32,6 +23,17 @@ export function flagHelp(flags: readonly FlagSpec[]): string {
         .join("\n");
     })
     .join("\n");
+}
+
+/** Returns the two columns of a flag. The syntax is indented if the flag has no short form. */
+export function describeFlag(flag: FlagSpec): { syntax: string; text: string } {
+  const kind = flag.shown ?? kindLabels[flag.kind] ?? flag.kind;
+  const dashes = flag.short === undefined ? "    " : `-${flag.short}, `;
+  const shownDefault = flag.kind === "string" ? `"${flag.default}"` : flag.default;
+  return {
+    syntax: `${dashes}--${flag.name}${kind === "" ? "" : ` ${kind}`}`,
+    text: flag.default === undefined ? flag.help : `${flag.help} (default ${shownDefault})`,
+  };
 }
 
 function wrap(text: string, width: number): string[] {

@@ -144,12 +144,11 @@ const commands: readonly CommandSpec[] = [
   // The completion module is rarely needed, so it is loaded on demand.
   completionCommand(async (shell) => {
     const { completionScript } = await import("./completion.ts");
-    const all = await Promise.all([...groups, ...commands].map(loadSpec));
-    return completionScript(shell, "shoal", all, globalFlags);
+    return completionScript(shell, "shoal", await loadCommandTree(), globalFlags);
   }),
 ];
 
-const globalFlags: readonly FlagSpec[] = [
+export const globalFlags: readonly FlagSpec[] = [
   {
     name: "config",
     kind: "string",
@@ -221,7 +220,11 @@ export async function runShoal(
   const specs = await Promise.all(
     [...groups, ...commands]
       .filter((spec) => appearsInArgs(spec, args))
-      .map((spec) => loadSpec(spec.name === "import" && isDockerImport(args) ? importGroup : spec)),
+      .map((spec) => {
+        if (spec.name !== "import") return loadSpec(spec);
+        if (isDockerImport(args)) return loadSpec(importGroup);
+        return args.some((word) => /^(-h|--help)$/.test(word)) ? loadForHelp(spec) : loadSpec(spec);
+      }),
   );
   for (const spec of specs) {
     root.addCommand(buildCommand(spec, "shoal", async () => cli, setExitCode));
@@ -268,7 +271,15 @@ function withHelpFlag(args: readonly string[]): readonly string[] {
 
 /** Loads all commands, including the groups that are loaded on demand. */
 export function loadCommandTree(): Promise<readonly (GroupSpec | CommandSpec)[]> {
-  return Promise.all([...groups, ...commands, importGroup].map(loadSpec));
+  return Promise.all([...groups, ...commands].map(loadForHelp));
+}
+
+/** Loads a command as the help shows it, in which `import docker` is a subcommand of `import`. */
+async function loadForHelp(
+  spec: GroupSpec | LazyGroup | CommandSpec,
+): Promise<GroupSpec | CommandSpec> {
+  const loaded = await loadSpec(spec);
+  return spec.name === "import" ? { ...loaded, below: await importGroup.load() } : loaded;
 }
 
 async function loadSpec(
@@ -371,6 +382,7 @@ function rootHelp(): string {
     "Run and manage services on a swarm with Docker-compatible commands",
     section("Management Commands", groups),
     section("Commands", commands),
+    "Migration:\n  import docker  Take over the services, containers and volumes of Docker",
     `Global Options:\n${flagHelp(globalFlags)}`,
     "Run 'shoal COMMAND --help' for more information on a command.",
   ].join("\n\n")}\n`;

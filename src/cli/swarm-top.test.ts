@@ -127,7 +127,10 @@ for (const [shell, script] of Object.entries(shells)) {
     `${shell} completes commands and flags${hasShell ? "" : ` (SKIPPED: no ${shell})`}`,
     async () => {
       const { out } = await runCli(["completion", shell], {});
-      const { stdout, stderr } = spawnSync(shell, ["-c", `${out}\n${script}\n`]);
+      // The script for fish is too long for an argument, and fish reads a pipe but no socket.
+      const { stdout, stderr } = spawnSync("sh", ["-c", `cat | ${shell}`], {
+        input: `${out}\n${script}\n`,
+      });
       expect(stderr.toString()).toBe("");
       expect(stdout.toString()).toBe("service\n--filter\n");
     },

@@ -1,13 +1,23 @@
 /** Checks that the generated pages of the reference are current. `npm run reference` rewrites them. */
 import { expect, test } from "vitest";
+import { allLabels } from "../../src/model/labels.ts";
+import { listCommands, renderCommands } from "./commands.ts";
 import { renderLabels } from "./labels.ts";
 import { findLimits, renderLimits } from "./limits.ts";
 
 test.each([
+  ["commands.md", renderCommands],
   ["labels.md", renderLabels],
   ["limits.md", renderLimits],
 ])('docs/reference/%s is what "npm run reference" writes', async (page, render) => {
   await expect(await render()).toMatchFileSnapshot(`../../docs/reference/${page}`);
+});
+
+test("the flag that a label names exists", async () => {
+  const update = (await listCommands()).find(({ path }) => path === "swarm update");
+  expect(update?.spec.flags?.map(({ name }) => name)).toEqual(
+    expect.arrayContaining(allLabels.flatMap(({ flag }) => flag ?? [])),
+  );
 });
 
 test.each([

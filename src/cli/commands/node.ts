@@ -1,6 +1,9 @@
 /** The `shoal node` commands: ls, ps, inspect, update, drain, fence, reboot, promote, demote and rm. */
 
-import { createRebootCommand } from "../../features/maintenance/cli/commands.ts";
+import {
+  abortRebootCommand,
+  createRebootCommand,
+} from "../../features/maintenance/cli/commands.ts";
 import { nodePaths } from "../../features/mesh/cli/paths.ts";
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
@@ -254,6 +257,7 @@ export const nodeGroup: GroupSpec = {
     promote,
     ps,
     createRebootCommand(resolveSelf),
+    abortRebootCommand,
     rm,
     update,
   ],

@@ -8,6 +8,7 @@ import {
 } from "../../features/http/cli/settings-flags.ts";
 import { logSettingFlags, withLogSettings } from "../../features/logs/cli/settings-flags.ts";
 import {
+  abortUpgradeCommand,
   readRebootWindow,
   rebootWindowFlag,
   updateRebootWindow,
@@ -408,6 +409,7 @@ export const swarmGroup: GroupSpec = {
     unlockKey,
     update,
     upgradeCommand,
+    abortUpgradeCommand,
   ],
 };
 

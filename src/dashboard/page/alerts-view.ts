@@ -129,7 +129,7 @@ function receiversSection(propose: Propose): ComponentChild {
       receivers.length === 0
         ? h("p", { class: "empty" }, [
             "There are no receivers, so alerts are not sent anywhere. ",
-            h("code", null, "shoal alert add"),
+            h("code", null, "shoal alert receiver create"),
             " adds one.",
           ])
         : table(["Name", "Format", "Host", "Receives", "Last delivery", ""], receivers.map(toRow)),

@@ -78,7 +78,7 @@ function listReboots({ Current, Pending }: RebootStatusJson): readonly Item[] {
   const text = hasFailed
     ? [
         `${reason}. No other node is rebooted until you run `,
-        h("code", null, "shoal node reboot --abort"),
+        h("code", null, "shoal node abort-reboot"),
         ".",
       ]
     : `The reboot began ${formatAge(StartedAt)} ago.`;

@@ -73,7 +73,7 @@ function silenceRoutes(routes: RouteTable): void {
 }
 
 function readReceiverSpec(body: unknown): ReceiverSpec {
-  const fields = GoJsonReader.root(body, "alert add", "Receiver");
+  const fields = GoJsonReader.root(body, "alert receiver create", "Receiver");
   const spec = {
     name: fields.text("Name"),
     format: (fields.text("Format") || "webhook") as ReceiverFormat,

@@ -46,40 +46,42 @@ test.for([
   [`ops ${url} --title a\nb`, /one line/],
   ["ops --heartbeat https://a.test/TOKEN --stack shop", /do not apply/],
   [`ops --heartbeat https://a.test ${url}`, /conflicting options/],
-] as const)("alert add %j is refused", async ([words, reason]) => {
-  const { code, err } = await swarm.shoal(`alert add ${words}`);
+] as const)("alert receiver create %j is refused", async ([words, reason]) => {
+  const { code, err } = await swarm.shoal(`alert receiver create ${words}`);
   expect([code, err]).toEqual([1, expect.stringMatching(reason)]);
   expect(err).not.toContain("TOKEN");
   expect(swarm.access.store.view().table("alertReceivers").size).toBe(0);
 });
 
 test("the URL and the key are shown neither in lists nor in the audit log", async () => {
-  const { out } = await swarm.shoal(`alert add ops ${url}`);
+  const { out } = await swarm.shoal(`alert receiver create ops ${url}`);
   expect(out).toMatch(/^whsec_\S{44}\n$/);
   const listed = await swarm.access.call("root", "GET", "/shoal/v1/alerts/receivers");
   expect(listed.text).toContain("chat.test");
   expect(listed.text + JSON.stringify(swarm.access.audit)).not.toMatch(/TOKEN|whsec/);
-  expect((await swarm.shoal(`alert add OPS ${url}`)).err).toContain("already exists");
+  expect((await swarm.shoal(`alert receiver create OPS ${url}`)).err).toContain("already exists");
 });
 
 test("a receiver's secret cannot be removed, and cannot belong to a stack", async () => {
   await swarm.createSecret("shop_chat", "https://chat.test/a", "shop");
-  expect((await swarm.shoal("alert add ops --secret shop_chat")).err).toContain(
+  expect((await swarm.shoal("alert receiver create ops --secret shop_chat")).err).toContain(
     "belong to a stack",
   );
   await swarm.createSecret("chat", "https://chat.test/a\r\n");
-  expect(await swarm.shoal("alert add ops --format slack --secret chat")).toMatchObject({
-    code: 0,
-    out: "ops\n",
-  });
+  expect(await swarm.shoal("alert receiver create ops --format slack --secret chat")).toMatchObject(
+    {
+      code: 0,
+      out: "ops\n",
+    },
+  );
   const { err } = await swarm.shoal("secret rm chat");
-  await swarm.follow(/"shoal (alert rm ops)"/.exec(err)?.[1] ?? err);
+  await swarm.follow(/"shoal (alert receiver rm ops)"/.exec(err)?.[1] ?? err);
   expect(await swarm.shoal("secret rm chat")).toMatchObject({ code: 0 });
 });
 
 test("a failed test fails the command, and is shown to admins only", async () => {
-  await swarm.shoal("alert add ops --url http://down.test/a");
-  expect(await swarm.shoal("alert test ops")).toMatchObject({
+  await swarm.shoal("alert receiver create ops --url http://down.test/a");
+  expect(await swarm.shoal("alert receiver test ops")).toMatchObject({
     code: 1,
     err: expect.stringContaining("was refused"),
   });

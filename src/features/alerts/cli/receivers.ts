@@ -1,6 +1,6 @@
 /** The commands for the receivers of alerts. */
 import { printLine, warn } from "../../../cli/cli.ts";
-import type { CommandSpec } from "../../../cli/command.ts";
+import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
 import { listFormatFlag, quietFlag } from "../../../cli/common-flags.ts";
 import { forEach } from "../../../cli/each.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
@@ -15,11 +15,10 @@ import {
 
 const path = `${alertsApiPath}/receivers`;
 
-const add: CommandSpec = {
-  name: "add",
-  aliases: ["create"],
+const create: CommandSpec = {
+  name: "create",
   usage: "[OPTIONS] NAME",
-  summary: "Add a receiver of alerts",
+  summary: "Create a receiver of alerts",
   arguments: [1, 1],
   flags: [
     {
@@ -71,7 +70,7 @@ const add: CommandSpec = {
     for (const warning of Warnings) warn(cli, `WARNING: ${warning}`);
     if (SigningKey !== "") warn(cli, "This key verifies the signatures. It is shown only once.");
     printLine(cli, SigningKey || name);
-    warn(cli, `Run "shoal alert test ${name}" to send a test message.`);
+    warn(cli, `Run "shoal alert receiver test ${name}" to send a test message.`);
     return 0;
   },
 };
@@ -93,8 +92,9 @@ const createLayout = (nowMs: number): ListLayout<ReceiverJson> => ({
   quiet: "Name",
 });
 
-const receivers: CommandSpec = {
-  name: "receivers",
+const ls: CommandSpec = {
+  name: "ls",
+  aliases: ["list"],
   usage: "[OPTIONS]",
   summary: "List the receivers and their last deliveries",
   arguments: [0, 0],
@@ -132,4 +132,10 @@ const test: CommandSpec = {
     }),
 };
 
-export const receiverCommands: readonly CommandSpec[] = [add, receivers, rm, test];
+export const receiverCommands: GroupSpec["commands"] = [
+  { name: "receiver", summary: "Manage the receivers of alerts", commands: [create, ls, rm, test] },
+  { ...create, name: "add", aliases: ["create"], replacedBy: "alert receiver create" },
+  { ...ls, name: "receivers", aliases: [], replacedBy: "alert receiver ls" },
+  { ...rm, replacedBy: "alert receiver rm" },
+  { ...test, replacedBy: "alert receiver test" },
+];

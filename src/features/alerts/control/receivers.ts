@@ -91,7 +91,7 @@ export function createReceiver(
   for (const _other of receivers.by("name", spec.name.toLowerCase())) {
     throw failure(
       "conflict",
-      `${attempt}: it already exists; to change it, first run "shoal alert rm ${spec.name}"`,
+      `${attempt}: it already exists; to change it, first run "shoal alert receiver rm ${spec.name}"`,
     );
   }
   if (receivers.size >= receiversMax) {
@@ -148,7 +148,7 @@ export function listDeliveryFailures(view: View): readonly string[] {
   return [...view.table("alertReceivers").all()].flatMap(({ spec: { name }, failure: last }) =>
     last === null
       ? []
-      : `The receiver ${name} has been failing since ${formatTime(last.since).slice(0, 19)}Z: ${last.error}. Correct the cause, and run "shoal alert test ${name}".`,
+      : `The receiver ${name} has been failing since ${formatTime(last.since).slice(0, 19)}Z: ${last.error}. Correct the cause, and run "shoal alert receiver test ${name}".`,
   );
 }
 
@@ -158,6 +158,6 @@ export function checkReceiverSecret(view: View, { spec }: Secret): void {
   if (receiver === undefined) return;
   throw rpcError(
     "invalid",
-    `secret '${spec.name}' is in use by the alert receiver ${receiver}; first run "shoal alert rm ${receiver}"`,
+    `secret '${spec.name}' is in use by the alert receiver ${receiver}; first run "shoal alert receiver rm ${receiver}"`,
   );
 }

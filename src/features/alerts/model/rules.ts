@@ -300,7 +300,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: 10 * minuteMs,
     summary: "Alerts do not reach the receiver $name",
-    advice: 'Correct the cause, and run "shoal alert test $name".',
+    advice: 'Correct the cause, and run "shoal alert receiver test $name".',
     recovery: "Alerts reach the receiver $name again",
   },
 };

@@ -5,6 +5,25 @@ import type { FlagSpec, Flags } from "../../../cli/flag.ts";
 import { failure } from "../../../lib/errors.ts";
 import { rebootsApiPath } from "../model/status.ts";
 
+export const abortUpgradeCommand: CommandSpec = {
+  name: "abort-upgrade",
+  usage: "",
+  summary: "Give up an upgrade that is in progress or has stopped, and leave each node as it is",
+  arguments: [0, 0],
+  run: async ({ cli }) => await (await import("./upgrade-status.ts")).abortUpgrade(cli),
+};
+
+export const abortRebootCommand: CommandSpec = {
+  name: "abort-reboot",
+  usage: "",
+  summary: "Release the lock of the current or failed reboot",
+  arguments: [0, 0],
+  run: async ({ cli }) => {
+    await (await import("./reboot.ts")).abortReboot(cli);
+    return 0;
+  },
+};
+
 export const upgradeCommand: CommandSpec = {
   name: "upgrade",
   usage: "[OPTIONS]",
@@ -29,7 +48,12 @@ export const upgradeCommand: CommandSpec = {
     },
     { name: "timeout", kind: "duration", help: "Maximum time for each node", default: "10m" },
     { name: "status", kind: "bool", help: "Show the upgrade that is in progress or has stopped" },
-    { name: "abort", kind: "bool", help: "Give up that upgrade, and leave each node as it is" },
+    {
+      name: "abort",
+      kind: "bool",
+      help: abortUpgradeCommand.summary,
+      replacedBy: "swarm abort-upgrade",
+    },
   ],
   run: async ({ cli, flags }) => {
     const mode = readMode(flags, ["package", "dry-run", "force", "timeout"]);
@@ -68,12 +92,17 @@ export function createRebootCommand(
         help: "Reboot even if the quorum or a service suffers",
       },
       { name: "status", kind: "bool", help: "Show the current reboot, and why other nodes wait" },
-      { name: "abort", kind: "bool", help: "Release the lock of the current or failed reboot" },
+      {
+        name: "abort",
+        kind: "bool",
+        help: abortRebootCommand.summary,
+        replacedBy: "node abort-reboot",
+      },
     ],
     run: async ({ cli, args: [node], flags }) => {
       const mode = readMode(flags, ["detach", "force"]);
       if ((mode === null) === (node === undefined)) {
-        throw failure("invalid", "specify either a node, --status or --abort");
+        throw failure("invalid", "specify either a node or --status");
       }
       const { abortReboot, rebootNode, showReboots } = await import("./reboot.ts");
       if (mode === "status") return await showReboots(cli);

@@ -1,4 +1,4 @@
-/** Runs `shoal swarm upgrade --status` and `--abort`. */
+/** Runs `shoal swarm upgrade --status` and `shoal swarm abort-upgrade`. */
 import { type Cli, printLine } from "../../../cli/cli.ts";
 import { renderWrappedTable } from "../../../cli/output/table.ts";
 import { adviseOnUpgrade } from "../model/advice.ts";

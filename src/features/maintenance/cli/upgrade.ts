@@ -175,7 +175,7 @@ async function cleanUp({ cli: interruptible, lock }: UpgradeRunOptions): Promise
   if (interruptible.signal.aborted) {
     warn(
       cli,
-      'An installation that has begun continues. Run the command again to finish the upgrade, or "shoal swarm upgrade --abort".',
+      'An installation that has begun continues. Run the command again to finish the upgrade, or "shoal swarm abort-upgrade".',
     );
   }
   try {
@@ -186,7 +186,7 @@ async function cleanUp({ cli: interruptible, lock }: UpgradeRunOptions): Promise
     if (!(error instanceof ShoalError) && !isTransient(error)) throw error;
     warn(
       cli,
-      `WARNING: The jobs and the image of the upgrade could not be removed, which "shoal swarm upgrade --abort" does later: ${errorMessage(error)}`,
+      `WARNING: The jobs and the image of the upgrade could not be removed, which "shoal swarm abort-upgrade" does later: ${errorMessage(error)}`,
     );
   }
 }

@@ -15,7 +15,7 @@ import type { SwarmProbes, Voters } from "./probes.ts";
 export function findRefusal(view: View, node: Node): string | null {
   const { current } = getRebootState(view);
   if (current?.failure != null) {
-    return `the reboot of ${current.hostname} has failed, and "shoal node reboot --abort" has not been run since`;
+    return `the reboot of ${current.hostname} has failed, and "shoal node abort-reboot" has not been run since`;
   }
   if (current !== null) return `${current.hostname} is being rebooted`;
   if (findUpgrade(view) !== null) {

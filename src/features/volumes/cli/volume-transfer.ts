@@ -51,7 +51,7 @@ export async function watchVolume(
     }
     if (await pauseOrAbort(pollIntervalMs, cli.signal)) {
       // The error of an interrupted command is not printed.
-      const cancel = isCancelable ? `, and "shoal volume cancel ${name}" cancels it` : "";
+      const cancel = isCancelable ? `, and "shoal volume abort ${name}" ends it` : "";
       const advice = `"shoal volume ls" shows its progress${cancel}`;
       warn(cli, escapeLine(`the operation continues; ${advice}`));
       throw failure("unavailable", "stopped waiting");

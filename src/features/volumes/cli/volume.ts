@@ -97,10 +97,10 @@ const promote: CommandSpec = {
   },
 };
 
-const cancel: CommandSpec = {
-  name: "cancel",
+const abort: CommandSpec = {
+  name: "abort",
   usage: "VOLUME",
-  summary: "Cancel the move, restore or backup of a volume",
+  summary: "Abort the move, restore or backup of a volume",
   arguments: [1, 1],
   run: async ({ cli, args: [name = ""] }) => {
     await postVolume(cli, name, "cancel");
@@ -112,7 +112,8 @@ const cancel: CommandSpec = {
 export const volumeCommands: readonly CommandSpec[] = [
   adopt,
   backup,
-  cancel,
+  abort,
+  { ...abort, name: "cancel", replacedBy: "volume abort" },
   forget,
   inspect,
   ls,

@@ -58,7 +58,7 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
     return `volume ${name} is on ${holder}, which runs an earlier release; upgrade that node`;
   }
   if (isStoppedForBackup(volume)) {
-    return `the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; "shoal volume cancel ${name}" ends it`;
+    return `the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; "shoal volume abort ${name}" ends it`;
   }
   if (state === "missing") {
     return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run "shoal volume adopt ${name} NODE"; otherwise, ${recoveryAdvice(volume, view)}`;
@@ -164,7 +164,7 @@ export function describeActivation(volume: ManagedVolume, view: View): string | 
 
 function describeWayOut(volume: ManagedVolume): string {
   const limit = formatLimit(downtimeLimitMs(volume));
-  return `the transfer is canceled if its tasks are down for more than ${limit}, or with "shoal volume cancel ${volume.name}"`;
+  return `the transfer is canceled if its tasks are down for more than ${limit}, or with "shoal volume abort ${volume.name}"`;
 }
 
 function describeTransfer(volume: ManagedVolume, view: View): string {

@@ -85,7 +85,7 @@ describe.for(closedSteps)("a move that hangs in %s", (step) => {
     const cluster = await createDatabase();
     await hangIn(step, cluster);
     const waiting = cluster.fixture.tasks("db").find(({ status }) => status.state === "pending");
-    expect(waiting?.status.error).toContain('more than 2m0s, or with "shoal volume cancel db"');
+    expect(waiting?.status.error).toContain('more than 2m0s, or with "shoal volume abort db"');
     cluster.cancel("db");
     await cluster.run(step === "stopping" ? 200_000 : 1_000);
     expect(lastFailure(cluster)).toBe("it was canceled");

@@ -241,7 +241,7 @@ export function checkVolumeDeclarations(
 export function requireNoTransfer(volume: ManagedVolume, verb: string, view: View): void {
   if (volume.transfer === null) return;
   const target = nodeName(view, volume.transfer.nodeId);
-  const advice = `wait for it, or run "shoal volume cancel ${volume.name}"`;
+  const advice = `wait for it, or run "shoal volume abort ${volume.name}"`;
   throw refusal(verb, volume.name, `a transfer to ${target} is in progress; ${advice}`);
 }
 
