@@ -26,7 +26,7 @@ export function renderLabels(): string {
       .map(({ key, effect }) => `${code(key)}: ${effect}`),
     "## Names",
     "A label is named `shoal.TOPIC`, or `shoal.TOPIC.OPTION` if the option, such as a timeout, could also belong to another topic. Its words are in their usual order, as in `max-delay`.",
-    "The earlier names below keep working, and a change to the current name replaces no task. Both names with different values are refused. So is the current name while a manager runs a release that does not know it.",
+    "The earlier names below keep working, and a change to the current name replaces no task. Both names with different values are refused. So is the current name while a manager runs a release that does not know it. That manager itself only warns of an unknown label, so switch names after the upgrade.",
     renderTable(
       ["Earlier name", "Current name"],
       labels.flatMap(({ key, renamed }) => (renamed ? [[code(renamed.from), code(key)]] : [])),
