@@ -19,13 +19,12 @@ export function shoalIn(folder: string, name: string): Engine {
   };
 }
 
+export const dockerdCommand =
+  "dockerd --data-root $DIR/data --exec-root /run/docker --pidfile /run/docker.pid -H unix://$DIR/docker.sock --storage-driver overlay2 --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent /shbench/$N";
+
 export const engines: readonly Engine[] = [
   shoalIn(checkout, "shoal"),
-  {
-    name: "dockerd",
-    command:
-      "exec dockerd --data-root $DIR/data --exec-root /run/docker --pidfile /run/docker.pid -H unix://$DIR/docker.sock --storage-driver overlay2 --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent /shbench/$N",
-  },
+  { name: "dockerd", command: `exec ${dockerdCommand}` },
 ];
 
 /** Runs one swarm-node.sh command. The nodes' files are in `folder`. */
@@ -61,6 +60,6 @@ export function heading(peer = "dockerd"): string {
 export async function sweep(): Promise<void> {
   await run("bash", [
     "-c",
-    'for d in /sys/fs/cgroup/*/shbench*; do [ -d "$d" ] && find "$d" -depth -type d -exec rmdir {} + 2>/dev/null; done; true',
+    'for d in /sys/fs/cgroup/shbench* /sys/fs/cgroup/*/shbench*; do [ -d "$d" ] && find "$d" -depth -type d -exec rmdir {} + 2>/dev/null; done; true',
   ]);
 }
