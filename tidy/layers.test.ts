@@ -105,10 +105,6 @@ function readImports(file: string): { local: string[]; packages: string[] } {
   return {
     local: targets
       .filter((target) => target.startsWith(".") && !target.endsWith(".json"))
-      .filter(
-        (target) =>
-          !(/^manager.(health|placement)/.test(file) && /features.\w+.control/.test(target)),
-      )
       .map((target) => join(dirname(file), target)),
     packages: targets.filter((target) => !target.startsWith(".")),
   };

@@ -5,11 +5,14 @@
  */
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
+import type { Steps } from "../lib/steps.ts";
 import type { ClusterSpec } from "../model/cluster.ts";
 import type { Network, NetworkSpec } from "../model/network.ts";
 import type { Secret } from "../model/secret.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
+import type { ServiceHealth } from "../model/service-health.ts";
 import type { Task } from "../model/task.ts";
+import type { TaskError } from "../model/task-reason.ts";
 import type { RaftStatus } from "../raft/types.ts";
 import type { ActionGroup, Feature, Store, View } from "../store/types.ts";
 import type { Controller } from "./common/controller.ts";
@@ -20,6 +23,7 @@ export interface ControlFeature extends Feature {
   /** What the feature exchanges with the nodes. */
   readonly sessionParts?: readonly SessionPartClass[];
   readonly admission?: AdmissionHooks;
+  readonly placement?: PlacementHooks;
   readonly updates?: UpdateHooks;
   readonly verdicts?: VerdictHooks;
 }
@@ -81,6 +85,28 @@ export interface AdmissionHooks {
   checkJoin?(view: View, featureLevel: number | undefined): void;
 }
 
+export interface PlacementHooks {
+  /** Returns the task as the scheduler must see it. The result is not stored. */
+  adjustTask?(view: View, task: Task): Task;
+  /** Begins one pass over all pending tasks. */
+  openPass?(view: View, pending: readonly Task[]): Steps<PlacementPass>;
+}
+
+/** Each pending task goes through these steps in order. A string is the reason why it must wait. */
+export interface PlacementPass {
+  /** May bind the task to a node. */
+  prepare?(task: Task): Task | string;
+  /** Called for a task that nothing else holds back, just before it goes to the scheduler. */
+  admit?(task: Task): string | null;
+  /** Returns what is written together with the assignment, or null to leave it to the next pass. */
+  assign?(
+    task: Task,
+    nodeId: string,
+  ): { readonly fields: Partial<Task>; readonly actions: ActionGroup } | null;
+  /** Adds to the scheduler's reason for not placing the task. */
+  explain?(task: Task, cause: TaskError): TaskError;
+}
+
 /** Holds on what the orchestrator does to a service. */
 export interface UpdateHooks {
   /** Returns true if the feature will stop the task itself, so that it must not be replaced yet. */
@@ -97,4 +123,21 @@ export interface VerdictHooks {
   warnAboutSpec?(spec: ServiceSpec): readonly string[];
   /** Returns warnings that only `docker info` shows. */
   warnAboutService?(service: Service, view: View): readonly string[];
+  /** Makes the verdict on a service more specific. */
+  refineVerdict?(verdict: Verdict, context: VerdictContext): Verdict;
+  /** Returns a sentence that tells how a service can leave a blocked node, or null. */
+  adviseOnBlockedNode?(nodeId: string, context: VerdictContext): string | null;
+  /** Returns clauses for `shoal service explain`. Those that its first clause contains are left out. */
+  explainTask?(task: Task, view: View): readonly string[];
+}
+
+export type Verdict = Pick<ServiceHealth, "state" | "summary"> &
+  Partial<Pick<ServiceHealth, "error" | "advice">>;
+
+export interface VerdictContext {
+  readonly service: Service;
+  /** The task that cannot start, if the service waits for one. */
+  readonly blocked: Task | null;
+  readonly view: View;
+  readonly now: InstantMs;
 }

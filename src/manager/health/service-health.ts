@@ -1,12 +1,5 @@
 /** Decides the verdict on a service from its rows. */
 
-import {
-  findRefusedProxy,
-  formatNames,
-  surveyOwnStack,
-} from "../../features/policy/control/refused-clients.ts";
-import { hasAllowFrom } from "../../features/policy/model/network-policy.ts";
-import { describeAbsentData } from "../../features/sleep/control/absent-data.ts";
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
@@ -17,11 +10,13 @@ import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { findHoldReason } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
+import type { Verdict } from "../hooks.ts";
+import { hooksOf } from "../hooks.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
+import { describeAbsentData } from "./absent-data.ts";
 import { adviseOnCondition } from "./condition-advice.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
-import { explainVolumeWait } from "./volume-advice.ts";
 
 /** How long a verdict is reused while the service and its tasks are unchanged. */
 const cacheMs = 1_000;
@@ -30,11 +25,10 @@ const scheduleHorizonMs = 32 * 24 * 60 * 60_000;
 /** A reason to wait is a problem only after this time, because most waits are part of a normal start. */
 const waitToleranceMs = 10_000;
 
-type Verdict = Pick<ServiceHealth, "state" | "summary"> &
-  Partial<Pick<ServiceHealth, "error" | "advice">> & {
-    /** True if the service waits for a blocked node. Its advice then depends on that node. */
-    readonly awaitsCondition?: true;
-  };
+interface Judgement extends Verdict {
+  /** True if the service waits for a blocked node. Its advice then depends on that node. */
+  readonly awaitsCondition?: true;
+}
 
 const verdicts = new WeakMap<Service, { stamp: object; at: InstantMs; health: ServiceHealth }>();
 const nextRuns = new WeakMap<Service, { from: InstantMs; at: InstantMs | null }>();
@@ -66,16 +60,18 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
       ? Math.max(0, (isAsleep(service) ? 0 : mode.replicas) - survey.completed)
       : survey.live + survey.abandonedSlots;
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
-  const { awaitsCondition, ...verdict }: Verdict = isJob(service.spec)
+  const { awaitsCondition, ...verdict }: Judgement = isJob(service.spec)
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
-    : withPolicy(judgeService(service, survey, wanted, view, now), service, view);
+    : judgeService(service, survey, wanted, view, now);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
   const blocked = verdict.state === "waiting" ? survey.blocked : null;
-  const explained = { ...verdict, ...(blocked && explainVolumeWait(blocked, view, now)) };
-  if (awaitsCondition) {
-    explained.advice = adviseOnCondition(service, survey, view, now);
-  }
-  const advised = withHoldAdvice(explained, service);
+  const context = { service, blocked, view, now };
+  const refined = hooksOf(view, "verdicts").reduce(
+    (one: Verdict, hooks) => hooks.refineVerdict?.(one, context) ?? one,
+    verdict,
+  );
+  const condition = awaitsCondition && { advice: adviseOnCondition(survey, context) };
+  const advised = withHoldAdvice({ ...refined, ...condition }, service);
   const placement = blocked?.status.reason?.kind === "no-suitable-node" && { isUnplaceable: true };
   const health = {
     error: null,
@@ -105,7 +101,7 @@ function judgeService(
   wanted: number,
   view: View,
   now: InstantMs,
-): Verdict {
+): Judgement {
   const { name } = service.spec;
   const { running, abandoned, abandonedSlots, lastFailure, nextStartAt } = survey;
   const count = `${running} of ${wanted} tasks running`;
@@ -189,27 +185,12 @@ function judgeService(
   return { state: "healthy", summary, error: describeEnd(lastFailure) };
 }
 
-/** Running tasks are not healthy from a client's point of view if the network policy refuses it. */
-function withPolicy(verdict: Verdict, { spec }: Service, view: View): Verdict {
-  if (verdict.state !== "healthy") return verdict;
-  const proxy = findRefusedProxy(view, spec);
-  if (proxy !== null) {
-    const summary = `${proxy.reason}, ${verdict.summary}`;
-    return { state: "unreachable", summary, advice: `To allow them, ${proxy.advice}.` };
-  }
-  if (!hasAllowFrom(spec.labels)) return verdict;
-  const { allowed, refused } = surveyOwnStack(view, spec);
-  if (allowed.length > 0 || refused.length === 0) return verdict;
-  const note = `shoal.allow-from refuses the rest of its stack (${formatNames(refused)})`;
-  return { ...verdict, summary: `${verdict.summary}; ${note}` };
-}
-
 function judgeJob(
   { spec, job }: Service,
   survey: TaskSurvey,
   nextRunAt: InstantMs | null,
   now: InstantMs,
-): Verdict {
+): Judgement {
   const { live, completed, abandoned, abandonedSlots } = survey;
   const total =
     spec.mode.kind === "replicated-job"
@@ -242,7 +223,7 @@ function findTrouble(
   survey: TaskSurvey,
   count: string,
   now: InstantMs,
-): Verdict | null {
+): Judgement | null {
   const { loopingSlots, lastFailure, blocked, nextStartAt } = survey;
   if (loopingSlots > 0) {
     return {
@@ -276,7 +257,7 @@ function judgeReadiness(
   survey: TaskSurvey,
   { status }: Task,
   now: InstantMs,
-): Verdict | null {
+): Judgement | null {
   const { unready, running } = survey;
   if (unready === 0) return null;
   if (status.state !== "running" && isRecent(status, now)) return null;

@@ -1,8 +1,5 @@
 /** Explains where a task is running or what it is waiting for, for `shoal service explain`. */
 
-import { withCurrentPolicy } from "../../features/policy/control/tasks.ts";
-import { volumeNotice } from "../../features/volumes/control/status.ts";
-import { sharedWriterNotices } from "../../features/volumes/control/writer-warnings.ts";
 import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob } from "../../model/service.ts";
@@ -15,7 +12,9 @@ import { dependencyWaitReason } from "../common/dependencies.ts";
 import { nodeViewsWithout } from "../common/node-views.ts";
 import { buildSlot } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
+import { hooksOf } from "../hooks.ts";
 import { isFinished } from "../orchestrator/restart.ts";
+import { toScheduledTask } from "./scheduled-task.ts";
 
 export interface TaskReasons {
   /** The explanation, as one sentence. */
@@ -30,18 +29,19 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
   const volumes = isTerminal(task.desired) ? [] : taskVolumes(task, view);
   const nodes = isTerminal(task.status.state)
     ? []
-    : explainNodes(withCurrentPolicy(view, task), nodeViewsWithout(view, now, task.id)).map(
+    : explainNodes(toScheduledTask(view, task), nodeViewsWithout(view, now, task.id)).map(
         (verdict) => withVolumeVerdict(verdict, volumes),
       );
   const state = describeState(view, task, now);
-  const volumeNotices = volumes.flatMap((volume) => volumeNotice(volume, view) ?? []);
+  const notices = hooksOf(view, "verdicts").flatMap(
+    (hooks) => hooks.explainTask?.(task, view) ?? [],
+  );
   const reason = [
     state,
     task.isCanary === true ? "it is a canary" : [],
     describeChoice(task, volumes, nodes),
     taskNotice(task) ?? [],
-    volumeNotices.flatMap((notice) => notice.split("; ")).filter((part) => !state.includes(part)),
-    sharedWriterNotices(task, view),
+    notices.filter((part) => !state.includes(part)),
     explainNotReplaced(view, task),
   ]
     .flat()

@@ -127,7 +127,7 @@ function hasUsableNode(task: Task, view: View): boolean {
   return false;
 }
 
-export function waitHold(text: string): Hold {
+function waitHold(text: string): Hold {
   return { kind: "wait", cause: taskError(text) };
 }
 

@@ -3,16 +3,7 @@
  * rows.
  */
 
-import { openQuotaGate } from "../../features/access/control/quota-gate.ts";
-import { withCurrentPolicy } from "../../features/policy/control/tasks.ts";
 import { hasAllowFrom } from "../../features/policy/model/network-policy.ts";
-import {
-  bindVolumes,
-  planVolumePlacement,
-  toBindings,
-  withVolumeLocation,
-} from "../../features/volumes/control/placement.ts";
-import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
@@ -30,8 +21,10 @@ import { dataLocation } from "../common/data-location.ts";
 import { nodeViewsInSteps } from "../common/node-views.ts";
 import { isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
+import type { PlacementPass } from "../hooks.ts";
+import { hooksOf } from "../hooks.ts";
 import { waitsDiffer } from "../silence-policy.ts";
-import { findHold, waitHold } from "./holds.ts";
+import { findHold } from "./holds.ts";
 import {
   hasPriorities,
   priorityDiffers,
@@ -39,6 +32,7 @@ import {
   shortTaskName,
   stopVictims,
 } from "./priorities.ts";
+import { toScheduledTask } from "./scheduled-task.ts";
 
 /**
  * The controller has a single key, because tasks compete for the same nodes and must be placed
@@ -137,22 +131,16 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   const groups: ActionGroup[] = [];
   const placeable: Task[] = [];
   const tasks = new Map<string, Task>();
-  const volumesByTask = new Map<string, readonly ManagedVolume[]>();
-  const volumesBeingPlaced = new Set<ManagedVolume>();
-  const passQuota = yield* openQuotaGate(view, pendingTasks);
+  const passes: PlacementPass[] = [];
+  for (const hooks of hooksOf(view, "placement")) {
+    if (hooks.openPass !== undefined) passes.push(yield* hooks.openPass(view, pendingTasks));
+  }
   yield* eachInSteps(pendingTasks, (row) => {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
-    const plan = planVolumePlacement(task, view);
-    const candidate = withCurrentPolicy(view, plan?.kind === "bind" ? plan.task : task);
-    const hold = plan?.kind === "wait" ? waitHold(plan.reason) : findHold(candidate, view);
-    const cause = hold?.kind === "wait" ? hold.cause : toCause(passQuota(task));
-    if (cause !== null) {
-      if (task.status.error !== cause.error) groups.push([setPendingReason(task, cause, now)]);
-      return;
-    }
-    if (plan?.kind === "bind") volumesByTask.set(task.id, plan.volumes);
-    placeable.push(hold?.kind === "pin" ? { ...candidate, nodeId: hold.nodeId } : candidate);
+    const result = prepareTask(task, passes, view);
+    if ("candidate" in result) placeable.push(result.candidate);
+    else if (task.status.error !== result.error) groups.push([setPendingReason(task, result, now)]);
   });
   const prioritySchedule = hasPriorities(view)
     ? yield* scheduleWithPriorities(view, placeable, now)
@@ -161,18 +149,14 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     prioritySchedule ?? (yield* scheduleInSteps(placeable, yield* nodeViewsInSteps(view, now)));
   yield* eachInSteps(placements, (placement) => {
     const task = tasks.get(placement.taskId);
-    const volumes = volumesByTask.get(placement.taskId) ?? [];
-    // Only the first task places a new volume. The others follow it in the next pass.
-    if (task === undefined || volumes.some((volume) => volumesBeingPlaced.has(volume))) return;
-    for (const volume of volumes) if (volume.nodeId === null) volumesBeingPlaced.add(volume);
-    const assignment = assignTask(task, placement, volumes, now);
-    groups.push([assignment, ...bindVolumes(volumes, placement.nodeId, view)]);
+    const group = task && assignTask(task, placement, passes, now);
+    if (group != null) groups.push(group);
   });
   yield* eachInSteps(unplaced, ({ taskId, ...rejection }) => {
     const task = tasks.get(taskId);
-    const cause = withVolumeLocation(rejection, volumesByTask.get(taskId) ?? []);
-    if (task !== undefined && task.status.error !== cause.error)
-      groups.push([setPendingReason(task, cause, now)]);
+    if (task === undefined) return;
+    const cause = passes.reduce((one, pass) => pass.explain?.(task, one) ?? one, rejection);
+    if (task.status.error !== cause.error) groups.push([setPendingReason(task, cause, now)]);
   });
   for (const eviction of prioritySchedule?.evictions ?? []) {
     const names = eviction.victims.map(shortTaskName).join(", ");
@@ -198,12 +182,43 @@ function withCurrentData(task: Task, view: View): Task {
   return rest;
 }
 
+/** Returns the task as the scheduler gets it, or the reason why it must wait. */
+function prepareTask(
+  task: Task,
+  passes: readonly PlacementPass[],
+  view: View,
+): { readonly candidate: Task } | TaskError {
+  let prepared = task;
+  for (const pass of passes) {
+    const result = pass.prepare?.(prepared) ?? prepared;
+    if (typeof result === "string") return taskError(result);
+    prepared = result;
+  }
+  const candidate = toScheduledTask(view, prepared);
+  const hold = findHold(candidate, view);
+  if (hold?.kind === "wait") return hold.cause;
+  for (const pass of passes) {
+    const refusal = pass.admit?.(task) ?? null;
+    if (refusal !== null) return taskError(refusal);
+  }
+  return { candidate: hold === null ? candidate : { ...candidate, nodeId: hold.nodeId } };
+}
+
+/** Returns null if a feature leaves the task to the next pass. */
 function assignTask(
   task: Task,
   { nodeId, genericResources }: Placement,
-  volumes: readonly ManagedVolume[],
+  passes: readonly PlacementPass[],
   now: InstantMs,
-): Action {
+): ActionGroup | null {
+  const fields: Partial<Task> = {};
+  const actions: Action[] = [];
+  for (const pass of passes) {
+    const addition = pass.assign?.(task, nodeId);
+    if (addition === null) return null;
+    Object.assign(fields, addition?.fields);
+    actions.push(...(addition?.actions ?? []));
+  }
   const status = {
     ...withError(task.status, null),
     state: "assigned",
@@ -214,13 +229,9 @@ function assignTask(
     at: now,
     appliedAt: now,
   } as const;
-  const bindings = volumes.length > 0 && { volumes: toBindings(volumes) };
   const waited = waitsForBlockedNode(task) && { unblockedAt: now };
-  return updateRow("tasks", task, { nodeId, genericResources, status, ...bindings, ...waited });
-}
-
-function toCause(text: string | null): TaskError | null {
-  return text === null ? null : taskError(text);
+  const changes = { nodeId, genericResources, status, ...fields, ...waited };
+  return [updateRow("tasks", task, changes), ...actions];
 }
 
 /**

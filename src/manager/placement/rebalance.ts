@@ -3,7 +3,6 @@
  * stops only after its replacement is running.
  */
 
-import { withCurrentPolicy } from "../../features/policy/control/tasks.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
@@ -21,6 +20,7 @@ import { nodeViewsInSteps } from "../common/node-views.ts";
 import { createTask } from "../common/rows.ts";
 import { groupBySlot, isLive, type Slot } from "../common/slots.ts";
 import { findMove } from "../orchestrator/move.ts";
+import { toScheduledTask } from "./scheduled-task.ts";
 
 /**
  * Maximum number of concurrent moves in the cluster. Each service is also limited by its update
@@ -103,7 +103,7 @@ export function* planRebalance(
       rows.set(task.id, { service, task });
       // Plan with the current spec, because the replacement is created from it.
       const replacement = { ...task, spec: service.spec.task, specVersion: service.specVersion };
-      tasks.push(withCurrentPolicy(view, replacement));
+      tasks.push(toScheduledTask(view, replacement));
     });
     movable.push({ tasks, max: getServiceMax(service) });
   }

@@ -1,10 +1,16 @@
 /** Joins users and quotas to the control plane. */
 import type { ControlFeature } from "../../../manager/hooks.ts";
 import { findMissingRight } from "./automatic-rollback.ts";
+import { openQuotaGate } from "./quota-gate.ts";
 import { findQuotaExcess } from "./quotas.ts";
 
 export const accessFeature: ControlFeature = {
   name: "access",
+  placement: {
+    *openPass(view, pending) {
+      return { admit: yield* openQuotaGate(view, pending) };
+    },
+  },
   updates: {
     refuseRollback(view, service, spec) {
       const command = `"docker service rollback ${spec.name}"`;

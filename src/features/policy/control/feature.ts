@@ -1,7 +1,8 @@
 /** Joins network policy to the control plane. */
 import type { ControlFeature } from "../../../manager/hooks.ts";
 import { checkNetworkPolicy, checkServicePolicy } from "./checks.ts";
-import { PolicyHolds } from "./tasks.ts";
+import { withPolicy } from "./refused-clients.ts";
+import { PolicyHolds, withCurrentPolicy } from "./tasks.ts";
 
 export const policyFeature: ControlFeature = {
   name: "policy",
@@ -11,4 +12,6 @@ export const policyFeature: ControlFeature = {
     checkRollback: checkServicePolicy,
     checkNetwork: checkNetworkPolicy,
   },
+  placement: { adjustTask: withCurrentPolicy },
+  verdicts: { refineVerdict: withPolicy },
 };

@@ -1,6 +1,7 @@
 /** Finds the clients that a network policy refuses although the service probably needs them. */
 
 import { findProxies, listRoutedPorts } from "../../../manager/common/proxies.ts";
+import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Network } from "../../../model/network.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
@@ -122,4 +123,19 @@ function createAccessCheck(view: View, spec: ServiceSpec) {
 
 function listNetworks(view: View, { task }: ServiceSpec): readonly Network[] {
   return task.networks.flatMap(({ target }) => view.table("networks").get(target) ?? []);
+}
+
+/** Running tasks are not healthy from a client's point of view if the network policy refuses it. */
+export function withPolicy(verdict: Verdict, { service: { spec }, view }: VerdictContext): Verdict {
+  if (verdict.state !== "healthy") return verdict;
+  const proxy = findRefusedProxy(view, spec);
+  if (proxy !== null) {
+    const summary = `${proxy.reason}, ${verdict.summary}`;
+    return { state: "unreachable", summary, advice: `To allow them, ${proxy.advice}.` };
+  }
+  if (!hasAllowFrom(spec.labels)) return verdict;
+  const { allowed, refused } = surveyOwnStack(view, spec);
+  if (allowed.length > 0 || refused.length === 0) return verdict;
+  const note = `shoal.allow-from refuses the rest of its stack (${formatNames(refused)})`;
+  return { ...verdict, summary: `${verdict.summary}; ${note}` };
 }

@@ -1,5 +1,6 @@
 /** Joins managed volumes and their backups to the control plane. */
 import type { ControlFeature } from "../../../manager/hooks.ts";
+import { adviseDrain, explainVolumeWait, listVolumeNotices } from "./advice.ts";
 import { backupController } from "./backups/controller.ts";
 import { volumeController } from "./controller.ts";
 import { volumeDeclarationController } from "./declare.ts";
@@ -8,10 +9,11 @@ import { IdealVolumes } from "./ideal-volumes.ts";
 import { doubtLocations } from "./locate.ts";
 import { awaitsVolumeMove } from "./lookup.ts";
 import { nodeListController } from "./node-lists.ts";
+import { createVolumePass } from "./placement.ts";
 import { missingSecretWarnings } from "./protection-warnings.ts";
 import { VolumeSessions } from "./sessions.ts";
 import { checkVolumeDeclarations } from "./volumes.ts";
-import { exclusiveSharingWarnings } from "./writer-warnings.ts";
+import { exclusiveSharingWarnings, sharedWriterNotices } from "./writer-warnings.ts";
 
 export const volumesFeature: ControlFeature = {
   name: "volumes",
@@ -28,8 +30,21 @@ export const volumesFeature: ControlFeature = {
   },
   sessionParts: [VolumeSessions],
   admission: { checkService: checkVolumeDeclarations },
+  placement: {
+    *openPass(view) {
+      yield;
+      return createVolumePass(view);
+    },
+  },
   updates: { keepsTask: awaitsVolumeMove },
   verdicts: {
+    refineVerdict: (verdict, { blocked, view, now }) =>
+      blocked === null ? verdict : { ...verdict, ...explainVolumeWait(blocked, view, now) },
+    adviseOnBlockedNode: adviseDrain,
+    explainTask: (task, view) => [
+      ...listVolumeNotices(task, view),
+      ...sharedWriterNotices(task, view),
+    ],
     warnAboutService: (service, view) => [
       ...exclusiveSharingWarnings(service, view),
       ...missingSecretWarnings(service.spec, view),

@@ -3,6 +3,7 @@
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
+import type { PlacementPass } from "../../../manager/hooks.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Task, VolumeBinding } from "../../../model/task.ts";
 import { type TaskError, volumeNodeError } from "../../../model/task-reason.ts";
@@ -17,6 +18,28 @@ export type VolumePlacement =
   | { readonly kind: "wait"; readonly reason: string }
   /** `task` has its bindings, and its node unless all of `volumes` are still unplaced. */
   | { readonly kind: "bind"; readonly task: Task; readonly volumes: readonly ManagedVolume[] };
+
+export function createVolumePass(view: View): PlacementPass {
+  const volumesByTask = new Map<string, readonly ManagedVolume[]>();
+  const beingPlaced = new Set<ManagedVolume>();
+  return {
+    prepare(task) {
+      const plan = planVolumePlacement(task, view);
+      if (plan?.kind !== "bind") return plan?.reason ?? task;
+      volumesByTask.set(task.id, plan.volumes);
+      return plan.task;
+    },
+    assign({ id }, nodeId) {
+      const volumes = volumesByTask.get(id) ?? [];
+      // Only the first task places a new volume. The others follow it in the next pass.
+      if (volumes.some((volume) => beingPlaced.has(volume))) return null;
+      for (const volume of volumes) if (volume.nodeId === null) beingPlaced.add(volume);
+      const fields = volumes.length === 0 ? {} : { volumes: toBindings(volumes) };
+      return { fields, actions: bindVolumes(volumes, nodeId, view) };
+    },
+    explain: ({ id }, cause) => withVolumeLocation(cause, volumesByTask.get(id) ?? []),
+  };
+}
 
 /** Returns null if the task has no managed volume. */
 export function planVolumePlacement(task: Task, view: View): VolumePlacement | null {
@@ -49,7 +72,7 @@ export function planVolumePlacement(task: Task, view: View): VolumePlacement | n
  * Returns the actions that belong in the same group as the assignment of a task. They place its
  * unplaced volumes, and fail the group if a transfer has closed one of the others meanwhile.
  */
-export function bindVolumes(
+function bindVolumes(
   volumes: readonly ManagedVolume[],
   nodeId: string,
   view: View,
@@ -65,12 +88,12 @@ export function bindVolumes(
   );
 }
 
-export function toBindings(volumes: readonly ManagedVolume[]): readonly VolumeBinding[] {
+function toBindings(volumes: readonly ManagedVolume[]): readonly VolumeBinding[] {
   return volumes.map(({ name, copyId }) => ({ name, copyId }));
 }
 
 /** Adds the location of the volumes to the scheduler's reason for not placing a task. */
-export function withVolumeLocation(cause: TaskError, volumes: readonly ManagedVolume[]): TaskError {
+function withVolumeLocation(cause: TaskError, volumes: readonly ManagedVolume[]): TaskError {
   const placed = volumes.find(({ nodeId }) => nodeId !== null);
   return placed === undefined ? cause : volumeNodeError(placed.name, placed.nodeName ?? "", cause);
 }

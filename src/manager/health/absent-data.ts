@@ -1,11 +1,11 @@
 /** Tells whether the data of a sleeping service is on a node that cannot serve its next client. */
 
-import { dataLocation } from "../../../manager/common/data-location.ts";
-import { serviceSlots } from "../../../manager/common/slots.ts";
-import { taskVolumes } from "../../../manager/common/task-volumes.ts";
-import type { Service } from "../../../model/service.ts";
-import { describeVolumes } from "../../../model/task-volumes.ts";
-import type { View } from "../../../store/types.ts";
+import type { Service } from "../../model/service.ts";
+import { describeVolumes } from "../../model/task-volumes.ts";
+import type { View } from "../../store/types.ts";
+import { dataLocation } from "../common/data-location.ts";
+import { serviceSlots } from "../common/slots.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 
 /** Returns a clause that names the node and its volumes, or null if nothing is in the way. */
 export function describeAbsentData(service: Service, view: View): string | null {
