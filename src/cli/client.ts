@@ -11,6 +11,7 @@ import { shoalVersion } from "../lib/version.ts";
 import type { Endpoint } from "./host.ts";
 import { escapeLine } from "./output/escape.ts";
 import { createSshAgent } from "./ssh-agent.ts";
+import { UnreachableError } from "./unreachable-error.ts";
 
 /** The newest API version that this client supports, which is the same as in Docker 28.2.2. */
 const apiVersion = "1.50";
@@ -198,8 +199,8 @@ export class EngineClient {
       case "ENOTSOCK":
       case "EHOSTUNREACH":
       case "ENETUNREACH":
-        return failure(
-          "unavailable",
+        return new UnreachableError(
+          host,
           `Cannot connect to the daemon at ${host}. Is shoald running? Use -H or SHOAL_HOST to choose another daemon.`,
           error,
         );
@@ -218,8 +219,13 @@ export class EngineClient {
           `error during connect: ${host}: ${error.message}. The daemon's certificate is not signed by the authority that this client trusts. If the users' authority was rotated, ask an admin for a new context, and replace the old one with it. Otherwise, check the address and the client's CA certificate.`,
           error,
         );
-      default:
-        return failure("unavailable", `error during connect: ${host}: ${error.message}`, error);
+      default: {
+        const message = `error during connect: ${host}: ${error.message}`;
+        const isUnreachable = error.code === "ETIMEDOUT" || error instanceof UnreachableError;
+        return isUnreachable
+          ? new UnreachableError(host, message, error)
+          : failure("unavailable", message, error);
+      }
     }
   }
 }

@@ -6,7 +6,14 @@
 import { Command, CommanderError, Option } from "commander";
 import { errorMessage } from "../lib/errors.ts";
 import type { Cli } from "./cli.ts";
-import { type FlagSpec, Flags, invalidValueMessage, listCurrent, parseFlagValue } from "./flag.ts";
+import {
+  type FlagSpec,
+  Flags,
+  FlagValueError,
+  invalidValueMessage,
+  listCurrent,
+  parseFlagValue,
+} from "./flag.ts";
 import { cut, parseBoolean } from "./go-values.ts";
 import { flagHelp } from "./help.ts";
 import { commandHint } from "./suggestions.ts";
@@ -55,8 +62,8 @@ export interface GroupSpec {
 export class CommandError extends Error {
   override readonly name = "Refusal";
   readonly exitCode: number;
-  constructor(message: string, exitCode: number) {
-    super(message);
+  constructor(message: string, exitCode: number, cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause });
     this.exitCode = exitCode;
   }
 }
@@ -110,10 +117,10 @@ export function toCommandError(
     return new CommandError(`${flagErrorMessage(error)}${usageFooter(command)}`, usageExitCode);
   }
   // An invalid flag value is a usage error, whether the parser or the command finds it.
-  if (/^invalid argument .* for ".*" flag: /s.test(errorMessage(error))) {
+  if (error instanceof FlagValueError) {
     return new CommandError(`${errorMessage(error)}${usageFooter(command)}`, usageExitCode);
   }
-  return new CommandError(errorMessage(error), 1);
+  return new CommandError(errorMessage(error), 1, error);
 }
 
 type Syntax = Pick<CommandSpec, "name" | "flags" | "flagsFirst">;
@@ -276,7 +283,7 @@ function checkArgumentCount(spec: CommandSpec, fullName: string, count: number):
           ? `requires at least ${min} ${plural(min)}`
           : `requires at most ${max} ${plural(max ?? 0)}`;
   throw new CommandError(
-    `${program}: '${fullName}' ${requirement}\n\nUsage:  ${fullName} ${spec.usage}\n\n${requirement.startsWith("requires at least") ? "See" : "Run"} '${fullName} --help' for more information`,
+    `${program}: '${fullName}' ${requirement}\n\nUsage:  ${fullName} ${spec.usage}\n\n${count < min && min !== max ? "See" : "Run"} '${fullName} --help' for more information`,
     1,
   );
 }

@@ -9,6 +9,7 @@ import { writeContext } from "./context-store.ts";
 import { contextDirectory, readDockerContext } from "./docker-config.ts";
 import { errorHint } from "./suggestions.ts";
 import { FixtureEngine, runCli } from "./testing/fixture-engine.ts";
+import { UnreachableError } from "./unreachable-error.ts";
 
 function setUp() {
   const directory = mkdtempSync(join(tmpdir(), "shoal-contexts-"));
@@ -117,8 +118,8 @@ test("info and version name the selected context", async () => {
 test("the error for a missing local daemon names the context of the swarm", async () => {
   const { directory } = setUp();
   const cli = { env: { DOCKER_CONFIG: directory } } as unknown as Cli;
-  const message = `Cannot connect to the daemon at unix://${defaultSocketPath}. Is shoald running?`;
-  expect(await errorHint(cli, message)).toContain("'shoal context use prod'");
+  const error = new UnreachableError(`unix://${defaultSocketPath}`, "any text");
+  expect(await errorHint(cli, error)).toContain("'shoal context use prod'");
 });
 
 test.each([

@@ -16,7 +16,7 @@ export async function forEach(
       await operation(item);
     } catch (error) {
       const message = errorMessage(error);
-      warn(cli, `${message}${await errorHint(cli, message)}`);
+      warn(cli, `${message}${await errorHint(cli, error)}`);
       code = 1;
     }
   }

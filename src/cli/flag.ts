@@ -1,5 +1,5 @@
 /** Docker-style flags: value types, parsing and validation errors. */
-import { errorMessage, failure } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import { longDurationNs } from "../lib/go-duration.ts";
 import { parseByteSize } from "../specs/values.ts";
 import {
@@ -58,11 +58,22 @@ export function parseFlagValue(flag: FlagSpec, text: string): string {
     flag.check?.(text);
     return normalizeValue(flag.kind, text);
   } catch (error) {
-    throw failure("invalid", invalidValueMessage(flag, text, errorMessage(error)));
+    throw new FlagValueError(flag, text, errorMessage(error));
   }
 }
 
-export function invalidValueMessage(flag: FlagSpec, text: string, reason: string): string {
+/** An invalid flag value, which is a usage error. */
+export class FlagValueError extends ShoalError {
+  constructor(flag: Pick<FlagSpec, "name" | "short">, text: string, reason: string) {
+    super("invalid", invalidValueMessage(flag, text, reason));
+  }
+}
+
+export function invalidValueMessage(
+  flag: Pick<FlagSpec, "name" | "short">,
+  text: string,
+  reason: string,
+): string {
   const flagName = flag.short === undefined ? `--${flag.name}` : `-${flag.short}, --${flag.name}`;
   return `invalid argument ${JSON.stringify(text)} for "${flagName}" flag: ${reason}`;
 }

@@ -251,7 +251,9 @@ export async function runShoal(
     if (signal.aborted) return 130;
     const commandError = toCommandError(error, findInvokedCommand(root, specs, args));
     const { message } = commandError;
-    cli.err.write(`${message}${await errorHint(cli, message)}${await quorumHint(cli, message)}\n`);
+    cli.err.write(
+      `${message}${await errorHint(cli, commandError.cause ?? commandError)}${await quorumHint(cli, message)}\n`,
+    );
     return commandError.exitCode;
   } finally {
     (engine as EngineClient | null)?.close();

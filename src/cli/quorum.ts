@@ -1,4 +1,6 @@
 /** Explains an error that is caused by the loss of the managers' quorum. */
+
+import { classifyApiError } from "../model/api-text.ts";
 import type { Cli } from "./cli.ts";
 import { escapeLine } from "./output/escape.ts";
 
@@ -8,7 +10,7 @@ interface RecoveryJson {
 
 /** Returns a hint that names the silent managers, or an empty string for any other error. */
 export async function quorumHint(cli: Cli, message: string): Promise<string> {
-  if (!message.includes("The swarm does not have a leader")) return "";
+  if (classifyApiError(message) !== "no-leader") return "";
   const recovery = await cli
     .engine()
     .unversionedJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery")

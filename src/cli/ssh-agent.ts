@@ -5,11 +5,14 @@ import { Duplex } from "node:stream";
 import {
   dialScript,
   explainSshFailure,
+  formatSshUrl,
   remoteCommand,
+  type SshDestination,
   sshArguments,
 } from "../io/ssh/ssh-destination.ts";
 import { failure } from "../lib/errors.ts";
 import type { SshEndpoint } from "./host.ts";
+import { UnreachableError } from "./unreachable-error.ts";
 
 /** By default, sshd drops logins when ten are in progress. */
 const connectionsMax = 8;
@@ -67,8 +70,7 @@ function connect({ destination, path, options }: SshEndpoint): Duplex {
   );
   child.once("close", (code) => {
     if (code === 0) return void connection.push(null);
-    const reason = explainSshFailure(destination, code, errorOutput) ?? explain(code, errorOutput);
-    connection.destroy(failure("unavailable", reason));
+    connection.destroy(explain(destination, code, errorOutput));
   });
   // The agent calls these methods of a socket. ssh has its own timeouts.
   const ignore = () => connection;
@@ -81,9 +83,19 @@ function connect({ destination, path, options }: SshEndpoint): Duplex {
   });
 }
 
-function explain(exitCode: number | null, errorOutput: string): string {
-  if (/unknown command: shoal system|docker: (command )?not found/.test(errorOutput)) {
-    return "Shoal is not installed on the server, or its version is 0.1.0.";
+/** Classifies the output of ssh, of the server's shell, and of a `dial-stdio` of any release. */
+function explain(destination: SshDestination, exitCode: number | null, errorOutput: string): Error {
+  const sshError = explainSshFailure(destination, exitCode, errorOutput);
+  if (sshError !== null && sshError.kind !== "unreachable") return sshError;
+  if (
+    sshError === null &&
+    /unknown command: shoal system|docker: (command )?not found/.test(errorOutput)
+  ) {
+    return failure("unavailable", "Shoal is not installed on the server, or its version is 0.1.0.");
   }
-  return errorOutput.trim() || `ssh ended with exit code ${exitCode}`;
+  const message =
+    sshError?.message ?? (errorOutput.trim() || `ssh ended with exit code ${exitCode}`);
+  return sshError !== null || errorOutput.includes("Is shoald running")
+    ? new UnreachableError(formatSshUrl(destination), message)
+    : failure("unavailable", message);
 }

@@ -2,9 +2,12 @@
 
 import { defaultSocketPath } from "../io/ssh/ssh-destination.ts";
 import { closestNames } from "../lib/edit-distance.ts";
+import { errorMessage } from "../lib/errors.ts";
+import { findMissingObjects, type MissingObject } from "../model/api-text.ts";
 import type { ServiceJson } from "../specs/engine-types.ts";
 import type { Cli } from "./cli.ts";
 import { escapeLine } from "./output/escape.ts";
+import { UnreachableError } from "./unreachable-error.ts";
 
 /** Commands that the daemon supports but only the Docker CLI provides, keyed by parent command. */
 const dockerCommands: Readonly<Record<string, string>> = {
@@ -35,20 +38,16 @@ export function commandHint(path: string, word: string, commandNames: readonly s
 }
 
 /** Returns a hint to append to an error about a missing object, or an empty string. */
-export async function errorHint(cli: Cli, message: string): Promise<string> {
-  return (
-    otherManagerHint(cli, message) ||
-    (await contextHint(cli, message)) ||
-    (await serviceHint(cli, message)) ||
-    (await shareHint(cli, message))
-  );
+export async function errorHint(cli: Cli, error: unknown): Promise<string> {
+  if (error instanceof UnreachableError)
+    return otherManagerHint(cli, error) || (await contextHint(cli, error));
+  const missing = findMissingObjects(errorMessage(error));
+  return (await serviceHint(cli, missing)) || (await shareHint(cli, missing));
 }
 
 /** A context names one manager, although each of them can answer. */
-function otherManagerHint(cli: Cli, message: string): string {
-  const pattern = /^(?:Cannot connect to the daemon at|error during connect:) (?:tcp|ssh):/;
-  if (!pattern.test(message) || !/Is shoald running|cannot be reached|ETIMEDOUT/.test(message))
-    return "";
+function otherManagerHint(cli: Cli, error: UnreachableError): string {
+  if (!/^(tcp|ssh):/.test(error.host)) return "";
   const name = cli.selectedContext?.() ?? null;
   if (name === null) return "";
   const host = cli
@@ -58,9 +57,8 @@ function otherManagerHint(cli: Cli, message: string): string {
 }
 
 /** An operator's computer has no daemon, and it is easy to forget to select a context. */
-async function contextHint(cli: Cli, message: string): Promise<string> {
-  if (!message.startsWith(`Cannot connect to the daemon at unix://${defaultSocketPath}.`))
-    return "";
+async function contextHint(cli: Cli, error: UnreachableError): Promise<string> {
+  if (error.host !== `unix://${defaultSocketPath}`) return "";
   try {
     const { listContexts } = await import("./context-store.ts");
     const name = listContexts(cli.env).find(({ swarmId }) => swarmId !== null)?.name;
@@ -74,11 +72,8 @@ async function contextHint(cli: Cli, message: string): Promise<string> {
 }
 
 /** A user cannot tell a missing secret, config or network from one that is not shared. */
-async function shareHint(cli: Cli, message: string): Promise<string> {
-  const missing = [
-    ...message.matchAll(/\b(secret|config) not found: ([\w.-]+)/g),
-    ...message.matchAll(/\b(network) "([\w.-]+)" is declared as external, but could not/g),
-  ];
+async function shareHint(cli: Cli, objects: readonly MissingObject[]): Promise<string> {
+  const missing = objects.filter(({ kind }) => kind !== "service");
   if (missing.length === 0) return "";
   // Ignore a failure, such as that of a daemon without users, so that the original error is reported.
   const self = await cli
@@ -86,7 +81,7 @@ async function shareHint(cli: Cli, message: string): Promise<string> {
     .json<{ Name: string; Role: string }>("GET", "/shoal/v1/whoami")
     .catch(() => null);
   if (self === null || self.Role === "admin") return "";
-  const flags = new Set(missing.map(([, kind, name]) => `--share-add ${kind}:${name}`));
+  const flags = new Set(missing.map(({ kind, name }) => `--share-add ${kind}:${name}`));
   return `\n\nUser ${self.Name} sees only the objects of the user's stacks. If the object exists elsewhere, an admin can share it with 'shoal user update ${self.Name} ${[...flags].join(" ")}'.`;
 }
 
@@ -94,10 +89,8 @@ async function shareHint(cli: Cli, message: string): Promise<string> {
  * Returns a hint to append to a "no such service" error, or an empty string if no service has a
  * similar name.
  */
-async function serviceHint(cli: Cli, message: string): Promise<string> {
-  const [, ...captures] =
-    /no such (?:task or )?service: (\S+)$|\bservice (\S+) not found$/.exec(message) ?? [];
-  const missingName = captures.find((name) => name !== undefined);
+async function serviceHint(cli: Cli, missing: readonly MissingObject[]): Promise<string> {
+  const missingName = missing.find(({ kind }) => kind === "service")?.name;
   if (missingName === undefined) return "";
   // Ignore a failure to list services, so that the original error is still reported.
   const services = await cli

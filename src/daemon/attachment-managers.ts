@@ -1,7 +1,8 @@
 /** Sends requests to the managers to attach this node's standalone containers to swarm networks. */
 import { requestAttachment } from "../io/cluster/client.ts";
-import { failure, ShoalError } from "../lib/errors.ts";
+import { failure } from "../lib/errors.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import { classifyApiError } from "../model/api-text.ts";
 import type { AttachmentClient } from "../overlay-net/node/overlay-attachments.ts";
 import type { AttachableNetwork, AttachmentRequest, AttachReply } from "../wire/session.ts";
 
@@ -22,9 +23,7 @@ export function createAttachmentClient(
         return await requestAttachment(address, identity, request, operation);
       } catch (error) {
         // This manager does not support the request, but another one may.
-        const isEarlierRelease =
-          error instanceof ShoalError && error.message.includes("no such path");
-        if (!isEarlierRelease) throw error;
+        if (classifyApiError(error) !== "unknown-cluster-route") throw error;
         const message = `${operation}: the manager at ${address} runs an earlier release; upgrade it`;
         throw failure("unavailable", message, error);
       }

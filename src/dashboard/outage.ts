@@ -2,6 +2,7 @@
 import type { SwarmBackend } from "../backend/swarm.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
+import { classifyApiError } from "../model/api-text.ts";
 import type { Outage } from "./page/overview.ts";
 
 /** The minimum time between two checks of the other managers. */
@@ -23,7 +24,7 @@ export class OutageProbe {
 
   async describe(error: unknown): Promise<Outage> {
     const message = errorMessage(error);
-    if (!message.includes("The swarm does not have a leader")) {
+    if (classifyApiError(error) !== "no-leader") {
       return { message, hasNoLeader: false, silentManagers: [] };
     }
     this.startProbe();

@@ -10,6 +10,7 @@ import { toEndpoint } from "../io/cluster/endpoint.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import { getFamily, isUnspecifiedHost, joinAddress } from "../lib/host-port.ts";
+import { isNetworkUnreachable } from "../lib/system-errors.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
@@ -118,7 +119,7 @@ async function joinThroughAny(
 function explainFamily(address: string, problem: string): string {
   const [, host, port] = /^([^[]*:.*):(\d{4})$/.exec(address) ?? [];
   if (host !== undefined) return ` (to specify a port, write [${host}]:${port})`;
-  if (!/network is unreachable|ENETUNREACH/.test(problem)) return "";
+  if (!isNetworkUnreachable(problem)) return "";
   return ` (this host has no route to it; if the manager has both IPv4 and IPv6, use its other address)`;
 }
 

@@ -1,5 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { completeService, completeTaskRow, completeTaskStatus } from "./complete.ts";
+import {
+  completeContainer,
+  completeService,
+  completeTaskRow,
+  completeTaskStatus,
+} from "./complete.ts";
+import type { Container } from "./container.ts";
 import type { CanaryState, UpdateStatus } from "./service.ts";
 import type { TaskStatus } from "./task.ts";
 import { notReadyError, taskError } from "./task-reason.ts";
@@ -70,4 +76,10 @@ describe("the reason of a stored update", () => {
     const service = aService("web", { canary: { phase: "aborting", abortReason } as CanaryState });
     expect(completeService(service).canary?.isAbortedByUser).toBe(isAbortedByUser);
   });
+});
+
+test("the record of a container says whether its lease has expired", () => {
+  const load = (error: string) => completeContainer({ error, paused: false } as Container);
+  const expired = load("lease expired: the node could not renew it with the managers");
+  expect([expired.leaseExpired, load("").leaseExpired]).toEqual([true, undefined]);
 });

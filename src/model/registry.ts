@@ -40,6 +40,8 @@ export interface PullProgress {
   /** The progress in bytes, or null if this status has no byte count. */
   readonly current: number | null;
   readonly total: number | null;
+  /** Set in the lines of a pull that concern a layer. It is true in the layer's last line. */
+  readonly isLayerComplete?: boolean;
 }
 
 /** The manifest that a tag refers to after a push. */

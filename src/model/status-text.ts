@@ -44,6 +44,11 @@ export function isUserAbortText(abortReason: string | null): boolean {
   return abortReason === "a user requested it";
 }
 
+/** Classifies the `reason` of a backup's failure. */
+export function isBackupCancellationText(reason: string): boolean {
+  return reason === "it was canceled";
+}
+
 /** Classifies the `error` of a container's record. */
 export function isLeaseExpiryText(error: string): boolean {
   return error === "lease expired: the node could not renew it with the managers";

@@ -1,7 +1,7 @@
 /** Volumes, which are directories on one node that outlive containers. */
 
 import type { InstantMs } from "../lib/clock.ts";
-import { failure } from "../lib/errors.ts";
+import { failure, ShoalError } from "../lib/errors.ts";
 import type { Labels } from "./stored.ts";
 import type { VolumeOptions } from "./task.ts";
 import { isLocalDriver } from "./volume-driver.ts";
@@ -70,13 +70,28 @@ export function isVolumeName(name: string): boolean {
   return name.length <= nameLengthMax && namePattern.test(name);
 }
 
+/** Docker's error for a volume plugin that does not exist. */
+export class MissingPluginError extends ShoalError {
+  constructor(plugin: string, prefix = "") {
+    super(
+      "not-found",
+      `${prefix}error looking up volume plugin ${plugin}: plugin "${plugin}" not found`,
+    );
+  }
+}
+
+/** Returns true if the error, or one of its causes, is a missing volume plugin. */
+export function isMissingPlugin(error: unknown): boolean {
+  return (
+    error instanceof MissingPluginError ||
+    (error instanceof ShoalError && isMissingPlugin(error.cause))
+  );
+}
+
 /** Throws Docker's error for a missing plugin unless `driver` is the local driver. */
 export function requireLocalDriver(driver: string, name: string): void {
   if (isLocalDriver(driver)) return;
-  throw failure(
-    "not-found",
-    `create ${name}: error looking up volume plugin ${driver}: plugin "${driver}" not found`,
-  );
+  throw new MissingPluginError(driver, `create ${name}: `);
 }
 
 /** Throws ShoalError("invalid") with Docker's message. A plugin validates its own names and options. */

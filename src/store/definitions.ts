@@ -3,6 +3,8 @@
  * levels are derived from it. To add a table, add it to `Tables` and `Indexes` in types.ts; the
  * compiler then requires a definition here.
  */
+
+import { completeVolume } from "../features/volumes/model/complete.ts";
 import {
   completeNetwork,
   completeNode,
@@ -98,6 +100,7 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     feature: "managed volumes",
     indexes: tableIndexes.volumes,
     name: (row) => row.name,
+    complete: completeVolume,
   },
   users: {
     noun: "user",

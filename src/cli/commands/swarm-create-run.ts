@@ -139,7 +139,7 @@ async function run(
     printRemarks(cli, "Warning", plan.warnings);
     if (plan.problems.length > 0) {
       printRemarks(cli, "Error", plan.problems);
-      const hasUnknownKey = plan.problems.some(({ text }) => text.includes("host key is unknown"));
+      const hasUnknownKey = plan.problems.some(({ isHostKeyUnknown }) => isHostKeyUnknown);
       if (hasUnknownKey)
         warn(cli, "To trust new host keys without comparing them, add --accept-host-keys.");
       warn(cli, "No server was changed.");

@@ -7,6 +7,7 @@ import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Readable } from "node:stream";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { classifyInfoWarning } from "../../model/api-text.ts";
 import type { InfoJson, RecoveryJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine, printLines, warn } from "../cli.ts";
 import { type CommandContext, CommandError, type CommandSpec } from "../command.ts";
@@ -69,8 +70,8 @@ export const recover: CommandSpec = {
     });
     const { Warnings } = await engine.json<InfoJson>("GET", "/info");
     const savedStatePath = (Array.isArray(Warnings) ? Warnings.map(String) : [])
-      .map((text) => /^WARNING: (\S+) holds the swarm's state/.exec(text)?.[1])
-      .findLast((path) => path !== undefined);
+      .map(classifyInfoWarning)
+      .findLast((warning) => warning?.kind === "saved-state")?.path;
     printLine(cli, "\nThis node is the swarm's only manager. Add or promote more managers soon.");
     if (savedStatePath !== undefined)
       printLine(cli, `The previous state is saved in ${savedStatePath} on this manager.`);

@@ -23,6 +23,7 @@ import {
 } from "../../features/mesh/cli/switch.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
+import { classifyApiError } from "../../model/api-text.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -181,11 +182,8 @@ const init: CommandSpec = {
  * does.
  */
 function rethrowWithAddressHint(error: unknown): never {
-  const message = errorMessage(error);
-  if (!/could not (?:choose an IP address to advertise|find the system's IP)/.test(message)) {
-    throw error;
-  }
-  throw failure("invalid", `${message} - specify one with --advertise-addr`, error);
+  if (classifyApiError(error) !== "no-advertise-address") throw error;
+  throw failure("invalid", `${errorMessage(error)} - specify one with --advertise-addr`, error);
 }
 
 const join: CommandSpec = {

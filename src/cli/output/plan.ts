@@ -5,6 +5,7 @@ import type {
   PlannedTaskJson,
   ServicePlanJson,
 } from "../../features/stacks/model/stack-plan.ts";
+import { isStalledUpdateText } from "../../model/api-text.ts";
 import { escapeLine } from "./escape.ts";
 
 /** The maximum number of tasks that are listed for one service. JSON output has all of them. */
@@ -68,7 +69,9 @@ function describeAction({ Action, Tasks, Unschedulable, Warnings }: ServicePlanJ
   if (Action === "remove") return "removed";
   if (Action === "none") return "unchanged";
   if (Tasks.some((task) => task.Action === "replace")) return "tasks replaced";
-  const isHeld = Warnings.some(({ Message }) => Message.startsWith("the update would"));
+  const isHeld = Warnings.some(
+    ({ IsStalled, Message }) => IsStalled ?? isStalledUpdateText(Message),
+  );
   return Unschedulable.length > 0 || isHeld ? "needs new tasks" : "changed in place";
 }
 

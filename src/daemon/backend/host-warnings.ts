@@ -3,6 +3,7 @@
  * warning, its text comes first.
  */
 import type { HostInfo } from "../../io/host/info.ts";
+import { isDiskFull } from "../../lib/system-errors.ts";
 
 export function hostWarnings(
   { cgroups, storage, fileSystem }: Pick<HostInfo, "cgroups" | "storage" | "fileSystem">,
@@ -27,8 +28,7 @@ export function hostWarnings(
     ],
     [
       // A full disk is temporary, and the node's conditions report it while it lasts.
-      storage.overlayProblem !== null &&
-        !storage.overlayProblem.includes("No space left on device"),
+      storage.overlayProblem !== null && !isDiskFull(storage.overlayProblem),
       `A test overlay mount in ${dataRoot} failed when the daemon started: ${storage.overlayProblem}`,
       "Containers need the overlay kernel module and a data root on a local file system such as ext4 or XFS.",
     ],

@@ -4,8 +4,9 @@ import { join } from "node:path";
 import type { Sweeper } from "../../features/logs/node/sweeper.ts";
 import { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { isDiskFull } from "../../lib/system-errors.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
@@ -108,7 +109,7 @@ export class Housekeeping {
       fetch: async (container, ...rest) => {
         if (collection.keep(container.image) === null) await this.#checkBriefly();
         await taskImages.fetch(container, ...rest).catch(async (error: unknown) => {
-          const didNotFit = /no space left on device/i.test(errorMessage(error));
+          const didNotFit = isDiskFull(error);
           if (!didNotFit || !(await this.#collector.makeRoomForImage())) throw error;
           await taskImages.fetch(container, ...rest);
         });

@@ -5,7 +5,7 @@
 
 import { randomBytes, randomInt } from "node:crypto";
 import type { CreateRequest } from "../../backend/containers.ts";
-import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
 import { namedAppArmorProfile, unconfinedProfile } from "../../model/apparmor.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
@@ -14,6 +14,7 @@ import { withDefaultLog } from "../../model/log-options.ts";
 import { randomName } from "../../model/random-name.ts";
 import { checkSelinuxLabels, optionLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
+import { isMissingPlugin } from "../../model/volume.ts";
 import { platformProblem } from "../../specs/image/config.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
@@ -195,7 +196,7 @@ export class ContainerCreator {
       await context.records.remove(container.id);
       table.drop(entry);
       // dockerd also responds with "not found" for a missing volume plugin.
-      throw /looking up volume plugin/.test(errorMessage(error)) ? error : notFoundToInvalid(error);
+      throw isMissingPlugin(error) ? error : notFoundToInvalid(error);
     }
   }
 }

@@ -5,6 +5,7 @@
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { isDiskFull } from "../../lib/system-errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
@@ -326,7 +327,7 @@ export class UserContainers {
     );
     return (
       (error instanceof ShoalError && error.code === "unavailable") ||
-      /no space left on device/i.test(errorMessage(error)) ||
+      isDiskFull(error) ||
       namespaceOwners.some((other) => other?.container.restarting === true)
     );
   }

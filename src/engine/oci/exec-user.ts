@@ -3,11 +3,11 @@
  * the container was running.
  */
 
-import { failure, ShoalError } from "../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import { resolveImageUser } from "../containers/request.ts";
-import { type ContainerUser, findUser } from "./user.ts";
+import { type ContainerUser, findUser, UnknownAccountError } from "./user.ts";
 
 /** Returns the current contents of a file in a container, or null if it does not exist. */
 export type ReadContainerFile = (containerId: string, path: string) => Promise<string | null>;
@@ -27,7 +27,7 @@ export async function resolveExecUser(
   try {
     return await resolveImageUser(images, image, requestedUser || user, spec.groups);
   } catch (error) {
-    if (!(error instanceof ShoalError && error.message.startsWith("unable to find"))) throw error;
+    if (!(error instanceof UnknownAccountError)) throw error;
     // The host cannot read the current files of a sandbox.
     if (sandboxed === true) throw error;
     const [passwd, group] = [await readFile(id, "/etc/passwd"), await readFile(id, "/etc/group")];

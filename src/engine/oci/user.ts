@@ -2,7 +2,7 @@
  * Resolves `user[:group]` to numeric IDs with the image's /etc/passwd and /etc/group (moby, runc
  * libcontainer/user).
  */
-import { failure } from "../../lib/errors.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
 
 export interface ContainerUser {
   readonly uid: number;
@@ -36,7 +36,9 @@ export function findUser(text: string, groups: readonly string[], files: UserFil
     uid === null ? fields[0] === userText : fields[0] === userText || fields[2] === String(uid),
   );
   if (row === undefined && uid === null) {
-    throw failure("invalid", `unable to find user ${userText}: no matching entries in passwd file`);
+    throw new UnknownAccountError(
+      `unable to find user ${userText}: no matching entries in passwd file`,
+    );
   }
   const name = row?.[0] ?? null;
   const gid =
@@ -63,7 +65,9 @@ function resolveGroupId(text: string, groups: readonly (readonly string[])[]): n
   const row = groups.find((fields) => fields[0] === text);
   const id = parseId(row?.[2] ?? "") ?? parseId(text);
   if (id === null) {
-    throw failure("invalid", `unable to find group ${text}: no matching entries in group file`);
+    throw new UnknownAccountError(
+      `unable to find group ${text}: no matching entries in group file`,
+    );
   }
   return id;
 }
@@ -84,4 +88,11 @@ function parseRows(text: string | null): readonly (readonly string[])[] {
     .map((line) => line.trim())
     .filter((line) => line !== "" && !line.startsWith("#"))
     .map((line) => line.split(":"));
+}
+
+/** The image's files have no user or group of that name. */
+export class UnknownAccountError extends ShoalError {
+  constructor(message: string) {
+    super("invalid", message);
+  }
 }

@@ -1,6 +1,7 @@
 /** Finds the volume plugins of a node: managed plugins, sockets and spec files. */
 import { type Clock, monotonic, sleep } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { MissingPluginError } from "../../model/volume.ts";
 import { isLocalDriver, type VolumeDriverStatus } from "../../model/volume-driver.ts";
 import { pluginRetryMs, pluginWaitMs, reportedDriversMax } from "./limits.ts";
 import type { ManagedPlugins } from "./managed-plugins.ts";
@@ -42,7 +43,7 @@ export class VolumeDrivers {
     } catch (error) {
       throw failure("conflict", `${context}: ${errorMessage(error)}`, error);
     }
-    throw failure("not-found", `${context}: plugin "${name}" not found`);
+    throw new MissingPluginError(name);
   }
 
   /** Returns all plugins that may provide volumes, without sending a request to any of them. */

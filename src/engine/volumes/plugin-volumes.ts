@@ -7,7 +7,12 @@ import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
-import { anonymousLabel, type VolumeSpec, volumeSpecForMount } from "../../model/volume.ts";
+import {
+  anonymousLabel,
+  isMissingPlugin,
+  type VolumeSpec,
+  volumeSpecForMount,
+} from "../../model/volume.ts";
 import { isLocalDriver, matchesDriver } from "../../model/volume-driver.ts";
 import type { EventLog } from "../event-log.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
@@ -154,7 +159,7 @@ export class PluginVolumes {
     if (host !== undefined) {
       // A restart policy retries "unavailable", and the plugin may appear later after a reboot.
       return await this.#attach(id, mount, layers, "interrupted").catch(
-        rethrowWithCode("not-found", "unavailable", /looking up volume plugin/),
+        rethrowWithCode("not-found", "unavailable", isMissingPlugin),
       );
     }
     const operations = this.#taskMounts.get(id) ?? new Map<string, Promise<string>>();
@@ -346,15 +351,14 @@ export class PluginVolumes {
   }
 }
 
-/** Returns an error handler that replaces the code `from` with `to` if the message matches. */
+/** Returns an error handler that replaces the code `from` with `to` in the errors that it applies to. */
 function rethrowWithCode(
   from: ShoalError["code"],
   to: ShoalError["code"],
-  pattern = /^/,
+  applies: (error: unknown) => boolean = () => true,
 ): (error: unknown) => never {
   return (error) => {
-    const matches =
-      error instanceof ShoalError && error.code === from && pattern.test(error.message);
+    const matches = error instanceof ShoalError && error.code === from && applies(error);
     throw matches ? failure(to, error.message, error) : error;
   };
 }

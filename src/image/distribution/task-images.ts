@@ -344,12 +344,10 @@ async function pullFromSource(
       isOwn: isSwarmLocal,
       isForTask: true,
     };
-    for await (const { id, status, current } of images.pull(reference, source, options)) {
+    for await (const { id, isLayerComplete } of images.pull(reference, source, options)) {
       // The first line arrives once the manifest has been fetched.
       cancelTimeout();
-      if (current === null && id !== "" && !status.startsWith("Pulling from")) {
-        layerCompletion.set(id, status === "Pull complete" || status === "Already exists");
-      }
+      if (isLayerComplete !== undefined) layerCompletion.set(id, isLayerComplete);
       if (clock.now() < after(lastReportAt, progressIntervalMs)) continue;
       lastReportAt = clock.now();
       const completedCount = [...layerCompletion.values()].filter(Boolean).length;

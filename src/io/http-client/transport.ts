@@ -224,12 +224,27 @@ export function listConnectionErrors(error: unknown): readonly string[] {
   return code === undefined ? [] : [code];
 }
 
+const unknownAuthorityCodes = [
+  "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
+  "DEPTH_ZERO_SELF_SIGNED_CERT",
+  "SELF_SIGNED_CERT_IN_CHAIN",
+  "UNABLE_TO_GET_ISSUER_CERT",
+  "UNABLE_TO_GET_ISSUER_CERT_LOCALLY",
+];
+
+/** Returns true if a request has failed because no trusted root has signed the server's certificate. */
+export function isUnknownAuthority(error: unknown): boolean {
+  return listConnectionErrors(error).some((code) => unknownAuthorityCodes.includes(code));
+}
+
 function describeNetworkError(url: string, error: unknown): string {
   const cause = error instanceof AggregateError ? error.errors[0] : error;
   const { code } = cause as NodeJS.ErrnoException;
   const { hostname, port, protocol } = new URL(url);
   const { address, port: usedPort } = cause as { address?: string; port?: number };
   const hostAndPort = `${address === undefined ? hostname : bracketHost(address)}:${usedPort ?? (port || (protocol === "https:" ? 443 : 80))}`;
+  if (isUnknownAuthority(cause))
+    return "tls: failed to verify certificate: x509: certificate signed by unknown authority";
   switch (code) {
     case "ECONNREFUSED":
       return `dial tcp ${hostAndPort}: connect: connection refused`;
@@ -247,12 +262,6 @@ function describeNetworkError(url: string, error: unknown): string {
       return "timeout awaiting response headers";
     case "UND_ERR_BODY_TIMEOUT":
       return "timeout awaiting the response body";
-    case "UNABLE_TO_VERIFY_LEAF_SIGNATURE":
-    case "DEPTH_ZERO_SELF_SIGNED_CERT":
-    case "SELF_SIGNED_CERT_IN_CHAIN":
-    case "UNABLE_TO_GET_ISSUER_CERT":
-    case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
-      return "tls: failed to verify certificate: x509: certificate signed by unknown authority";
     default:
       return errorMessage(cause);
   }

@@ -3,7 +3,7 @@
  * never acknowledged. Corruption before the tail stops the manager, because continuing without an
  * acknowledged entry could lose committed state.
  */
-import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Entry, HardState, SavedState, Snapshot } from "../../raft/types.ts";
 import { findKey, type LogCipher, type LogKey } from "./cipher.ts";
@@ -71,6 +71,18 @@ export function snapshotName(mark: Pick<SnapshotMark, "index" | "term">): string
 export const lostLogRemedy: string =
   "Restore the directory from a backup of this node; or, if other managers are running, remove this node there (`docker node demote`, then `docker node rm --force`), remove the `swarm` directory that holds this log, and join again as a new node.";
 
+/** A file of the log cannot be read. */
+export class LogFileError extends ShoalError {
+  readonly path: string;
+  /** The position of the damage, or null if the file's key is missing. */
+  readonly offset: number | null;
+  constructor(path: string, offset: number | null, message: string) {
+    super("internal", message);
+    this.path = path;
+    this.offset = offset;
+  }
+}
+
 /** Returns the error for a corrupt log, including the two ways to recover. */
 export function corruptLogError(
   disk: LogDisk,
@@ -78,8 +90,9 @@ export function corruptLogError(
   offset: number,
   reason: string,
 ): ShoalError {
-  return failure(
-    "internal",
+  return new LogFileError(
+    `${disk.path}/${name}`,
+    offset,
     `opening the raft log: ${disk.path}/${name} is damaged at byte ${offset}: ${reason}. ` +
       `Nothing was changed. ${lostLogRemedy}`,
   );
@@ -95,8 +108,9 @@ export function missingKeyError(path: string, keyId: string, cipher: LogCipher |
     cipher === null
       ? "no key was given"
       : `${cipher.keyFilePath} holds ${keyIds.length === 0 ? "no data key" : `data key ${keyIds.join(" and ")}`}`;
-  return failure(
-    "internal",
+  return new LogFileError(
+    path,
+    null,
     `opening the raft log: ${path} is encrypted with data key ${keyId}, and ${keySource}. ` +
       `Nothing was changed. Put back the key file that belongs to this log. ${lostLogRemedy}`,
   );

@@ -41,6 +41,7 @@ test.each([
   [127, "sh: 1: exec: sudo: not found", "Log in as root"],
   [1, "sudo: unable to resolve host a\nE: Unable to locate package restic", null],
 ])("exit code %i with %j", (code, output, expected) => {
-  const explanation = explainSshFailure({ user: "ana", host: "a", port: 2222 }, code, output);
+  const explanation =
+    explainSshFailure({ user: "ana", host: "a", port: 2222 }, code, output)?.message ?? null;
   expect(explanation).toEqual(expected === null ? null : expect.stringContaining(expected));
 });

@@ -1,4 +1,6 @@
 /** Reaches a server as the user's own `ssh` command does, with the user's configuration and keys. */
+
+import { ShoalError } from "../../lib/errors.ts";
 import { shellQuote } from "./shell-quote.ts";
 
 export interface SshDestination {
@@ -60,30 +62,53 @@ export function dialScript(socketPath: string): string {
   ].join("; ");
 }
 
+export type SshFailureKind =
+  | "sudo"
+  | "changed-host-key"
+  | "unknown-host-key"
+  | "login-refused"
+  | "unreachable";
+
+/** A failure of ssh or of the sudo behind it. */
+export class SshError extends ShoalError {
+  readonly kind: SshFailureKind;
+  constructor(kind: SshFailureKind, message: string) {
+    super("unavailable", message);
+    this.kind = kind;
+  }
+}
+
 /** Explains why ssh or the sudo behind it has failed, and what to do. Returns null for any other failure. */
 export function explainSshFailure(
   destination: SshDestination,
   exitCode: number | null,
   errorOutput: string,
-): string | null {
+): SshError | null {
+  const kind = classifySshFailure(exitCode, errorOutput);
+  if (kind === null) return null;
   const { host, port, user } = destination;
   const login = `ssh ${loginArguments(destination).join(" ")}`;
   const lastLine = (errorOutput.trim().split("\n").at(-1) ?? "").trim().replace(/\.$/, "");
+  const entry = port === null ? host : `'[${host}]:${port}'`;
+  const messages: Readonly<Record<SshFailureKind, string>> = {
+    sudo: `The user${user === null ? "" : ` ${user}`} cannot run sudo without a password (${lastLine}). Log in as root, or give the user a NOPASSWD rule in /etc/sudoers.d.`,
+    "changed-host-key": `The SSH host key differs from the one that this computer knows. If you have reinstalled the server, run "ssh-keygen -R ${entry}", and then "${login}" to accept the new key.`,
+    "unknown-host-key": `The SSH host key is unknown. Run "${login}" once, and compare the fingerprint with the one in your provider's console.`,
+    "login-refused": `The SSH login was refused (${lastLine}). Check the user name, add your key to the server with ssh-copy-id, and load a key that has a passphrase with ssh-add.`,
+    unreachable: `The server cannot be reached (${lastLine || "ssh gave no reason"}). Check its address and its firewall until "${login}" works.`,
+  };
+  return new SshError(kind, messages[kind]);
+}
+
+function classifySshFailure(exitCode: number | null, errorOutput: string): SshFailureKind | null {
   if (/^sudo(-rs)?: |sudo: (command )?not found/m.test(errorOutput) && needsRoot(errorOutput)) {
-    return `The user${user === null ? "" : ` ${user}`} cannot run sudo without a password (${lastLine}). Log in as root, or give the user a NOPASSWD rule in /etc/sudoers.d.`;
+    return "sudo";
   }
   if (exitCode !== sshFailureCode) return null;
-  if (errorOutput.includes("IDENTIFICATION HAS CHANGED")) {
-    const entry = port === null ? host : `'[${host}]:${port}'`;
-    return `The SSH host key differs from the one that this computer knows. If you have reinstalled the server, run "ssh-keygen -R ${entry}", and then "${login}" to accept the new key.`;
-  }
-  if (errorOutput.includes("Host key verification failed")) {
-    return `The SSH host key is unknown. Run "${login}" once, and compare the fingerprint with the one in your provider's console.`;
-  }
-  if (/Permission denied \(|Too many authentication failures/.test(errorOutput)) {
-    return `The SSH login was refused (${lastLine}). Check the user name, add your key to the server with ssh-copy-id, and load a key that has a passphrase with ssh-add.`;
-  }
-  return `The server cannot be reached (${lastLine || "ssh gave no reason"}). Check its address and its firewall until "${login}" works.`;
+  if (errorOutput.includes("IDENTIFICATION HAS CHANGED")) return "changed-host-key";
+  if (errorOutput.includes("Host key verification failed")) return "unknown-host-key";
+  const isRefused = /Permission denied \(|Too many authentication failures/.test(errorOutput);
+  return isRefused ? "login-refused" : "unreachable";
 }
 
 /** sudo also prints mere warnings, such as that it cannot resolve the host name. */

@@ -1,5 +1,6 @@
 /** A client for the Engine API of Docker or Shoal on one node. */
 import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { classifyApiError } from "../../model/api-text.ts";
 import type { ServiceJson, ServiceSpecJson, TaskJson } from "../../specs/engine-types.ts";
 import { UnreachableError } from "./deadline.ts";
 import { requestTimeoutMs } from "./limits.ts";
@@ -87,7 +88,7 @@ export class Engine {
         await this.post(`/services/${service.ID}/update?version=${service.Version.Index}`, spec);
         return;
       } catch (error) {
-        const isStale = errorMessage(error).includes("out of sequence");
+        const isStale = classifyApiError(error) === "out-of-sequence";
         if (!isStale || attempt === updateAttemptsMax) throw error;
       }
     }

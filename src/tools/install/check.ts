@@ -1,4 +1,6 @@
 /** The first half of `shoal swarm create`: it examines all servers, and changes none. */
+
+import { SshError } from "../../io/ssh/ssh-destination.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { factsScript, parseFacts } from "./facts.ts";
 import { judgeFindings } from "./findings.ts";
@@ -96,7 +98,13 @@ export async function onEach<S extends { readonly name: string }, T>(
   const results = await Promise.allSettled(servers.map(work));
   return results.flatMap((result, index) => {
     if (result.status === "fulfilled") return [result.value];
-    failures.push({ server: servers[index]?.name ?? null, text: errorMessage(result.reason) });
+    const error: unknown = result.reason;
+    const isHostKeyUnknown = error instanceof SshError && error.kind === "unknown-host-key";
+    failures.push({
+      server: servers[index]?.name ?? null,
+      text: errorMessage(error),
+      ...(isHostKeyUnknown && { isHostKeyUnknown }),
+    });
     return [];
   });
 }

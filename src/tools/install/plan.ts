@@ -67,6 +67,8 @@ export interface PlannedServer extends ExaminedServer {
 export interface Remark {
   readonly server: string | null;
   readonly text: string;
+  /** True if the remark says that the server's SSH host key is unknown. */
+  readonly isHostKeyUnknown?: true;
 }
 
 export interface Plan {

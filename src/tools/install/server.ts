@@ -77,7 +77,7 @@ export function createRunner(login: Login | null): Server["run"] {
     const loginProblem = explainSshFailure(destination, exitCode, stderr);
     // A server that wants another user, as on EC2, says so on standard output.
     const output = outcome === "exited" && stderr.trim() === "" ? stdout.trim() : "";
-    throw failure("unavailable", loginProblem ?? `${operation} failed: ${output || problem}`);
+    throw loginProblem ?? failure("unavailable", `${operation} failed: ${output || problem}`);
   };
 }
 

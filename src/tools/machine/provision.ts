@@ -3,6 +3,7 @@
  * are saved, so that it can be resumed.
  */
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { isTransientApiError } from "../../model/api-text.ts";
 import {
   chooseAddress,
   defaultMachineSubnet,
@@ -583,10 +584,7 @@ export class AlreadyInState extends Error {
  */
 function isTransient(error: unknown): boolean {
   const code = (error as { code?: unknown }).code;
-  return (
-    code === "unavailable" ||
-    /try again|no leader|changing|ECONNREFUSED|ECONNRESET/i.test(errorMessage(error))
-  );
+  return code === "unavailable" || isTransientApiError(error);
 }
 
 async function withTimeout<T>(work: Promise<T>, ms: number): Promise<T | null> {

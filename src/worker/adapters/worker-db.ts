@@ -9,10 +9,11 @@ import { access, cp, mkdir, open, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Level } from "level";
-import { isDiskUnwritable, usableBytes } from "../../io/files/disk-full.ts";
+import { usableBytes } from "../../io/files/disk-full.ts";
 import { makeDirectories } from "../../io/files/make-directories.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { type Log, silentLog } from "../../lib/log.ts";
+import { isDiskUnwritable } from "../../lib/system-errors.ts";
 import { completeTask } from "../../model/complete.ts";
 import { defaultDataPathPort } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
@@ -157,7 +158,7 @@ class LevelWorkerDb implements WorkerDb {
       }
       if (error instanceof ShoalError) throw error;
       const reason = errorMessage(cause ?? error);
-      if (/No space left|Read-only file system|quota exceeded|Input\/output error/i.test(reason))
+      if (isDiskUnwritable(reason))
         throw failure("unavailable", `opening ${path}: ${reason}`, error);
       throw this.#corruptionError(reason, error);
     }

@@ -14,6 +14,7 @@ import { peekFirstEntry } from "../../../io/tar/tar-header.ts";
 import { readTar } from "../../../io/tar/tar-reader.ts";
 import { PathView, requireResponsive } from "../../../io/user-paths/user-paths.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
+import { isMissingFile, isNotDirectory } from "../../../lib/system-errors.ts";
 import type { Container } from "../../../model/container.ts";
 import type { ImageStore } from "../../../specs/image/image-store.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
@@ -235,10 +236,10 @@ function toDockerError(
   notDirectoryMessage: string,
 ): unknown {
   if (!(error instanceof ShoalError)) return error;
-  if (error.code === "not-found" || /No such file/.test(error.message)) {
+  if (error.code === "not-found" || isMissingFile(error)) {
     return fileNotFoundError(path, reference);
   }
-  if (/Not a directory/.test(error.message)) {
+  if (isNotDirectory(error)) {
     return failure("invalid", notDirectoryMessage);
   }
   return error;

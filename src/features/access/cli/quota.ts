@@ -5,9 +5,9 @@ import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
 import { listFormatFlag, quietFlag } from "../../../cli/common-flags.ts";
 import { forEach } from "../../../cli/each.ts";
 import type { Flags } from "../../../cli/flag.ts";
+import { FlagValueError } from "../../../cli/flag.ts";
 import { type Column, type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { bytesSize } from "../../../cli/output/units.ts";
-import { failure } from "../../../lib/errors.ts";
 import { nanoCpus, parseByteSize } from "../../../specs/values.ts";
 
 type Resource = "NanoCPUs" | "MemoryBytes" | "Tasks";
@@ -82,10 +82,7 @@ function readLimit(flags: Flags, name: string, parse: (text: string) => number |
   if (text === "unlimited") return -1;
   const amount = parse(text);
   if (amount !== null && amount >= 0) return amount;
-  throw failure(
-    "invalid",
-    `invalid argument ${JSON.stringify(text)} for "--${name}" flag: expected an amount or "unlimited"`,
-  );
+  throw new FlagValueError({ name }, text, 'expected an amount or "unlimited"');
 }
 
 function usageColumn(

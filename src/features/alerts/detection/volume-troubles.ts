@@ -4,7 +4,7 @@ import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { View } from "../../../store/types.ts";
-import { canceledReason, findSecret } from "../../volumes/control/backups/jobs.ts";
+import { findSecret } from "../../volumes/control/backups/jobs.ts";
 import {
   backupNotices,
   findBackupObstacle,
@@ -92,7 +92,7 @@ function selectBackupRules(
   const { failure, last, maintenance, overdueAt, job } = backup;
   const rules: RuleName[] = [];
   const hasFailed =
-    (failure !== null && failure.reason !== canceledReason) ||
+    (failure !== null && failure.isCanceled !== true) ||
     last?.warning != null ||
     maintenance.error !== null ||
     findSecretProblem(view, policy.secretName) !== null;

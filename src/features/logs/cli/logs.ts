@@ -3,6 +3,7 @@ import { printLine, warn } from "../../../cli/cli.ts";
 import type { CommandContext, CommandSpec } from "../../../cli/command.ts";
 import type { FlagSpec } from "../../../cli/flag.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
 import { formatDiskSize } from "../../../model/disk-usage.ts";
 import { type LogRemoval, logsApiPath } from "../model/search.ts";
 
@@ -90,9 +91,9 @@ function explainMissingLog(error: unknown, searchError: unknown): unknown {
   if (hasCode(searchError, "not-found")) {
     return addHint("No service has logs under that name either. Select a stack with --stack.");
   }
-  const message = errorMessage(searchError);
-  if (message.includes("Worker nodes")) return addHint("Read the logs of services on a manager.");
-  return message.includes("swarm manager") ? error : searchError;
+  const kind = classifyApiError(searchError);
+  if (kind === "worker-node") return addHint("Read the logs of services on a manager.");
+  return kind === "not-a-manager" ? error : searchError;
 }
 
 /** A short name such as `db` can also be the start of an unrelated container's ID. */

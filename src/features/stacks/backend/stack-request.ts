@@ -14,6 +14,7 @@ import { locateError } from "../files/error-location.ts";
 import { bodyLabelWarnings } from "../files/label-warnings.ts";
 import { createStack } from "../files/stack.ts";
 import { readStack } from "../files/stack-file.ts";
+import { YamlError } from "../files/yaml-error.ts";
 import { isDict, type YamlNode } from "../files/yaml-node.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
 
@@ -100,7 +101,7 @@ export function parseStack(source: StackSource, converters: StackConverters): Pa
   try {
     return convertStack(source, converters);
   } catch (error) {
-    if (!(error instanceof ShoalError) || error.message.startsWith("yaml: ")) throw error;
+    if (!(error instanceof ShoalError) || error instanceof YamlError) throw error;
     const location = locateError(error.message, converters.readKeyLines(source.text));
     if (location === null) throw error;
     throw failure(error.code, `line ${location.line}: ${error.message}`, error);

@@ -5,6 +5,7 @@ import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
 import { failure } from "../../../lib/errors.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
 import {
   type DeployOptions,
   getImage,
@@ -44,7 +45,7 @@ export async function planStack(
   } catch (error) {
     if (isUnknownRoute(error)) throw unsupportedError("plans");
     // A manager of an earlier release refuses the field.
-    if (error instanceof DaemonError && error.message.includes("ServicesWithDependsOn")) {
+    if (error instanceof DaemonError && classifyApiError(error) === "unknown-depends-on-field") {
       return await send(body);
     }
     throw error;
@@ -120,7 +121,9 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
 
 function isUnknownRoute(error: unknown): boolean {
   return (
-    error instanceof DaemonError && error.status === 404 && /page not found/.test(error.message)
+    error instanceof DaemonError &&
+    error.status === 404 &&
+    classifyApiError(error) === "unknown-route"
   );
 }
 

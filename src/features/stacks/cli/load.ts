@@ -20,6 +20,7 @@ import { type DesiredStack, toDesiredStack } from "../files/desired-stack.ts";
 import { findObjectKey, type KeyLocation, locateError } from "../files/error-location.ts";
 import { createStack } from "../files/stack.ts";
 import { type LoadedStack, readStack } from "../files/stack-file.ts";
+import { YamlError } from "../files/yaml-error.ts";
 
 export interface StackInput {
   readonly stack: DesiredStack;
@@ -137,7 +138,7 @@ class SourceFiles implements ComposeFileSystem {
       return document;
     } catch (error) {
       if (!(error instanceof ShoalError)) throw error;
-      const line = /^yaml: line (\d+)/.exec(error.message)?.[1] ?? 1;
+      const line = error instanceof YamlError ? error.line : 1;
       throw new LocatedError(error.code, `${name}:${line}: ${error.message}`);
     }
   }

@@ -60,8 +60,12 @@ export function* compareTasks(
     });
     if (service === undefined) return { Tasks, Unschedulable: [], Warnings };
     const { Unschedulable, waits } = yield* describePendingTasks(service, created, rehearsal);
-    const messages = [...waits, ...describeUpdate(old, service, created, rehearsal)];
-    for (const Message of messages) Warnings.push({ Kind: "other", Message });
+    for (const Message of waits) Warnings.push({ Kind: "other", Message });
+    const stall = describeStall(service, rehearsal);
+    if (stall !== null) Warnings.push({ Kind: "other", Message: stall, IsStalled: true });
+    for (const Message of describeUpdate(old, service, created, rehearsal)) {
+      Warnings.push({ Kind: "other", Message });
+    }
     return { Tasks, Unschedulable, Warnings };
   };
 }
@@ -143,25 +147,30 @@ function isHeld(task: Task, view: View): boolean {
   return planVolumePlacement(task, view)?.kind === "wait" || findHold(task, view)?.kind === "wait";
 }
 
+/** Returns why the update would not complete by itself, or null. */
+function describeStall(service: Service, { undone }: Rehearsal): string | null {
+  const state = service.updateStatus?.state;
+  if (undone.has(service.id)) {
+    return "the update would be rolled back, because a new task does not start";
+  }
+  if (state === "paused" || state === "rollback_paused") {
+    return "the update would be paused, because a new task does not start";
+  }
+  if (state !== "updating" && state !== "rollback_started") return null;
+  const cause = service.isUpdatePaused
+    ? `until "shoal service resume ${service.spec.name}"`
+    : "for a node or a volume";
+  return `the update would wait ${cause} before it replaces the remaining tasks`;
+}
+
 function describeUpdate(
   old: Service | undefined,
   service: Service,
   created: readonly Task[],
   { view, shortened, undone }: Rehearsal,
 ): readonly string[] {
-  const { spec, updateStatus, isUpdatePaused } = service;
+  const { spec, updateStatus } = service;
   const messages: string[] = [];
-  const state = updateStatus?.state;
-  if (undone.has(service.id)) {
-    messages.push("the update would be rolled back, because a new task does not start");
-  } else if (state === "paused" || state === "rollback_paused") {
-    messages.push("the update would be paused, because a new task does not start");
-  } else if (state === "updating" || state === "rollback_started") {
-    const cause = isUpdatePaused
-      ? `until "shoal service resume ${spec.name}"`
-      : "for a node or a volume";
-    messages.push(`the update would wait ${cause} before it replaces the remaining tasks`);
-  }
   const canaries = created.filter(({ isCanary }) => isCanary !== undefined);
   const nodeIds = new Set(canaries.flatMap((task) => (task.runningAt && task.nodeId) || []));
   if (nodeIds.size > 0 && !undone.has(service.id)) {

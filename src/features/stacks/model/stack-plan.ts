@@ -27,6 +27,8 @@ export interface PlannedTaskJson {
 export interface PlanWarningJson {
   readonly Kind: "image-moved" | "replicas" | "data" | "job" | "other";
   readonly Message: string;
+  /** True if the warning says that the update would wait, pause or roll back. */
+  readonly IsStalled?: true;
 }
 
 export interface ServicePlanJson {

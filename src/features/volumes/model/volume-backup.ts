@@ -84,6 +84,8 @@ export interface CompletedBackup {
 export interface BackupFailure {
   readonly jobId: string;
   readonly reason: string;
+  /** True if a user has canceled the backup, which causes no alert. */
+  readonly isCanceled?: true;
   readonly at: InstantMs;
   /** The number of consecutive failures. */
   readonly count: number;

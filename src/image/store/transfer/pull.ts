@@ -188,14 +188,20 @@ async function* pullLayers(
   for (const [diffId, blob] of blobsByDiffId) {
     if (blob === undefined) continue;
     const id = digestHex(blob.digest).slice(0, 12);
-    const report = (status: string, current: number | null = null) =>
-      lines.push({ id, status, current, total: current === null ? null : blob.size });
+    const report = (status: string, current: number | null = null, isLayerComplete = false) =>
+      lines.push({
+        id,
+        status,
+        current,
+        total: current === null ? null : blob.size,
+        isLayerComplete,
+      });
     hold.add(diffId);
     hold.add(blob.digest);
     // Download the blob even if the layer exists from a different archive. Without it, a push or
     // save would change the image.
     if (layers.bytes(diffId) !== null && content.has(blob.digest)) {
-      report("Already exists");
+      report("Already exists", null, true);
       continue;
     }
     report("Pulling fs layer");
@@ -217,7 +223,7 @@ async function* pullLayers(
       signal.throwIfAborted();
       await extract(content.path(blob.digest));
       report("Extracting", blob.size);
-      report("Pull complete");
+      report("Pull complete", null, true);
     };
     jobs.push(pull());
   }

@@ -17,6 +17,7 @@ import type { LogDisk } from "../log-disk.ts";
 import {
   describeDecryptionFailure,
   findRecord,
+  LogFileError,
   lostLogRemedy,
   missingKeyError,
   parseSegmentNumber,
@@ -119,11 +120,11 @@ export async function checkLog(disk: LogDisk, cipher: LogCipher | null): Promise
     // The scan reports every problem within a file. Add this error only if it is a problem that the
     // scan did not find, such as an inconsistency between files.
     const message = errorMessage(error);
-    const isAlreadyReported = scanner.problems.some(
-      ({ file, offset }) =>
-        message.includes(`${file} is damaged at byte ${offset}`) ||
-        message.includes(`${file} is encrypted`),
-    );
+    const isAlreadyReported =
+      error instanceof LogFileError &&
+      scanner.problems.some(
+        ({ file, offset }) => error.path === file && (error.offset ?? offset) === offset,
+      );
     if (!isAlreadyReported) scanner.addProblem(segments[0] ?? "", 0, "damage", message);
   }
   const spareBytes = names.includes(SPARE_NAME) ? (await disk.read(SPARE_NAME)).length : 0;

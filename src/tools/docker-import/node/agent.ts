@@ -6,6 +6,7 @@ import { spawn } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import { onLines, readLines } from "../../../io/programs/lines.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
+import { isNotPermitted } from "../../../lib/system-errors.ts";
 import { UnreachableError } from "../deadline.ts";
 import { heartbeatIntervalMs, missedHeartbeatsMax } from "../limits.ts";
 import {
@@ -124,7 +125,7 @@ export function connectToAgent(
 }
 
 function explainAgentError(message: string): string {
-  if (process.geteuid?.() === 0 || !/\b(EACCES|EPERM)\b/.test(message)) return message;
+  if (process.geteuid?.() === 0 || !isNotPermitted(message)) return message;
   return `${message}; the import needs root on every node, so log in as root or use --sudo`;
 }
 

@@ -1,6 +1,7 @@
 /** Finds out whether Shoal's nodes can get an image by the digest that its registry has for it. */
 
 import { errorMessage, ShoalError } from "../../../lib/errors.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import { describeRefusal } from "../deadline.ts";
 import { copyTimeoutMs, imageIdleMs, slowRequestTimeoutMs } from "../limits.ts";
@@ -31,7 +32,8 @@ export async function findRegistryProblem(
     const reason = describeRefusal(error);
     const code = error instanceof ShoalError ? error.code : "internal";
     if (code === "internal") silent.set(key, reason);
-    const needsLogin = /^(unauthorized|forbidden)$/.test(code) || reason.includes("access denied");
+    const needsLogin =
+      /^(unauthorized|forbidden)$/.test(code) || classifyApiError(reason) === "pull-denied";
     if (!needsLogin) return reason;
     const { domain } = parseReference(reference);
     return node === null ? `${reason}; store a login with "shoal registry login ${domain}"` : null;

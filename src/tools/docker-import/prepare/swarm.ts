@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { getPort, joinAddress } from "../../../lib/host-port.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
 import { importClusterPort, importDataPathPort } from "../../../model/defaults.ts";
 import type { NetworkCheckJson, NodeJson, SwarmJson } from "../../../specs/engine-types.ts";
 import type { Engine } from "../engine.ts";
@@ -104,7 +105,7 @@ async function enterSwarm(engine: Engine, path: string, request: object): Promis
   try {
     await engine.post(path, request, slowRequestTimeoutMs);
   } catch (error) {
-    if (!errorMessage(error).includes("already part of a swarm")) throw error;
+    if (classifyApiError(error) !== "already-in-swarm") throw error;
   }
 }
 

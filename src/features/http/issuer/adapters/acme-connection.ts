@@ -6,6 +6,7 @@ import "reflect-metadata";
 import HttpClient from "acme-client/src/http.js";
 import { readText } from "../../../../io/http-client/read.ts";
 import type { Method, Transport } from "../../../../io/http-client/transport.ts";
+import { isUnknownAuthority } from "../../../../io/http-client/transport.ts";
 import { systemTls } from "../../../../io/http-client/trust.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../../../lib/clock.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
@@ -144,7 +145,7 @@ export class AcmeConnection extends HttpClient {
       };
     } catch (error) {
       const reason = errorMessage(error);
-      const advice = reason.includes("unknown authority")
+      const advice = isUnknownAuthority(error)
         ? "; name its root with `shoal swarm update --acme-ca-cert FILE`"
         : "";
       const message = `${this.host} is unreachable: ${reason}${advice}`;

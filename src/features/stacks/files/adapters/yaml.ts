@@ -15,9 +15,9 @@ import {
   type Scalar,
   type YAMLMap,
 } from "yaml";
-import { failure } from "../../../../lib/errors.ts";
 import { resolvePlainScalar, setMergeTags, YamlTimestamp } from "../../../../lib/yaml-scalars.ts";
 import { normalizeLineEndings } from "../../../../lib/yaml-text.ts";
+import { YamlError } from "../yaml-error.ts";
 import { indentContinuationLines } from "./yaml-indentation.ts";
 import { findPasteError } from "./yaml-paste-errors.ts";
 
@@ -119,7 +119,7 @@ class DocumentReader {
   }
 
   errorAt(location: unknown, problem: string): Error {
-    return failure("invalid", `yaml: line ${this.#lineNumber(location)}: ${problem}`);
+    return new YamlError(this.#lineNumber(location), problem);
   }
 
   read(node: unknown): unknown {

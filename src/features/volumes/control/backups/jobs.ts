@@ -109,6 +109,7 @@ export function failJob(
   job: Pick<BackupJob, "id" | "kind" | "isScheduled">,
   reason: string,
   at: InstantMs,
+  isCanceled = false,
 ): VolumeBackup {
   if (job.kind === "maintenance") {
     const maintenance = { ...backup.maintenance, at, hasRun: true, error: reason };
@@ -119,9 +120,14 @@ export function failJob(
   }
   const count = (backup.failure?.count ?? 0) + 1;
   const retryAt = job.isScheduled && count < backupAttemptsMax ? after(at, backupRetryMs) : null;
-  return { ...backup, job: null, failure: { jobId: job.id, reason, at, count, retryAt } };
+  return {
+    ...backup,
+    job: null,
+    failure: { jobId: job.id, reason, at, count, retryAt, ...(isCanceled && { isCanceled }) },
+  };
 }
 
+/** A leader of an earlier release recognizes a canceled backup by this text. */
 export const canceledReason = "it was canceled";
 
 /** Returns the state without the backups and verifications that run or wait, or null if there are none. */
@@ -135,7 +141,8 @@ export function cancelJobs(backup: VolumeBackup, at: InstantMs): VolumeBackup | 
   ];
   if (canceled.length === 0) return null;
   const failed = canceled.reduce(
-    (state, { id, kind }) => failJob(state, { id, kind, isScheduled: false }, canceledReason, at),
+    (state, { id, kind }) =>
+      failJob(state, { id, kind, isScheduled: false }, canceledReason, at, true),
     backup,
   );
   return { ...failed, job: isMaintained ? job : null, requestId: null, verificationRequest: null };

@@ -2,11 +2,11 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import { errorMessage } from "../../../../lib/errors.ts";
+import { classifyApiError } from "../../../../model/api-text.ts";
 import type { CopyMode } from "../../../../wire/volumes.ts";
 import type { TransferProgress } from "../../model/managed-volume.ts";
 import { programFailure } from "./child-process.ts";
-import { closeReason, unknownOperationText } from "./copy-connection.ts";
+import { closeReason } from "./copy-connection.ts";
 import { runCopyProgram } from "./copy-program.ts";
 import { type CopySession, request } from "./copy-session.ts";
 import { copyFiles } from "./copy-store.ts";
@@ -35,7 +35,7 @@ export async function copyVolume(
   try {
     ({ connection } = await request(session, `sync-${mode}`));
   } catch (error) {
-    if (errorMessage(error) !== unknownOperationText) throw error;
+    if (classifyApiError(error) !== "unknown-copy-operation") throw error;
     return await copyWithRsync(session, mode, onProgress);
   }
   try {
