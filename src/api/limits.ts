@@ -1,8 +1,9 @@
 /** The size limits and timeouts of the Engine API. */
 
 /**
- * It is slightly larger than the largest Raft log entry (1.5 MiB).
  * @limit API requests: JSON body, in bytes. Archives are streamed and do not count as JSON bodies.
+ *
+ * It is slightly larger than the largest Raft log entry (1.5 MiB).
  */
 export const jsonBodyBytesMax: number = 2 * 1024 * 1024;
 /**
@@ -38,20 +39,23 @@ export const socketProbeMs = 1_000;
  */
 export const firstOutputMs = 20;
 /**
- * The cluster state encoding supports at most 65,535.
  * @limit API requests: Entries of a map of strings. Labels, options and sysctls.
+ *
+ * The cluster state encoding supports at most 65,535.
  */
 export const mapEntriesMax = 20_000;
 /** @limit API requests: Objects in one list. Also the entries of `PortBindings`. */
 export const listObjectsMax = 65_535;
 /**
- * The maximum number of ports that a container can expose: every port for both TCP and UDP.
  * @limit Containers: Exposed ports.
+ *
+ * The maximum number of ports that a container can expose: every port for both TCP and UDP.
  */
 export const containerPortsMax: number = 2 * 65_535;
 /**
- * Each value is compared with every listed object.
  * @limit API requests: Values of one filter.
+ *
+ * Each value is compared with every listed object.
  */
 export const filterValuesMax = 2_000;
 /** After a piece of an archive that is smaller than this, the next read waits for more to arrive. */

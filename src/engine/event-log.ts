@@ -4,8 +4,9 @@ import type { Container } from "../model/container.ts";
 import type { EngineEvent } from "../model/event.ts";
 
 /**
- * The number of recent events to keep, the same as in Docker.
  * @limit Containers: Past events that a node keeps. Older events are dropped.
+ *
+ * The number of recent events to keep, the same as in Docker.
  */
 const eventsMax = 256;
 /**

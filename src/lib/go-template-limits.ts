@@ -2,8 +2,9 @@
 import { WorkBudget } from "./work-budget.ts";
 
 /**
- * It is large enough for the largest config.
  * @limit Templates: Length of a template, in characters.
+ *
+ * It is large enough for the largest config.
  */
 export const templateLengthMax: number = 1024 * 1024;
 /**
@@ -12,10 +13,11 @@ export const templateLengthMax: number = 1024 * 1024;
  */
 export const templateDepthMax = 250;
 /**
- * Maximum number of steps for all templates that share a budget. Parsing a word or evaluating an
- * action or operand is one step.
  * @limit Templates: Template steps. For all templates of a spec, or all files of a task. A simple
  * action takes four steps.
+ *
+ * Maximum number of steps for all templates that share a budget. Parsing a word or evaluating an
+ * action or operand is one step.
  */
 export const templateStepsMax = 250_000;
 /**

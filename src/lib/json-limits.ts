@@ -5,9 +5,10 @@
 import { failure } from "./errors.ts";
 
 /**
- * Deeper values would overflow the stack in recursive code.
  * @limit API requests: JSON nesting, in levels. Also applies to JSON in query parameters, and to
  * manifests and image configurations.
+ *
+ * Deeper values would overflow the stack in recursive code.
  */
 export const jsonDepthMax = 100;
 /** @limit API requests: Values in a JSON document. Array elements and object members count. */

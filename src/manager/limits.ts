@@ -37,9 +37,10 @@ export const readRetryMs = 300;
 /** @limit Services and the swarm: Writes in progress on a manager. Status 503; try again. */
 export const proposalsMax = 4_096;
 /**
- * Maximum size of one log entry.
  * @limit Services and the swarm: Stored size of one change, in bytes. An updated service holds its
  * previous spec too.
+ *
+ * Maximum size of one log entry.
  */
 export const entryBytesMax: number = 1_500_000;
 /** A learner becomes a voter when its log is within this many entries of the leader's. */

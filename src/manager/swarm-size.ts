@@ -7,16 +7,18 @@ import type { View } from "../store/types.ts";
 import { ingressNetwork } from "./common/ingress.ts";
 
 /**
- * The cluster port of one manager accepts all of these nodes, with room for other requests.
  * @limit Services and the swarm: Nodes of a swarm. Further nodes cannot join.
+ *
+ * The cluster port of one manager accepts all of these nodes, with room for other requests.
  */
 export const nodesMax = 15_000;
 /**
- * The maximum stored size of the tasks that all services ask for. It is less than half of the
- * largest snapshot, which leaves room for ended tasks.
  * @limit Services and the swarm: Stored size of the tasks that all services ask for, in bytes. A
  * task counts with its spec and labels, which is about 1.4 kB for a small spec. A service with
  * `shoal.scale` counts with its maximum.
+ *
+ * The maximum stored size of the tasks that all services ask for. It is less than half of the
+ * largest snapshot, which leaves room for ended tasks.
  */
 export const taskBytesMax: number = 1_800 * 1024 * 1024;
 /** The stored size of a task without its spec and labels. */

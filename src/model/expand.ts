@@ -12,9 +12,10 @@ import type { ServiceSpec } from "./service.ts";
 import { type ContainerSpec, formatSlot, type Mount, type Task, taskName } from "./task.ts";
 
 /**
- * It is small because the leader expands it for every task.
  * @limit Templates: Length of a host name's template, in characters. A host name also gets only
  * 1/250 of the steps and output.
+ *
+ * It is small because the leader expands it for every task.
  */
 export const hostnameTemplateLengthMax = 1_024;
 /** The share of the template limits that a host name may use. */

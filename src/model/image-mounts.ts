@@ -4,8 +4,9 @@ import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import type { ContainerSpec, Mount } from "./task.ts";
 
 /**
- * Each one costs a pull and a host mount.
  * @limit Containers: Image mounts of a container.
+ *
+ * Each one costs a pull and a host mount.
  */
 const imageMountsMax = 32;
 /** The characters of an image name. A template is not one, because managers must know every image. */

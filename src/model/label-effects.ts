@@ -1,4 +1,4 @@
-/** Derives from the label table what a change of labels does, and which releases can apply them. */
+/** Derives from the declarations what a change of labels does, and which releases can apply them. */
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import { findName } from "./label-definition.ts";
 import {

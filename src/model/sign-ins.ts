@@ -20,8 +20,9 @@ export interface ExpiringId {
 
 export const noSignIns: SignInRecord = { generation: 0, usedLinks: [], signedOut: [] };
 /**
- * The maximum number of entries in each list of the record.
  * @limit Dashboard: Sign-ins in 20 minutes. Status 503.
+ *
+ * The maximum number of entries in each list of the record.
  */
 export const signInEntriesMax = 1_000;
 

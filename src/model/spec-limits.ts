@@ -7,8 +7,9 @@ import { shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 
 /**
- * Each one adds a level to the scheduler's tree of nodes.
  * @limit Services and the swarm: Placement preferences.
+ *
+ * Each one adds a level to the scheduler's tree of nodes.
  */
 export const preferencesMax = 64;
 /**
@@ -17,9 +18,10 @@ export const preferencesMax = 64;
  */
 export const placementEntriesMax = 1_000;
 /**
+ * @limit Containers: Mounts. The secrets and configs of a service count too.
+ *
  * Maximum total number of mounts, secrets and configs. The core accepts 4,096 mounts, including the
  * ones that it adds.
- * @limit Containers: Mounts. The secrets and configs of a service count too.
  */
 export const mountsMax = 4_000;
 /**

@@ -43,19 +43,22 @@ import { validateMountedVolume, volumeSpecForMount } from "./volume.ts";
 import { validateVolumeDeclarations } from "./volume-declarations.ts";
 
 /**
- * Maximum length of a service or network name, which is used as a DNS label.
  * @limit Services and the swarm: Name of a service or network, in characters.
+ *
+ * Maximum length of a service or network name, which is used as a DNS label.
  */
 export const nameLengthMax = 63;
 /**
- * Maximum length of a Linux host name, in bytes (HOST_NAME_MAX).
  * @limit Containers: Host name, in bytes.
+ *
+ * Maximum length of a Linux host name, in bytes (HOST_NAME_MAX).
  */
 export const hostnameBytesMax = 64;
 /**
+ * @limit Services and the swarm: Replicas or job completions.
+ *
  * Maximum number of tasks in one service, so that a typo cannot exhaust the memory of every
  * manager.
- * @limit Services and the swarm: Replicas or job completions.
  */
 const replicasMax = 100_000;
 /** Minimum CPU limit or reservation, in billionths of a CPU. */

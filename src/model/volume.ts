@@ -54,8 +54,9 @@ export const anonymousLabel = "com.docker.volume.anonymous";
 
 const namePattern = /^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/;
 /**
- * The name is used as a directory name.
  * @limit Containers: Name of a volume, in characters.
+ *
+ * The name is used as a directory name.
  */
 const nameLengthMax = 255;
 const knownOptions = ["type", "device", "o", "size"];

@@ -16,8 +16,9 @@ export const patternInstructionsMax = 4_000;
  */
 export const valueStepsMax = 4_000_000;
 /**
- * Maximum number of steps for all patterns and values in one call.
  * @limit Regular expressions: Matching one filter against a list, in steps.
+ *
+ * Maximum number of steps for all patterns and values in one call.
  */
 export const matchStepsMax = 200_000_000;
 /** A pattern whose estimated size exceeds this limit is rejected without being compiled. */

@@ -94,9 +94,10 @@ export const raftSnapshotWindowBytesMax: number = 4 * 1024 * 1024;
  */
 export const raftSnapshotAckMsGoal = 50;
 /**
- * A buffer in Node.js 20 holds at most 4 GiB.
  * @limit Services and the swarm: Snapshot that a manager sends to another, in bytes. The leader
  * logs an error, and the other manager stays behind. Earlier releases accept 512 MiB.
+ *
+ * A buffer in Node.js 20 holds at most 4 GiB.
  */
 export const raftSnapshotBytesMax: number = 4_000 * 1024 * 1024;
 /**

@@ -5,16 +5,18 @@ import { resolveSecretVariables } from "../model/secret-env.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
 /**
- * The kernel's limit for `NAME=value` and its terminating NUL byte (MAX_ARG_STRLEN).
  * @limit Services and the swarm: Variable from a secret, with its name, in bytes. This is the
  * kernel's limit. The task is rejected.
+ *
+ * The kernel's limit for `NAME=value` and its terminating NUL byte (MAX_ARG_STRLEN).
  */
 const variableBytesMax: number = 128 * 1024;
 /**
- * The limit for all variables of a task. By default, the kernel allows 2 MiB for the arguments and
- * the environment.
  * @limit Services and the swarm: All variables from the secrets of a task, in bytes. The task is
  * rejected.
+ *
+ * The limit for all variables of a task. By default, the kernel allows 2 MiB for the arguments and
+ * the environment.
  */
 const secretEnvBytesMax: number = 1024 * 1024;
 const newline = 0x0a;

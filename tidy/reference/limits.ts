@@ -3,8 +3,9 @@
  *
  *     @limit SECTION: WHAT IS LIMITED[, in UNIT]. [NOTES]
  *
- * The tag ends the comment, and the constant is a number or simple arithmetic. A new section needs
- * no entry here. Bytes and milliseconds are shown in larger units.
+ * The tag is one paragraph. Further paragraphs are for readers of the code. The constant is a number
+ * or simple arithmetic, and bytes and milliseconds are shown in larger units. A new section needs no
+ * entry here.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -74,7 +75,8 @@ export function findLimits(file: string, source: string): Limit[] {
       const [, comment = "", arithmetic] =
         /^((?:(?!\*\/).)*)\*\/\s*(?:export )?const \w+(?:: number)? = ([\d_ *+-]+);/s.exec(rest) ??
         [];
-      const text = comment.replace(/\s*\n\s*\*?/g, "").trim();
+      const [paragraph = ""] = comment.split(/\n *\*\n/);
+      const text = paragraph.replace(/\s*\n\s*\*?/g, "").trim();
       const [, section, title, unit = "", notes = ""] =
         /^([^:]+): (.+?)(?:, in ([a-z ]+))?\.(?: (.*))?$/.exec(text) ?? [];
       if (arithmetic === undefined || section === undefined || title === undefined) {

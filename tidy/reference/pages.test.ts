@@ -24,6 +24,7 @@ test.each([
   ["Size of `a.b`, in bytes.", "4 * 1024 * 1024", "Size of `a.b`", "4 MiB", ""],
   ["Size, in bytes.", "1_500_000", "Size", "1,500,000 bytes", ""],
   ["Time, in milliseconds. It is\n * closed.\n", "60_000", "Time", "60 s", "It is closed."],
+  ["Keys.\n *\n * A reason for readers of the code.\n", "5", "Keys", "5", ""],
   ["Keys, and values. One. Two.", "5", "Keys, and values", "5", "One. Two."],
 ])("the tag %j is read", (tag, number, title, value, notes) => {
   const source = `/** A reason.\n * @limit Logs: ${tag} */\nexport const max: number = ${number};`;

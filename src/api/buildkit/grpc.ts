@@ -30,9 +30,10 @@ const windowBytes: number = 8 * 1024 * 1024;
  */
 const headerBytesMax: number = 4 * 1024 * 1024;
 /**
- * Errors are sent in trailers, which some clients limit to 64 KiB.
  * @limit Builds: Error message for a BuildKit client, in characters. Longer messages are truncated
  * in the middle.
+ *
+ * Errors are sent in trailers, which some clients limit to 64 KiB.
  */
 const errorLengthMax = 4_096;
 /**

@@ -29,8 +29,9 @@ import { packageFile } from "../machine-package.ts";
 import { renderTable } from "../output/table.ts";
 
 /**
- * Each server gets firewall rules for every other one. Larger swarms join from cloud-init.
  * @limit Services and the swarm: Servers in one `shoal swarm create`.
+ *
+ * Each server gets firewall rules for every other one. Larger swarms join from cloud-init.
  */
 const serversMax = 50;
 /** This name, without a user or a port, stands for this computer and needs no SSH. */

@@ -5,8 +5,9 @@ import { isBuiltInRuntime, nvidiaRuntime, type OciRuntime } from "../../model/ru
 import type { Settings } from "./settings.ts";
 
 /**
- * Every manager stores their names.
  * @limit Containers: Runtimes of a node.
+ *
+ * Every manager stores their names.
  */
 const runtimesMax = 64;
 /** Earlier releases accepted these as the default without an entry in `runtimes`. */

@@ -40,9 +40,10 @@ import { describePathWait, type WaitFor } from "./slow-steps.ts";
 import { supportedLimits } from "./unsupported-limits.ts";
 
 /**
- * The maximum length of a log record's `attrs` field, serialized as JSON.
  * @limit Containers: Tag, labels and variables on a log line, in characters. The container does not
  * start.
+ *
+ * The maximum length of a log record's `attrs` field, serialized as JSON.
  */
 const logAttributesLengthMax: number = 16 * 1024;
 const journalSocket = "/run/systemd/journal/socket";

@@ -56,8 +56,9 @@ export interface CdiDevices {
 type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * All names of a kind are compared with each other.
  * @limit Containers: Names in a CDI specification. The specification can have 512 KiB.
+ *
+ * All names of a kind are compared with each other.
  */
 const specDevicesMax = 512;
 const fileKeys = ["cdiVersion", "kind", "annotations", "devices", "containerEdits"];

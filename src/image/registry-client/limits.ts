@@ -48,7 +48,8 @@ export const authorizationsMax = 1_000;
 /** @limit Images and archives: Tags for `docker pull --all-tags`. */
 export const tagsMax = 100_000;
 /**
- * It allows `tagsMax` tags at 50 on each page.
  * @limit Images and archives: Pages of a registry's list of tags.
+ *
+ * It allows `tagsMax` tags at 50 on each page.
  */
 export const tagPagesMax = 2_000;

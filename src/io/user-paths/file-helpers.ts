@@ -17,9 +17,10 @@ const blockedMs = 60_000;
 /** After a blocked helper was killed, the next one has this long to confirm the hang. */
 const confirmationMs = 30_000;
 /**
- * The maximum number of helpers, including those that are blocked in the kernel.
  * @limit Containers: File systems of mounts that a node accesses at once. Those that [do not
  * respond](node-conditions.md#when-a-mount-stops-responding) count too. Further tasks wait.
+ *
+ * The maximum number of helpers, including those that are blocked in the kernel.
  */
 export const helpersMax = 64;
 

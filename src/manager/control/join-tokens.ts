@@ -10,8 +10,9 @@ import { createToken } from "../ca/join-token.ts";
 import { requireCluster } from "../common/lookup.ts";
 
 /**
- * At this limit, expired and used-up tokens are dropped to make room.
  * @limit Services and the swarm: Join tokens that were created.
+ *
+ * At this limit, expired and used-up tokens are dropped to make room.
  */
 const tokensMax = 100;
 

@@ -23,9 +23,10 @@ const batchTasksMax = 100_000;
  */
 export const rehearsalMsMax: number = 60_000;
 /**
- * Each one holds a copy of the store.
  * @limit Stacks and revisions: Predictions that are computed at a time. Further requests are
  * queued.
+ *
+ * Each one holds a copy of the store.
  */
 export const concurrentRehearsalsMax = 2;
 

@@ -18,8 +18,9 @@ import {
 } from "../../wire/codec.ts";
 
 /**
- * Node.js reads files of up to 2 GiB.
  * @limit Services and the swarm: State in a swarm backup, in bytes. The backup fails.
+ *
+ * Node.js reads files of up to 2 GiB.
  */
 export const backupBytesMax: number = 2_000 * 1024 * 1024;
 

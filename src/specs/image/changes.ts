@@ -13,9 +13,10 @@ import { type Node, type ParsedFile, parseFile } from "../dockerfile/parser.ts";
 import { stageVariables } from "../dockerfile/stage-state.ts";
 
 /**
- * Each change copies the whole configuration.
  * @limit Images and archives: Entries that `--change` copies. The number of changes times the
  * image's variables, labels, ports and volumes.
+ *
+ * Each change copies the whole configuration.
  */
 const copiedEntriesMax = 400_000;
 

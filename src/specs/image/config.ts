@@ -24,8 +24,9 @@ import { type Platform, platformName, platformRank } from "./platform.ts";
 export type ConfigFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes" | "parentId">;
 
 /**
- * This is close to the limits of overlayfs and Docker.
  * @limit Images and archives: Layers of an image.
+ *
+ * This is close to the limits of overlayfs and Docker.
  */
 export const layersMax = 127;
 /** The field that holds the inline build cache. Other tools ignore it. */

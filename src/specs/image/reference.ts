@@ -17,9 +17,10 @@ export interface Reference {
 const defaultDomain = "docker.io";
 const defaultTag = "latest";
 /**
+ * @limit Images and archives: Name of an image, in characters.
+ *
  * Maximum length of a path without its domain, in characters (distribution/reference
  * RepositoryNameTotalLengthMax).
- * @limit Images and archives: Name of an image, in characters.
  */
 const nameLengthMax = 255;
 

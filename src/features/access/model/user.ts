@@ -82,8 +82,9 @@ export const certificateLifetimeMsMax: number = 90 * 24 * 3_600_000;
 /** @limit Services and the swarm: Unexpired certificates of a user. */
 export const userCertificatesMax = 100;
 /**
- * The maximum number of entries in each list of a user's spec, and of the authority's hosts.
  * @limit Services and the swarm: Stacks, shares, port ranges or grants of a user.
+ *
+ * The maximum number of entries in each list of a user's spec, and of the authority's hosts.
  */
 export const userListEntriesMax = 100;
 

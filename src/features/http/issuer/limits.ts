@@ -5,9 +5,10 @@ export const dayMs: number = 24 * hourMs;
 
 export const internalLifetimeMs: number = 90 * dayMs;
 /**
- * A proxy must receive both in one command.
  * @limit Certificates of sites: Key and chain of a site's certificate, in bytes. A larger one gets
  * a reason in `shoal http ls`.
+ *
+ * A proxy must receive both in one command.
  */
 export const pemBytesMax = 24_000;
 /** The longest warning before the certificate of a secret expires. */
@@ -48,16 +49,18 @@ export const pollMsMax = 5_000;
 export const orderPagesMax = 100;
 export const ordersSearchedMax = 200;
 /**
- * How long a run of a DNS job may take, and how long the issuer waits for another run to end.
  * @limit Certificates of sites: Run of a DNS job, in milliseconds. The run is stopped. A new leader
  * begins the wait again.
+ *
+ * How long a run of a DNS job may take, and how long the issuer waits for another run to end.
  */
 export const jobRunMs = 600_000;
 
 /**
- * Let's Encrypt refuses a name after five failed validations in an hour.
  * @limit Certificates of sites: Failed validations of a name in an hour. `shoal http renew` does
  * not lift it.
+ *
+ * Let's Encrypt refuses a name after five failed validations in an hour.
  */
 export const failedValidationsPerHourMax = 4;
 /** The first delay, the factor for each further failure, and the longest delay. */

@@ -2,9 +2,10 @@
 import type { AccessLogEntry } from "./proxy.ts";
 
 /**
- * `--tail` keeps this many timestamps in memory at most.
  * @limit HTTP settings and access logs: `shoal http logs --tail`, in lines of each node. `all` has
  * no limit.
+ *
+ * `--tail` keeps this many timestamps in memory at most.
  */
 export const tailLinesMax = 100_000;
 

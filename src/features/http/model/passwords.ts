@@ -8,8 +8,9 @@ export interface PasswordEntry {
 /** @limit HTTP routes: Users in a password file. */
 export const passwordsMax = 200;
 /**
- * The proxy computes a hash on a thread that also serves other requests, so the cost has a limit.
  * @limit HTTP routes: Cost of a bcrypt hash.
+ *
+ * The proxy computes a hash on a thread that also serves other requests, so the cost has a limit.
  */
 export const bcryptCostMax = 12;
 

@@ -1,23 +1,26 @@
 /** Limits and timeouts of the HTTP proxy. */
 
 /**
- * The time in which a client must complete the TLS handshake, and then the headers of a request.
  * @limit HTTP routes: Time to send a site the headers of a request, in milliseconds. The client
  * gets the status 408.
+ *
+ * The time in which a client must complete the TLS handshake, and then the headers of a request.
  */
 export const requestHeadersMs = 10_000;
 /**
- * The buffer for the request line and all headers. 2 KiB of it are kept for the proxy's headers.
  * @limit HTTP routes: URL and headers of a request to a site, in bytes. The proxy keeps about 2 KiB
  * of it. A larger request gets the status 400 or 431.
+ *
+ * The buffer for the request line and all headers. 2 KiB of it are kept for the proxy's headers.
  */
 export const headerBufferBytes: number = 32 * 1024;
 /** @limit HTTP routes: Headers of a request to a site. */
 export const headersMax = 200;
 /**
- * How long a client may neither send nor accept data, also between requests.
  * @limit HTTP routes: Time in which a client sends or accepts no data, in milliseconds. The
  * connection is closed. This also applies to a silent gRPC stream.
+ *
+ * How long a client may neither send nor accept data, also between requests.
  */
 export const clientIdleMs = 300_000;
 /**

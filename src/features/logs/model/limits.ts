@@ -10,15 +10,17 @@ export const resultLinesMax = 1_000_000;
  */
 export const resultBytesMax: number = 256 * 1024 * 1024;
 /**
- * The time that one node spends on a search. Waiting for a slow client does not count.
  * @limit Logs: Time of one node for a log search, in milliseconds. The search names the time from
  * which to continue. `docker service logs` has no limit on lines, text or time.
+ *
+ * The time that one node spends on a search. Waiting for a slow client does not count.
  */
 export const scanMsMax = 60_000;
 /**
- * The last lines are collected in memory.
  * @limit Logs: `shoal logs --tail`, in lines. With a higher value, `docker service logs --since`
  * reads only existing containers.
+ *
+ * The last lines are collected in memory.
  */
 export const tailLinesMax = 10_000;
 /** @limit Logs: Text of the lines of `--tail`, in bytes. */
@@ -32,8 +34,9 @@ export const namedServicesMax = 100;
 export const nodeSearchesMax = 256;
 
 /**
- * Each file counts as at least this fraction of the space, which limits their number.
  * @limit Logs: Files in a node's log archive. A task has at least one.
+ *
+ * Each file counts as at least this fraction of the space, which limits their number.
  */
 export const archivedFilesMax = 20_000;
 /** @limit Logs: Log archive on a low disk, in bytes. A full disk keeps none. */

@@ -23,8 +23,9 @@ import {
 import { UpgradeRun, type UpgradeRunOptions } from "./upgrade-run.ts";
 
 /**
- * The number of nodes that fetch the package and are checked at the same time.
  * @limit Upgrades and reboots: Nodes that an upgrade checks at a time.
+ *
+ * The number of nodes that fetch the package and are checked at the same time.
  */
 const concurrentChecksMax = 8;
 const listedObstaclesMax = 20;

@@ -4,8 +4,9 @@ import type { MeshPhase } from "../../../model/mesh.ts";
 export const meshApiPath = "/shoal/v1/mesh";
 export const pathsApiPath = "/shoal/v1/nodes/paths";
 /**
- * One request lists at most this many paths, which are all paths of 100 nodes.
  * @limit Mesh: Paths in one list. Name fewer nodes in `shoal node paths`.
+ *
+ * One request lists at most this many paths, which are all paths of 100 nodes.
  */
 export const listedPathsMax = 10_000;
 

@@ -7,15 +7,17 @@ export const revisionsMax = 10;
 /** @limit Stacks and revisions: Message of a revision, in characters. */
 export const revisionMessageLengthMax = 1_024;
 /**
- * The maximum size of a service spec that gets a revision, in bytes of JSON.
  * @limit Stacks and revisions: Spec in a service's revision, in bytes. A larger spec gets no
  * revision.
+ *
+ * The maximum size of a service spec that gets a revision, in bytes of JSON.
  */
 export const revisionSpecBytesMax: number = 256 * 1024;
 /**
- * The maximum total size of the specs in a stack's revision, in bytes of JSON.
  * @limit Stacks and revisions: Specs in a stack's revision, in bytes. A larger revision cannot be
  * restored, and the deployment shows a warning.
+ *
+ * The maximum total size of the specs in a stack's revision, in bytes of JSON.
  */
 export const stackRevisionBytesMax: number = 1024 * 1024;
 /**

@@ -26,8 +26,9 @@ export interface SftpLocation {
 }
 
 /**
- * The secret is sent to a node in one request, and is passed in the environment of a process.
  * @limit Services and the swarm: Secret of a backup repository, in bytes.
+ *
+ * The secret is sent to a node in one request, and is passed in the environment of a process.
  */
 const secretBytesMax: number = 16 * 1024;
 

@@ -11,8 +11,9 @@ import type { RunMount } from "../../../specs/dockerfile/run-mount.ts";
 import { mountDefaults } from "./run-mounts.ts";
 
 /**
- * Maximum size of a secret, in bytes (BuildKit's limit).
  * @limit Builds: Build secret, in bytes.
+ *
+ * Maximum size of a secret, in bytes (BuildKit's limit).
  */
 const secretBytesMax: number = 500 * 1024;
 

@@ -19,8 +19,9 @@ import { archivePath, documentBytesMax } from "../../../specs/image/manifest.ts"
 import type { Descriptor } from "../../../specs/image/registry.ts";
 
 /**
- * Maximum uncompressed size of an archive, in bytes.
  * @limit Images and archives: Archive for `docker load` or `docker import`, in bytes.
+ *
+ * Maximum uncompressed size of an archive, in bytes.
  */
 const archiveBytesMax: number = 64 * 1024 ** 3;
 /**

@@ -19,9 +19,10 @@ export const backupTimeouts: BackupTimeouts = {
 };
 
 /**
- * The maximum length of a line of output. The longest one is the list of a volume's snapshots.
  * @limit Services and the swarm: List of a volume's snapshots, as restic prints it, in bytes.
  * Backups and restores fail. Remove snapshots with `restic forget`.
+ *
+ * The maximum length of a line of output. The longest one is the list of a volume's snapshots.
  */
 export const outputLineBytesMax: number = 32 * 1024 * 1024;
 /** The free space that a restore and a verification leave to the containers of their node. */
