@@ -184,6 +184,16 @@ test.each<[string, Task["spec"]]>([
 });
 
 describe("the reason for an unplaced task", () => {
+  test("says whether a node is blocked", () => {
+    const conditions = [{ kind: "disk-full", effect: "block", message: "full" }] as const;
+    const nodes = [view(aNode("a", { description: aDescription({ conditions }) }))];
+    const reasonOf = (task: Task, views = nodes) => schedule([task], views).unplaced[0]?.reason;
+    const kind = "no-suitable-node";
+    expect(reasonOf(pending("t"))).toMatchObject({ kind, isNodeBlocked: true });
+    expect(reasonOf(pending("t"), [])).toMatchObject({ kind, isNodeBlocked: false });
+    expect(reasonOf(pending("t", { nodeId: "a" }))).toMatchObject({ kind: "node-blocked" });
+  });
+
   test("counts each node under its first failing filter, most frequent first", () => {
     const big = aTaskSpec({
       reservations: { nanoCpus: 8e9, memoryBytes: 0 },

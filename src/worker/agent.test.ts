@@ -466,6 +466,7 @@ describe("conditions", () => {
       last().sendToAgent(all(1, [anAssignedTask("a")]));
       await clock.advance(20_000);
       expect(agent.statusOf("a")?.error).toBe("this node cannot start tasks (disk-full)");
+      expect(agent.statusOf("a")?.reason?.kind).toBe("node-blocked");
       expect(last().received.find(({ kind }) => kind === "describe")).toMatchObject({
         description: { conditions },
       });

@@ -70,6 +70,19 @@ describe("nextStep", () => {
 
 describe("task runner", () => {
   test.each([
+    [{ known: false }, "ended-with-node"],
+    [{ oomKilled: true }, "node-out-of-memory"],
+    [{}, undefined],
+  ])("reports the exit %j with the reason %s", async (exit, kind) => {
+    const { executor, runner } = createFixture();
+    const taskRunner = runner();
+    await settle();
+    executor.end("t1", anExit(137, exit));
+    await settle();
+    expect([taskRunner.status.state, taskRunner.status.reason?.kind]).toEqual(["failed", kind]);
+  });
+
+  test.each([
     ["waits for the proxies' requests", { "shoal.http": "a.test:80" }, false, "10.0.2.5"],
     ["does not wait for them without a route", {}, false, undefined],
     ["does not wait for them while a volume moves", { "shoal.http": "a.test:80" }, true, undefined],
