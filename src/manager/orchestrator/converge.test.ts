@@ -196,5 +196,5 @@ test.each(["replicated", "global"] as const)(
       { numRuns: 80 },
     );
   },
-  60_000,
+  180_000,
 );

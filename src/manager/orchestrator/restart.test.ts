@@ -91,6 +91,20 @@ describe("a task that ends", () => {
     expect(world.tasks("web").every(({ desired }) => desired === "shutdown")).toBe(true);
   });
 
+  test("counts the attempts of each slot separately", async () => {
+    const world = createClusterFixture(orchestratorControllers);
+    world.addNodes("n1");
+    world.plan = { ...healthyPlan, ...failing };
+    const task = testTaskSpec({ restart: policy({ maxAttempts: 1, delayNs: 1e9 }) });
+    world.createService(
+      "web",
+      testServiceSpec({ mode: { kind: "replicated", replicas: 2 }, task }),
+    );
+    await world.clock.advance(60 * second);
+    const ends = world.tasks("web").map(({ slot, status }) => `${slot} ${status.state}`);
+    expect(ends.sort()).toEqual(["1 failed", "1 failed", "2 failed", "2 failed"]);
+  });
+
   test("with a window counts only the restarts within it", async () => {
     const restart = policy({ maxAttempts: 2, delayNs: 1e9, windowNs: 2e9 });
     const world = await worldWith(restart, { end: () => ({ afterMs: 2_500, state: "failed" }) });
