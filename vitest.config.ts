@@ -17,6 +17,7 @@ export default defineConfig({
     // Of its own accord vitest leaves one processor idle: of two that is half of the machine.
     maxWorkers: "100%",
     // Timeouts are for tests that hang, and long: a busy machine takes five times as long as an idle one.
+    expect: { poll: { timeout: 30_000 } },
     sequence: { sequencer: LongFirst },
     projects: [
       {

@@ -40,7 +40,7 @@ process.stdin.pipe(connection).on("close", () => process.stdin.destroy()).pipe(p
   server.on("connection", () => connections++);
   await get();
   expect([(await get()).length, connections]).toEqual([1_000_000, 1]);
-  const findIdle = () => vi.waitUntil(() => Object.values(agent.freeSockets)[0]?.[0]);
+  const findIdle = () => vi.waitUntil(() => Object.values(agent.freeSockets)[0]?.[0], 30_000);
   const idle = await findIdle();
   const listeners = idle.listenerCount("error");
   await get();

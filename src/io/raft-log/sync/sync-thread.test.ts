@@ -115,15 +115,19 @@ test("blocking times out quickly on a slow device, and is not tried again while 
   const chunk = new Uint8Array(16 * 1024 * 1024).fill(1);
   /** On a fast device most of these consecutive syncs finish in time, so the next one blocks. */
   for (let n = 0; n < 20; n += 1) await thread.sync(fd, true);
+  const wait = vi.spyOn(Atomics, "wait");
+  onTestFinished(() => wait.mockRestore());
+  let wasSlow = false;
   for (let n = 0; n < 2; n += 1) {
     for (let at = 0; at < 8; at += 1) writeSync(fd, chunk, 0, chunk.length, at * chunk.length);
-    const begin = performance.now();
+    wait.mockClear();
     const done = thread.sync(fd, true);
-    const blockedMs = performance.now() - begin;
+    const limitsMs = wait.mock.calls.map(([, , , timeoutMs]) => timeoutMs ?? Infinity);
+    expect(Math.max(0, ...limitsMs)).toBeLessThanOrEqual(blockMsMax);
+    // The clock and the timer of a wait differ, so a short remainder may follow.
+    expect(limitsMs.length).toBeLessThanOrEqual(wasSlow ? 0 : 10);
+    wasSlow = wait.mock.results.some(({ value }) => value === "timed-out");
     await done;
-    const wholeMs = performance.now() - begin;
-    // The margin allows for a busy host, on which a thread does not run as soon as it wakes.
-    if (wholeMs > 20 * blockMsMax) expect(blockedMs).toBeLessThan(wholeMs / 2);
   }
 });
 

@@ -6,7 +6,7 @@ import * as http2 from "node:http2";
 import { connect, type Socket } from "node:net";
 import * as tls from "node:tls";
 import bcrypt from "bcryptjs";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
 import { type AccessLogEntry, healthPath } from "../../model/proxy.ts";
 import { countErrors, countResponses } from "../../model/traffic.ts";
@@ -244,15 +244,18 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
   test("the connection to a task is reused, and closed when the task leaves", async () => {
     proxy.route("pooled", "pooled.test");
     const sockets: Socket[] = [];
-    (await proxy.addTask("pooled", "pooled")).on("connection", (socket) => sockets.push(socket));
+    const server = http.createServer({ keepAliveTimeout: 60_000 }, (_, reply) =>
+      reply.end("pooled"),
+    );
+    (await proxy.addTask("pooled", "pooled", { server })).on("connection", (socket) =>
+      sockets.push(socket),
+    );
     await apply();
     expect(await tally(50, "pooled.test")).toEqual({ pooled: 50 });
     expect(sockets.length).toBeLessThan(10);
     proxy.peers.delete("pooled");
     await apply();
-    await vi.waitFor(() => expect(sockets.every(({ destroyed }) => destroyed)).toBe(true), {
-      timeout: 3_000,
-    });
+    await expect.poll(() => sockets.every(({ destroyed }) => destroyed)).toBe(true);
   });
 
   test("a task that leaves finishes its request, and then has no connection", async () => {
@@ -268,7 +271,7 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     expect(await status("slow.test")).toBe(503);
     response.end("done");
     expect(await reply).toBe("done");
-    await vi.waitFor(() => expect(request.socket.destroyed).toBe(true), { timeout: 3_000 });
+    await expect.poll(() => request.socket.destroyed).toBe(true);
     agent.destroy();
   });
 
