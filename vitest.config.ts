@@ -5,6 +5,8 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 /** Short files whose tests take minutes. Begun last, as vitest begins short files, one of them would run alone at the end. */
 const long = /\/(soak|crash|package|raft-faults|docker|behaviour-jobs)\.cluster\.ts$/;
 
+const guestLock = "script/runner/guest-lock.ts";
+
 class LongFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const isLong = (file: TestSpecification): number => Number(long.test(file.moduleId));
@@ -27,7 +29,7 @@ export default defineConfig({
           // Loading the sources again for each file would take a third of the time.
           isolate: false,
           setupFiles: "tidy/reset-between-files.ts",
-          include: ["{src,tidy,conformance,bench,soak}/**/*.test.ts"],
+          include: ["{src,tidy,conformance,bench,soak,script}/**/*.test.ts"],
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },
@@ -61,13 +63,18 @@ export default defineConfig({
           include: ["cluster-tests/**/*.vm.ts"],
           // Emulated machines share the processors of this box.
           fileParallelism: false,
-          globalSetup: "cluster-tests/lib/bundle-programs.ts",
+          globalSetup: [guestLock, "cluster-tests/lib/bundle-programs.ts"],
           env: { SHOAL_PROGRAMS: join(import.meta.dirname, "dist/tested/bin") },
         },
       },
       {
         extends: true,
-        test: { name: "arm64", include: ["cluster-tests/**/*.arm64.ts"], testTimeout: 1_200_000 },
+        test: {
+          name: "arm64",
+          include: ["cluster-tests/**/*.arm64.ts"],
+          globalSetup: guestLock,
+          testTimeout: 1_200_000,
+        },
       },
       {
         extends: true,
@@ -75,7 +82,7 @@ export default defineConfig({
           name: "hosts",
           include: ["cluster-tests/hosts/*.hosts.ts"],
           fileParallelism: false,
-          globalSetup: "cluster-tests/lib/bundle-programs.ts",
+          globalSetup: [guestLock, "cluster-tests/lib/bundle-programs.ts"],
           env: { SHOAL_PROGRAMS: join(import.meta.dirname, "dist/tested/bin") },
           // The first test also builds the guests' disk image.
           testTimeout: 3_600_000,

@@ -10,7 +10,16 @@ docker_cache=$ROOT/node_modules/.cache/docker-cli
 # Holds the Node.js of the packages, if script/setup installed it because the one on PATH is another release.
 node_pinned=$(cat .node-version)
 node_cache=$ROOT/node_modules/.cache/node-$node_pinned
-PATH=$node_cache/path:$docker_cache/path:$PATH
+# Holds the clients that only conda-forge has.
+conda_clients=$ROOT/node_modules/.cache/conda-clients
+PATH=$node_cache/path:$docker_cache/path:$PATH:$conda_clients/path
+
+# In CI and in a release, a missing program is a failure.
+case ${CI:-} in '' | 0 | false) ;; *) export SHOAL_STRICT=1 ;; esac
+
+. script/programs.sh
+
+has_node() { node -e 'const [a,b]=process.versions.node.split(".").map(Number); process.exit(a>20||(a===20&&b>=19)?0:1)' 2>/dev/null; }
 
 # Compiles the native core unless it is newer than its sources.
 build_core() {
@@ -35,25 +44,9 @@ build_earlier() {
   touch "$earlier/.built"
 }
 
-# Installs the Debian packages of the missing programs. Each argument is PROGRAM:PACKAGE.
-require_programs() {
-  local pair missing=()
-  for pair in "$@"; do command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}"); done
-  [ ${#missing[@]} -gt 0 ] || return 0
-  say "installing ${missing[*]}"
-  { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"; } >/dev/null ||
-    die "apt-get could not install these packages: ${missing[*]}"
-}
-
-# The programs that build and sign a release.
-release_programs=(gpg:gpg gpg-agent:gpg-agent rpmbuild:rpm createrepo_c:createrepo-c apt-ftparchive:apt-utils)
-
 # Checks the signing KEY and the URL of a release.
 check_release_settings() {
   [[ $2 =~ ^https?://[A-Za-z0-9._~:/-]+$ ]] || die "invalid --url $2: use the form https://HOST/PATH"
   require_programs "${release_programs[@]}"
   gpg --list-secret-keys "$1" >/dev/null 2>&1 || die "GnuPG has no secret key $1: see gpg --list-secret-keys, or RELEASES.md to create one"
 }
-
-# Prints the parts that these files of the hosts tests contain. A part is the word before the colon in the name of a test.
-list_hosts_parts() { sed -n 's/^test(.\([a-z-]*\): .*/\1/p' "$@" | sort -u; }

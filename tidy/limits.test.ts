@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 
 /** A longer file usually has more than one job. Comments do not count. */
 const linesMax = 600;
-const roots = ["src", "sim", "soak", "cluster-tests", "bench", "conformance"];
+const roots = ["src", "sim", "soak", "cluster-tests", "bench", "conformance", "script/runner"];
 const files = roots.flatMap((root) =>
   readdirSync(root, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".ts"))

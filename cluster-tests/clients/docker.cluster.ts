@@ -54,7 +54,7 @@ afterAll(async () => {
 
 if (found.length === 0) {
   test("the Docker CLI's commands", (context) =>
-    context.skip("not applicable: there is no Docker CLI"));
+    context.skip("missing: there is no Docker CLI"));
 }
 
 test.each(found)(

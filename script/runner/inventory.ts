@@ -1,0 +1,55 @@
+/** Finds the tests of the checkout in the current directory. */
+import { execFileSync } from "node:child_process";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import type { Inventory } from "./plan.ts";
+import type { Kind, TestFile } from "./tiers.ts";
+
+const listingMsMax = 120_000;
+const parents = ["src", "src/features", "src/tools", "cluster-tests", "native/crates"];
+
+export function readInventory(): Inventory {
+  const tests = listVitestFiles();
+  const rustSources = listEntries("native/crates", true)
+    .filter((entry) => entry.endsWith(".rs"))
+    .map((entry) => join("native/crates", entry));
+  // These are the files from which Cargo builds test programs.
+  const programs = rustSources
+    .filter((path) =>
+      /^native\/crates\/[^/]+\/(src\/(lib|main)|tests\/[^/]+(\/main)?)\.rs$/.test(path),
+    )
+    .map((path): TestFile => ({ kind: "native", path }));
+  const hostsFiles = tests.filter(({ kind }) => kind === "hosts").map(({ path }) => path);
+  return {
+    tests: [...tests, ...programs].sort((a, b) => (a.path < b.path ? -1 : 1)),
+    rustSources,
+    folders: parents.flatMap((parent) => listEntries(parent)).filter((name) => !name.includes(".")),
+    hostsParts: listHostsParts(hostsFiles),
+    scenarios: findWords(["sim/scenarios.sim.ts"], /^ {2}"?([a-z-]+)"?: \(/gm),
+  };
+}
+
+/** Returns the words before the colon in the names of the tests of these files. */
+export function listHostsParts(files: readonly string[]): readonly string[] {
+  return findWords(files, /^test\(\s*.([a-z-]+): /gm);
+}
+
+function listVitestFiles(): readonly TestFile[] {
+  const output = execFileSync("node_modules/.bin/vitest", ["list", "--filesOnly", "--json"], {
+    encoding: "utf8",
+    timeout: listingMsMax,
+  });
+  const files: { file: string; projectName: Kind }[] = JSON.parse(output);
+  return files.map(({ file, projectName }) => ({ kind: projectName, path: relative(".", file) }));
+}
+
+function listEntries(folder: string, recursive = false): readonly string[] {
+  return existsSync(folder) ? readdirSync(folder, { recursive, encoding: "utf8" }) : [];
+}
+
+function findWords(files: readonly string[], pattern: RegExp): readonly string[] {
+  const matches = files
+    .filter((file) => existsSync(file))
+    .flatMap((file) => [...readFileSync(file, "utf8").matchAll(pattern)]);
+  return [...new Set(matches.map(([, word = ""]) => word))].sort();
+}

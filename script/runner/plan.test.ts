@@ -1,0 +1,113 @@
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { describe, expect, test } from "vitest";
+import { excuses } from "./excuses.ts";
+import { readInventory } from "./inventory.ts";
+import { listNames, planRun } from "./plan.ts";
+import { parseRequest } from "./request.ts";
+import { fullTierFiles, quickFiles } from "./tiers.ts";
+
+const inventory = readInventory();
+const plan = (line: string) => planRun(parseRequest(line.split(" ").filter(Boolean)), inventory);
+const listPaths = (line: string) => plan(line).files.map(({ path }) => path);
+const listKinds = (line: string) => [...new Set(plan(line).files.map(({ kind }) => kind))].sort();
+const levels = ["cluster", "native", "sim", "unit"];
+
+describe("tiers", () => {
+  test("the quick tier and the rest have each test and each check of the full tier once", () => {
+    expect([...listPaths(""), ...listPaths("--rest")].sort()).toEqual(listPaths("--all"));
+    expect([...plan("").checks, ...plan("--rest").checks]).toEqual(plan("--all").checks);
+    expect(listPaths("--all")).toEqual(levels.flatMap(listPaths).sort());
+  });
+
+  test("the jobs of the workflow have each test of the full tier once", () => {
+    const workflow = readFileSync(".github/workflows/test.yml", "utf8");
+    const lines = [...workflow.matchAll(/arguments: (?:""|(.*)) \}/g)].map(([, line = ""]) => line);
+    expect(lines.flatMap(listPaths).sort()).toEqual(listPaths("--all"));
+  });
+
+  test("the quick tier has every level, and installs nothing", () => {
+    expect(listKinds("")).toEqual(levels);
+    expect(plan("")).toMatchObject({ checks: ["typescript", "rust"], setup: [] });
+  });
+
+  test("the lists of the tiers and of the excuses name files that exist", () => {
+    const paths = listPaths("--all");
+    const parts = [...quickFiles, ...Object.values(fullTierFiles).flat()];
+    const countFiles = (part: string) => paths.filter((path) => path.includes(part)).length;
+    expect(parts.filter((part) => countFiles(part) !== 1)).toEqual([]);
+    const excused = excuses.flatMap(({ tests }) => Object.keys(tests));
+    expect(excused.filter((path) => !existsSync(path))).toEqual([]);
+  });
+
+  test.each([
+    ["--rest", ["clients", "tools"]],
+    ["--long", ["clients", "long", "tools"]],
+    ["sim", []],
+    ["native", ["tools"]],
+    ["hosts https", ["hosts", "tools"]],
+    ["arm64", ["arm64", "tools"]],
+  ])("script/test %s installs %j", (line, extras) => {
+    expect(plan(line).setup.toSorted()).toEqual(extras);
+  });
+
+  test.each(["--long", "--sample", "all"])("%s alone means the full tier", (line) => {
+    expect(listPaths(line)).toEqual(listPaths("--all"));
+  });
+});
+
+describe("names", () => {
+  test("every feature is a name", () => {
+    const features = readdirSync("src/features").filter((name) => !name.includes("."));
+    expect(listNames(inventory)).toEqual(expect.arrayContaining(features));
+  });
+
+  test.each(["volumes", "sleep"])("%s has tests at all levels", (name) => {
+    expect(listKinds(name)).toEqual(levels);
+  });
+
+  test("a name selects whole words, Rust modules and scenarios", () => {
+    const tests = [
+      { kind: "unit", path: "src/features/maps/a.test.ts" },
+      { kind: "unit", path: "src/cli/bitmaps.test.ts" },
+      { kind: "cluster", path: "cluster-tests/failures/lost-map.cluster.ts" },
+      { kind: "hosts", path: "cluster-tests/hosts/maps.hosts.ts" },
+      { kind: "sim", path: "sim/scenarios.sim.ts" },
+      { kind: "native", path: "native/crates/net/src/lib.rs" },
+      { kind: "native", path: "native/crates/oci/src/lib.rs" },
+    ] as const;
+    const rustSources = ["native/crates/net/src/maps/mod.rs", "native/crates/oci/src/run.rs"];
+    const small = {
+      tests,
+      rustSources,
+      folders: ["maps"],
+      hostsParts: [],
+      scenarios: ["maps", "x"],
+    };
+    expect(planRun(parseRequest(["maps"]), small).files).toEqual([
+      tests[0],
+      tests[2],
+      { ...tests[4], filters: ["maps"] },
+      { ...tests[5], filters: ["maps::"] },
+    ]);
+  });
+
+  test("a kind selects folders or parts", () => {
+    const folders = listPaths("cluster logs mesh").map((path) => path.split("/")[1]);
+    expect(new Set(folders)).toEqual(new Set(["logs", "mesh"]));
+    expect(plan("hosts https apt").files[0]?.filters).toEqual(["^https: ", "^apt: "]);
+  });
+});
+
+test.each([
+  ["volume", /no tests named "volume".\nNames: access, .* volumes, /],
+  ["cluster nothing", /no part "nothing": use access, /],
+  ["hosts nothing", /no part "nothing": use .*https/],
+  ["unit raft", /have no parts/],
+  ["--all raft", /exclude each other/],
+  ["--all --rest", /exclude each other/],
+  ["--seed x", /invalid seed "x"/],
+  ["--shard 4/3", /invalid shard "4\/3"/],
+  ["--fast", /--fast.*see script\/test --help/],
+])("script/test %s is refused", (line, message) => {
+  expect(() => plan(line)).toThrow(message);
+});

@@ -1,0 +1,118 @@
+/** Runs script/test, .ci/run and script/release on stand-in tests. */
+import { readFileSync } from "node:fs";
+import { expect, test, vi } from "vitest";
+import { StandInCheckout } from "./testing/stand-in-checkout.ts";
+
+vi.setConfig({ testTimeout: 180_000 });
+
+const lastLine = (output: string) => output.trimEnd().split("\n").at(-1);
+const record = (name: string) => `test("${name}", () => fs.appendFileSync("ran", "${name} "));`;
+const failsOnce = `() => {
+  const isFirst = !fs.existsSync("ran");
+  fs.appendFileSync("ran", "once ");
+  if (isFirst) throw new Error("lost rows");
+}`;
+
+test("a test that fails once makes the run red, and is not repeated", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.writeTest("cluster-tests/x/a.cluster.ts", `test("keeps rows", ${failsOnce});`);
+  const { code, output } = checkout.run("script/test --seed 42 cluster x");
+  expect([code, lastLine(output)], output).toEqual([1, "0 passed, 1 failed, 0 skipped"]);
+  expect(output).toContain("cluster-tests/x/a.cluster.ts: keeps rows: lost rows");
+  expect(output).toContain("--seed 42");
+  expect(checkout.read("ran")).toBe("once ");
+});
+
+test("a retry that a test asks for, a failed hook and a stray error make the run red", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.writeTest("sim/a.sim.ts", `test("keeps rows", { retry: 1 }, ${failsOnce});`);
+  const hook = 'test.beforeAll(() => { throw new Error("no swarm"); });';
+  checkout.writeTest("sim/b.sim.ts", `${hook}\ntest("b", () => {});`);
+  const stray = 'test("c", () => { Promise.reject(new Error("stray")); });';
+  checkout.writeTest("cluster-tests/x/c.cluster.ts", stray);
+  const { code, output } = checkout.run("script/test --rest");
+  expect([code, lastLine(output)], output).toEqual([1, "1 passed, 3 failed, 0 skipped"]);
+  expect(output).toMatch(/Failed:\n(.*\n)*.*a\.sim\.ts: keeps rows: lost rows/);
+});
+
+test("a missing PostgreSQL is a named skip, and in CI a failure", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.writeTest("src/a.test.ts", record("quick"));
+  const database = 'const hasPostgres = false;\ntest.skipIf(!hasPostgres)("keeps rows", () => {});';
+  checkout.writeTest("cluster-tests/x/a.cluster.ts", `${record("rest")}\n${database}`);
+
+  const ci = checkout.run(".ci/run");
+  expect(ci.output.match(/^\d+ passed.*/gm), ci.output).toEqual(["2 passed, 1 failed, 0 skipped"]);
+  expect([ci.code, lastLine(ci.output)]).toEqual([1, "2 passed, 1 failed, 0 skipped"]);
+  expect(ci.output).toContain("a.cluster.ts: keeps rows: skipped because a program");
+  expect(checkout.read("ran")).toBe("quick rest ");
+
+  const local = checkout.run("script/test x");
+  expect([local.code, lastLine(local.output)]).toEqual([0, "1 passed, 0 failed, 1 skipped"]);
+  expect(local.output).toContain("is missing (1):\n  cluster-tests/x/a.cluster.ts\n    keeps rows");
+});
+
+test("without root or a program, no test starts, and the advice works", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.writeTest("src/a.test.ts", record("unit"));
+  checkout.writeProgram("script/setup", "exit 1");
+  const withoutProgram = checkout.run("script/test");
+  checkout.writeProgram("path/id", "echo 1000");
+  const withoutRoot = checkout.run("script/test");
+  expect(withoutRoot).toMatchObject({ code: 1, output: expect.stringContaining("run as root") });
+  for (const { output } of [withoutRoot, withoutProgram]) {
+    expect(output).toMatch(/"npm install && npm test"\.\n$/);
+  }
+  expect(checkout.run("script/test --help").code).toBe(0);
+
+  // The stand-in already has its packages. Root switches to a user, if that one can read them.
+  const asUser = "chown -R 65534 . && setpriv --reuid 65534 --regid 65534 --clear-groups";
+  const canSwitch = checkout.run(`${asUser} node node_modules/.bin/vitest -v`).code === 0;
+  const { code, output } = checkout.run(`${canSwitch ? asUser : ""} npm test`);
+  expect([code, checkout.read("ran")], output).toEqual([0, "unit "]);
+});
+
+test("without a program of the full tier, no test starts, and the advice works", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.writeTest("src/a.test.ts", record("quick"));
+  checkout.writeTest("cluster-tests/x/a.cluster.ts", record("rest"));
+  checkout.writeProgram("script/setup", '[ "$#" = 0 ]');
+  const refusal = checkout.run("script/test --all");
+  expect(refusal.code).toBe(2);
+  const advice = /run "(.*)"/.exec(refusal.output)?.[1] ?? "false";
+  expect([checkout.run(advice).code, checkout.read("ran")]).toEqual([0, "quick "]);
+});
+
+test("a client that cannot be installed is a warning, and in CI a failure", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.write("script/setup", readFileSync("script/setup", "utf8"));
+  const stubs = "require_programs() { :; }; build_core() { :; }; client_programs=(/no:sql)";
+  checkout.write("script/lib.sh", `${checkout.read("script/lib.sh")}\n${stubs}\n`);
+  for (const name of ["apt-get", "apt-cache", "micromamba"]) {
+    checkout.writeProgram(`path/${name}`, "exit 1");
+  }
+  checkout.writeProgram("path/npm", "");
+  checkout.write("package/bundle-checkout.mjs", "");
+  const local = checkout.run("script/setup clients");
+  expect(local).toMatchObject({ code: 0, output: expect.stringContaining("will be skipped") });
+  const ci = checkout.run("CI=true script/setup clients");
+  expect(ci).toMatchObject({ code: 1, output: expect.stringContaining("these packages: sql") });
+});
+
+test("a release keeps a result until a file of its part changes", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.write(".gitignore", "ran\n.release\n");
+  checkout.write(".node-version", process.versions.node);
+  checkout.writeProgram("script/upgrade", 'echo "$1 $SHOAL_STRICT" >> ran; test ! -e src/bad.ts');
+  const commitAndCheck = (path: string) => {
+    checkout.write(path, "");
+    const commit = "git init -q && git add -A && git -c user.name=a -c user.email=a commit -qm a";
+    const { code } = checkout.run(`${commit} && script/release --check upgrade-5d212bb8`);
+    return [code, checkout.read("ran").match(/5d212bb8 1\n/g)?.length];
+  };
+  expect(commitAndCheck("src/a.ts")).toEqual([0, 1]);
+  expect(commitAndCheck("docs/a.md")).toEqual([0, 1]);
+  expect(commitAndCheck("src/bad.ts")).toEqual([1, 2]);
+  expect(checkout.run("script/release --list").output).toMatch(/^upgrade-5d212bb8 +FAILED/m);
+  expect(checkout.run("script/release --check x").output).toContain('no part named "x"');
+});

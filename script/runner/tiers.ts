@@ -1,0 +1,46 @@
+/** Decides which test files belong to the quick tier. The full tier has all of them. */
+
+/** The projects of vitest.config.ts, and the Rust tests. */
+export type Kind = "unit" | "sim" | "cluster" | "native" | "vm" | "arm64" | "hosts";
+
+export interface TestFile {
+  readonly kind: Kind;
+  /** The path from the root of the checkout. For Rust, it is the program's main source file. */
+  readonly path: string;
+}
+
+/** The only simulations, cluster tests and Rust integration tests of the quick tier. */
+export const quickFiles: readonly string[] = [
+  "sim/seeds.sim.ts",
+  "sim/raft/seeds.sim.ts",
+  "cluster-tests/swarm/everyday.cluster.ts",
+  "native/crates/core/tests/containers/main.rs",
+  "native/crates/runtime/tests/containers/main.rs",
+];
+
+/** The unit tests that the quick tier leaves out, by what they need. */
+export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
+  restic: ["/restic-checks.", "/restic-locks.", "/restic-servers.", "/restic-store."],
+  Pebble: ["/acme/acme.test.ts"],
+  Chromium: ["/dashboard/page.test.ts"],
+  Prometheus: ["/api/prometheus.test.ts"],
+  "a registry": ["/registry-client/debian.test.ts", "/transfer/push.test.ts"],
+  "a mail server": ["/notifier/adapters/sender.test.ts"],
+  "zsh and fish": ["/cli/swarm-top.test.ts"],
+  "20 seconds or more": [
+    "/orchestrator/converge.test.ts",
+    "/docker-import/silence.test.ts",
+    "/runner/scripts.test.ts",
+  ],
+};
+
+export function isQuick({ kind, path }: TestFile): boolean {
+  if (kind === "native" && path.includes("/src/")) return true;
+  if (kind !== "unit") return quickFiles.includes(path);
+  return !Object.values(fullTierFiles).some((parts) => parts.some((part) => path.includes(part)));
+}
+
+/** Returns whether the tests of this kind boot virtual machines, and so run only on request. */
+export function bootsGuests(kind: Kind): boolean {
+  return kind === "vm" || kind === "arm64" || kind === "hosts";
+}
