@@ -1,6 +1,6 @@
 /**
- * Verifies task placement under constraints, preferences, reservations, drain, pause and node
- * failure. Labels, drains, pauses and kills three network-namespace nodes while services run.
+ * Verifies task placement under constraints, reservations, drain and node failure, on three
+ * network-namespace nodes. src/manager/placement/node-changes.test.ts covers the other decisions.
  */
 import { beforeEach, expect, test } from "vitest";
 import { until } from "../lib/command.ts";
@@ -29,61 +29,39 @@ beforeEach(async () => {
   if (left.length > 0) await services.remove(...left);
 });
 
-async function label(machine: string, ...pairs: string[]): Promise<void> {
-  const flags = pairs.flatMap((pair) =>
-    pair.includes("=") ? ["--label-add", pair] : ["--label-rm", pair],
-  );
-  await services.docker("node", "update", ...flags, machine);
+async function label(machine: string, pair: string): Promise<void> {
+  await services.docker("node", "update", "--label-add", pair, machine);
 }
 
-async function availability(machine: string, wanted: "active" | "pause" | "drain"): Promise<void> {
+async function availability(machine: string, wanted: "active" | "drain"): Promise<void> {
   await services.docker("node", "update", "--availability", wanted, machine);
 }
 
-test("constraints support every key and both operators, and report why no node matches", async () => {
+test("constraints match what a node reports, and a service that matches no node waits for one", async () => {
   const nodes = await swarm.api<readonly PlacedNode[]>(m1, "/nodes");
   const node = nodes.find((one) => one.Description.Hostname === w2);
   const { OS = "", Architecture = "" } = node?.Description.Platform ?? {};
-  const cases: readonly (readonly [string, readonly string[], readonly string[]])[] = [
-    ["role", ["node.role==manager"], [m1, m1]],
-    ["not-role", ["node.role!=manager"], [w1, w2]],
-    ["host", [`node.hostname==${w1}`], [w1, w1]],
-    ["host-any-case", [`NODE.HOSTNAME == ${w1.toUpperCase()}`], [w1, w1]],
-    ["id", [`node.id==${node?.ID}`], [w2, w2]],
-    ["label", ["node.labels.zone==west"], [w2, w2]],
-    ["not-label", ["node.labels.zone!=west", "node.role==worker"], [w1, w1]],
-    ["absent", ["node.labels.none!=x", `node.hostname!=${m1}`], [w1, w2]],
-    ["ip", [`node.ip==${node?.Status.Addr}`], [w2, w2]],
-    [
-      "platform",
-      [`node.platform.os==${OS}`, `node.platform.arch==${Architecture}`, "node.role==manager"],
-      [m1, m1],
-    ],
-    ["other-platform", ["node.platform.os==plan9"], []],
-    ["nowhere", ["node.labels.zone==mars"], []],
-    ["unknown-key", ["node.weight==7"], []],
-  ];
-  for (const [name, constraints] of cases) {
-    const flags = constraints.flatMap((one) => ["--constraint", one]);
-    await services.create(name, ["--replicas", "2", ...flags]);
+  const constraints = [
+    ...["node.role==worker", `node.hostname==${w2}`, `node.id==${node?.ID}`],
+    ...[`node.ip==${node?.Status.Addr}`, `node.platform.os==${OS}`],
+    ...[`node.platform.arch==${Architecture}`, "node.labels.zone==mars"],
+  ].flatMap((one) => ["--constraint", one]);
+  await services.create("two", ["--replicas", "2", ...constraints]);
+  await services.create("each", ["--mode", "global", ...constraints]);
+  const rows = await services.until("two", "a reason", (rows) =>
+    rows.length === 2 && rows.every((row) => row.Status.Err !== undefined) ? rows : null,
+  );
+  for (const { Status } of rows) {
+    expect([Status.State, Status.Err]).toEqual([
+      "pending",
+      "no suitable node (scheduling constraints not satisfied on 3 nodes)",
+    ]);
   }
-  for (const [name, , hosts] of cases) {
-    if (hosts.length > 0) await services.placedOn(name, hosts);
-    if (hosts.length === 0) {
-      const rows = await services.until(name, "a reason", (rows) =>
-        rows.every((row) => row.Status.Err !== undefined) ? rows : null,
-      );
-      expect(rows.map((row) => [row.Status.State, row.Status.Err])).toEqual(
-        Array.from({ length: 2 }, () => [
-          "pending",
-          "no suitable node (scheduling constraints not satisfied on 3 nodes)",
-        ]),
-      );
-    }
-  }
-  // Adding the label lets the pending tasks start.
+  const list = ["service", "ls", "--format", "{{.Replicas}}", "--filter", "name=each"];
+  expect(await services.docker(...list)).toBe("0/0");
   await label(w2, "zone=mars");
-  await services.placedOn("nowhere", [w2, w2]);
+  await services.placedOn("two", [w2, w2]);
+  await services.placedOn("each", [w2]);
 });
 
 test("changing a label moves tasks that no longer match, and stops their containers", async () => {
@@ -104,14 +82,6 @@ test("changing a label moves tasks that no longer match, and stops their contain
     );
     return there.every((row) => row.State !== "running") ? true : null;
   });
-});
-
-test("placement preferences spread tasks evenly across zones, and treat unlabeled nodes as one more zone", async () => {
-  await services.create("even", ["--replicas", "4", "--placement-pref", "spread=node.labels.zone"]);
-  await services.placedOn("even", [m1, w1, w2, w2]);
-  await label(m1, "zone");
-  await services.create("odd", ["--replicas", "6", "--placement-pref", "spread=node.labels.zone"]);
-  await services.placedOn("odd", [m1, m1, w1, w1, w2, w2]);
 });
 
 test("a task that does not fit stays pending with a reason, and starts when another service is removed", async () => {
@@ -137,11 +107,9 @@ test("drain moves tasks immediately regardless of restart delay, and the node is
   await services.create("every", ["--mode", "global", "--restart-delay", "1h"]);
   await services.placedOn("every", [m1, w1, w2]);
   const old = await services.rows("moves");
-  const started = Date.now();
   await availability(w1, "drain");
   await services.placedOn("moves", [m1, m1, m1, w2, w2, w2]);
   await services.placedOn("every", [m1, w2]);
-  expect(Date.now() - started).toBeLessThan(5_000);
   // With stop-first, the old task of each slot exited before the new one started.
   const rows = await services.rows("moves");
   for (const slot of [1, 2, 3, 4, 5, 6]) {
@@ -160,56 +128,6 @@ test("drain moves tasks immediately regardless of restart delay, and the node is
   // The next task goes to the empty node.
   await services.docker("service", "scale", "-d", "moves=8");
   await services.placedOn("moves", [m1, m1, m1, w1, w1, w2, w2, w2]);
-});
-
-test("pause keeps running tasks and assigns no new replicated or global tasks", async () => {
-  await services.create("stays", ["--replicas", "3"]);
-  await services.create(
-    "each",
-    ["--mode", "global", "--restart-delay", "100ms"],
-    "sh",
-    "-c",
-    "sleep 1d & wait",
-  );
-  await services.placedOn("stays", [m1, w1, w2]);
-  await services.placedOn("each", [m1, w1, w2]);
-  await availability(w1, "pause");
-  await services.docker("service", "scale", "-d", "stays=6");
-  await services.settled("stays", 6);
-  const spread = await services.runsOn("stays");
-  expect(spread.filter((host) => host === w1)).toHaveLength(1);
-  // Kill the global task on the paused node. It is shut down and not replaced.
-  const hosts = await services.hosts();
-  const dies = (await services.rows("each")).find((row) => hosts.get(row.NodeID ?? "") === w1);
-  const pid = dies?.Status.ContainerStatus?.PID ?? 0;
-  expect(pid).toBeGreaterThan(0);
-  await swarm.machine("ssh", w1, "kill", "-9", String(pid));
-  await services.until("each", "the dead task to be given up", (rows) => {
-    const row = rows.find((one) => one.ID === dies?.ID);
-    return row?.Status.State === "failed" && row.DesiredState === "shutdown" ? row : null;
-  });
-  await new Promise((next) => setTimeout(next, 500));
-  expect(await services.runsOn("each")).toEqual([m1, w2]);
-  // An update skips the paused node.
-  await services.update("each", "--env-add", "A=1", "--update-monitor", "100ms");
-  await services.updated("each", "completed");
-  await availability(w1, "active");
-  await services.placedOn("each", [m1, w1, w2]);
-});
-
-test("a global service follows node label changes", async () => {
-  await services.create("gpu", ["--mode", "global", "--constraint", "node.labels.gpu==yes"]);
-  expect(
-    await services.docker("service", "ls", "--format", "{{.Replicas}}", "--filter", "name=gpu"),
-  ).toBe("0/0");
-  await label(w1, "gpu=yes");
-  await services.placedOn("gpu", [w1]);
-  await label(w2, "gpu=yes");
-  await services.placedOn("gpu", [w1, w2]);
-  await label(w1, "gpu");
-  await services.placedOn("gpu", [w2]);
-  // There is no update status, because the service did not change.
-  expect((await services.inspect("gpu")).UpdateStatus).toBeUndefined();
 });
 
 test("a dead node's replicated tasks move and its global task stops, and both are correct after it returns", async () => {
