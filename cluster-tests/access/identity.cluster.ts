@@ -34,10 +34,10 @@ beforeAll(async () => {
   const token = await manager.docker("swarm", "join-token", "-q", "worker");
   await worker.docker("swarm", "join", "--token", token, address);
   await manager.nodesReady(2);
-}, 60_000);
+});
 afterAll(async () => {
   for (const node of [stranger, worker, manager]) await node?.destroy();
-}, 60_000);
+});
 
 interface Pair {
   readonly certificatePem: string;

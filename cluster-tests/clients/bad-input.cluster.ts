@@ -18,10 +18,10 @@ beforeAll(async () => {
   worker = await LoneNode.create("bad-w", 2, manager);
   stranger = await LoneNode.create("bad-s", 3, manager);
   await Promise.all([manager.start(), worker.start(), stranger.start()]);
-}, 60_000);
+});
 afterAll(async () => {
   for (const node of [stranger, worker, manager]) await node?.destroy();
-}, 60_000);
+});
 
 test("the daemon rejects and names invalid flags before changing anything", async () => {
   for (const [flags, words] of [

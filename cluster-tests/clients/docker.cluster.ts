@@ -13,7 +13,7 @@ import { type Holdings, holdings, leaked } from "../lib/leaks.ts";
 import { busyboxTar, Swarm } from "../lib/swarm.ts";
 
 /** The timeout for the whole script, in milliseconds. */
-const scriptMaxMs = 120_000;
+const scriptMaxMs = 300_000;
 /** The minimum number of commands that a complete run of the script executes. */
 const commandsMin = 300;
 

@@ -6,8 +6,9 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { checkout, must, programs, run, until } from "../lib/command.ts";
+import { Services } from "../lib/services.ts";
 import { type ApiTask, Swarm } from "../lib/swarm.ts";
 
 const packaged = join(checkout, "package/prometheus");
@@ -62,15 +63,27 @@ const query = async (expression: string, label: string) => {
   }>(`query?query=${encodeURIComponent(expression)}`);
   return new Map(found.result.map(({ metric, value }) => [metric[label], Number(value[1])]));
 };
+/** Waits until a query has `count` samples. A target is reported as up before they are stored. */
+const awaitSamples = (expression: string, label: string, count: number) =>
+  until(
+    `${count} samples of ${expression}`,
+    async () => {
+      const samples = await query(expression, label);
+      return samples.size >= count ? samples : null;
+    },
+    mostMs,
+  );
 
 beforeAll(async () => {
   if (!hasPrometheus) return;
   const folder = join(swarm.storage, "prometheus");
   await mkdir(folder);
+  // A scrape must end within its interval, so each figure may be absent for a while on a busy host.
   const config = (await readFile(join(packaged, "prometheus.yml"), "utf8"))
     .replace(/scrape_interval: 15s/, "scrape_interval: 1s\n  evaluation_interval: 1s")
+    .replaceAll(/^( +)role: \w+$/gm, "$&\n$1refresh_interval: 2s")
     .replaceAll("/run/shoal/shoal.sock", swarm.socket(manager));
-  const containers = `  - job_name: containers\n    docker_sd_configs:\n      - host: unix://${swarm.socket(manager)}\n`;
+  const containers = `  - job_name: containers\n    docker_sd_configs:\n      - host: unix://${swarm.socket(manager)}\n        refresh_interval: 2s\n`;
   await writeFile(join(folder, "prometheus.yml"), config + containers);
   await writeFile(join(folder, "rules.yml"), await readFile(join(packaged, "rules.yml")));
   await must("promtool", ["check", "config", join(folder, "prometheus.yml")]);
@@ -100,7 +113,10 @@ withPrometheus(
           "targets",
         ).catch(() => ({ activeTargets: [] }));
         const up = activeTargets.filter(({ health }) => health === "up");
-        return up.filter(({ labels }) => labels["job"] !== "containers").length === 5
+        // Each job is discovered on its own.
+        const hasContainers = activeTargets.some(({ labels }) => labels["job"] === "containers");
+        return hasContainers &&
+          up.filter(({ labels }) => labels["job"] !== "containers").length === 5
           ? activeTargets
           : null;
       },
@@ -113,24 +129,32 @@ withPrometheus(
     expect(names("services", "slot")).toEqual(["1", "2", "3"]);
     const found = targets.map((one) => one.discoveredLabels["__meta_docker_container_name"]);
     expect(found).toContain("/prometheus");
-    expect(await query(`sum by (service) (orders_total{kind="a"})`, "service")).toEqual(
-      new Map([["shop", 15]]),
-    );
+    const orders = await awaitSamples('orders_total{kind="a",service="shop"}', "slot", 3);
+    expect([...orders.values()]).toEqual([5, 5, 5]);
   },
 );
 
 withPrometheus("prometheus has the kernel's figures, which docker stats shows, too", async () => {
   const tasks = await swarm.running(manager, "shop");
-  const wanted = await query("shoal_service_tasks_running", "service_name");
+  const wanted = await awaitSamples("shoal_service_tasks_running", "service_name", 1);
   expect(wanted.get("shop")).toBe(tasks.length);
-  const cpu = await query(
-    'container_cpu_usage_seconds_total{container_label_com_docker_swarm_service_name="shop"}',
-    "container_label_com_docker_swarm_task_id",
-  );
-  const memory = await query(
-    'container_memory_working_set_bytes{container_label_com_docker_swarm_service_name="shop"}',
-    "container_label_com_docker_swarm_task_id",
-  );
+  const ofTasks = (metric: string, after: number) => {
+    const samples = `${metric}{container_label_com_docker_swarm_service_name="shop"}`;
+    const recent = `${samples} and timestamp(${samples}) > ${after / 1_000}`;
+    return awaitSamples(recent, "container_label_com_docker_swarm_task_id", 3);
+  };
+  // Each scrape of a task forks its server, which changes the figures. A paused task keeps them.
+  const hosts = await new Services(swarm).hosts();
+  const onEach = async (verb: string) => {
+    for (const { NodeID = "", Status } of tasks) {
+      await swarm.docker(hosts.get(NodeID) ?? "", verb, Status.ContainerStatus?.ContainerID ?? "");
+    }
+  };
+  await onEach("pause");
+  onTestFinished(() => onEach("unpause"));
+  const pausedAt = Date.now();
+  const cpu = await ofTasks("container_cpu_usage_seconds_total", pausedAt);
+  const memory = await ofTasks("container_memory_working_set_bytes", pausedAt);
   expect(memory.size).toBe(3);
   for (const { ID, Status } of tasks) {
     const stats = await swarm.api<{
@@ -142,7 +166,7 @@ withPrometheus("prometheus has the kernel's figures, which docker stats shows, t
       };
     }>(manager, `/containers/${Status.ContainerStatus?.ContainerID}/stats?stream=0&one-shot=1`);
     const { usage, limit, stats: parts } = stats.memory_stats;
-    // The kernel charges memory in batches of 256 KiB per CPU, and a scrape may be in flight.
+    // The kernel charges memory in batches of 256 KiB per CPU, and connections may be waiting.
     const slack = (availableParallelism() + 1) * 256 * 1024;
     const used = usage - (parts["total_inactive_file"] ?? parts["inactive_file"] ?? 0);
     expect(Math.abs((memory.get(ID) ?? 0) - used)).toBeLessThan(slack);
@@ -153,7 +177,7 @@ withPrometheus("prometheus has the kernel's figures, which docker stats shows, t
     expect(cpu.get(ID)).toBeLessThanOrEqual(seconds);
     expect(cpu.get(ID)).toBeGreaterThan(seconds / 2);
   }
-  const limits = await query("container_spec_memory_limit_bytes", "name");
+  const limits = await ofTasks("container_spec_memory_limit_bytes", pausedAt);
   expect([...limits.values()]).toContain(32 * 2 ** 20);
 });
 
@@ -169,8 +193,10 @@ withPrometheus("finished jobs raise no alert, and a crash loop does", async () =
     // This query comes first, so that the list of all alerts is not older than its result.
     const loops = await query('ALERTS{alertname="SwarmServiceCrashLoop"}', "alertstate");
     // A pending alert would fire after its delay, so it counts as well.
-    const alerts = await query('ALERTS{alertname=~"Swarm.*"}', "service_name");
-    const isSettled = states.has("completed") && loops.has("firing") && !alerts.has("migrate");
+    // The alerts about nodes depend on the host: its disk may be slow, or its memory scarce.
+    const alerts = await query('ALERTS{alertname=~"Swarm.*",service_name!=""}', "service_name");
+    const isSettled =
+      states.has("completed") && loops.has("firing") && alerts.has("pay") && !alerts.has("migrate");
     return isSettled ? [...alerts.keys()] : null;
   };
   expect(await until("the alert for the crash loop", findAlerts, mostMs)).toEqual(["pay"]);
@@ -187,6 +213,8 @@ withPrometheus("finished jobs raise no alert, and a crash loop does", async () =
     /pay .* crash loop: failed .*\n(.*\n)*migrate .* completed/,
   );
   await swarm.docker(manager, "service", "rm", "migrate", "nightly", "pay");
+  // A later test inspects the newest container.
+  for (const name of ["migrate", "pay"]) await new Services(swarm).containersGone(name);
 });
 
 withPrometheus(

@@ -21,7 +21,7 @@ beforeAll(async () => {
   node = await LoneNode.create("logs");
   await node.start();
   await node.loadBusybox();
-}, 60_000);
+});
 afterEach(async () => {
   await Promise.all(children.splice(0).map(stop));
 });
@@ -218,7 +218,7 @@ test("in blocking mode, a slow receiver blocks the output and loses no line", as
   receiver.child.kill("SIGCONT");
   expect((await receiver.receive("done\n")).split("\n")).toHaveLength(30_002);
   await node.docker("rm", "-f", id);
-}, 60_000);
+});
 
 test("in non-blocking mode, a receiver that is slow or unreachable blocks nothing", async () => {
   const options = [tcp, "mode=non-blocking"];
@@ -243,4 +243,4 @@ test("in non-blocking mode, a receiver that is slow or unreachable blocks nothin
     "the log processes to exit",
     async () => (await node.tryInside("pgrep", "-x", "shoal-log")).code === 1 || null,
   );
-}, 60_000);
+});

@@ -12,7 +12,7 @@ beforeAll(async () => {
   node = await LoneNode.create("opts");
   await node.start();
   await node.loadBusybox();
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });

@@ -60,7 +60,7 @@ beforeAll(async () => {
   await node.loadBusybox();
   await node.docker("run", "-d", "--name", "web", "-p", "8080:80", ...server);
   await node.docker("network", "create", "custom");
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });
@@ -327,4 +327,4 @@ test("changed bridge settings wait until the running containers have stopped", a
   expect(await run([], ping(await addressOf("web")))).toBe("no");
   expect(await exec("web", ping(node.address))).toBe("yes");
   expect((await node.call("GET", "/info")).text).not.toContain("keeps its previous settings");
-}, 60_000);
+});

@@ -23,7 +23,7 @@ const shoal = join(programs, "shoal");
 
 beforeAll(async () => {
   node = await LoneNode.create("doctor");
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });
@@ -56,7 +56,7 @@ test("reports a firewall and an address clash without a daemon, and recognizes t
   expect(after("tcp 2377")?.Message).toBe("Shoal listens here.");
   expect(after(node.socket)?.Message).toBe("Shoal listens here.");
   expect(after("data root")?.Message).toContain(node.dataRoot);
-}, 60_000);
+});
 
 test.skipIf(!isLong)(
   "a frozen core is restarted, a frozen daemon is reported, and containers survive both",
@@ -142,7 +142,7 @@ test("reports a taken port of the HTTP proxy, which can be removed without the d
   await untilProxyRuns();
   expect(await shoald("--remove-http-proxy")).toMatchObject({ code: 0 });
   expect(await listProxyTraces()).toEqual([]);
-}, 90_000);
+});
 
 test.skipIf(!isLong)(
   "the next daemon starts the proxy again, and a host shutdown without a daemon removes it",

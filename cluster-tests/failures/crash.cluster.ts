@@ -206,7 +206,7 @@ test("a followed log continues without missing or duplicate lines after its node
   }
   for (const lines of heard.values()) expect(lines).toEqual(lines.map((_line, at) => at + 1));
   await swarm.docker(m1, "service", "rm", "counts");
-}, 90_000);
+});
 
 /**
  * Counts the tasks that exited on their own, and those that managers stopped because their node was

@@ -57,10 +57,10 @@ beforeAll(async () => {
   await must("cp", ["-a", join(node.dataRoot, "swarm"), join(node.folder, "with-table")]);
   pids = await node.processes("sleep 7d");
   expect(pids.length).toBe(3);
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
-}, 60_000);
+});
 
 type Harm = (path: string) => Promise<void>;
 

@@ -166,7 +166,7 @@ test("a prune removes what its dry run predicts, and nothing of the user's", asy
     "/data/file",
     "/b",
   );
-}, 60_000);
+});
 
 async function deployNewImage(): Promise<string> {
   const id = await importNewImage();
@@ -184,7 +184,7 @@ test("each kept revision rolls back without a registry", async () => {
     expect(code, err).toBe(0);
     await waitForImage(image);
   }
-}, 90_000);
+});
 
 test.runIf(isLong)(
   "a node removes garbage for an image that does not fit, although its disk is not low",
@@ -235,4 +235,4 @@ test("node df names foreign files, large volumes and a node that does not respon
     expect.stringContaining(manager),
     expect.stringContaining(`${worker}: `),
   ]);
-}, 60_000);
+});

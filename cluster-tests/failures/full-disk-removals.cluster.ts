@@ -24,10 +24,10 @@ beforeAll(async () => {
   await worker.docker("swarm", "join", "--token", token, `${manager.address}:2377`);
   await manager.nodesReady(2);
   rootTar = await worker.loadBusybox();
-}, 60_000);
+});
 afterAll(async () => {
   for (const node of [worker, manager]) await node?.destroy();
-}, 60_000);
+});
 
 const words = (command: string): string[] => command.split(" ");
 

@@ -37,10 +37,10 @@ beforeAll(async () => {
   await worker.loadBusybox();
   await manager.docker(...create, "--mode", "global", "--name", "base", "busybox", "sleep", "7d");
   await manager.converged("base", 2);
-}, 60_000);
+});
 afterAll(async () => {
   for (const node of [worker, manager]) await node?.destroy();
-}, 60_000);
+});
 
 /** Fills the node's data root until only `bytes` are free. */
 async function fill(node: LoneNode, bytes = 0): Promise<void> {

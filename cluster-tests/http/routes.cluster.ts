@@ -291,7 +291,7 @@ test("an update to a wrong port keeps the old task, and says why it waits", asyn
     );
   });
   expect(failures).toEqual([]);
-}, 60_000);
+});
 
 test("a gRPC client streams in both directions", async () => {
   const session = sites.connectHttp2(address(1), "web.test");
@@ -512,4 +512,4 @@ test("without a quorum, a restarted daemon restarts a proxy that was killed", as
   kill([...(await pidsOf(swarm.storage, first, "shoald")), ...(await proxyPids(first))]);
   sites.addresses = [address()];
   await swarm.explained(() => sites.served("chat.test"));
-}, 90_000);
+});

@@ -17,10 +17,10 @@ beforeAll(async () => {
   await manager.start();
   await manager.init();
   busybox = await manager.loadBusybox();
-}, 60_000);
+});
 afterAll(async () => {
   await manager?.destroy();
-}, 60_000);
+});
 
 test("invalid archives leave nothing behind", async () => {
   const folder = manager.folder;

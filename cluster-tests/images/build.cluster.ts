@@ -17,10 +17,10 @@ beforeAll(async () => {
   node = await LoneNode.create("build");
   await node.start();
   await node.loadBusybox();
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
-}, 60_000);
+});
 
 /** Returns the environment that makes the Docker CLI use the classic builder. */
 const environment = () => ({ DOCKER_HOST: `unix://${node.socket}`, DOCKER_BUILDKIT: "0" });
@@ -95,7 +95,7 @@ LABEL a=b`;
   expect(other.out.match(/Using cache/g)).toHaveLength(2);
   const alone = await build({ Dockerfile: "FROM busybox\n" }, "-q");
   expect(alone.out.trim()).toBe(await node.docker("image", "inspect", "-f", "{{.Id}}", "busybox"));
-}, 60_000);
+});
 
 test("files from an archive keep their owners", async () => {
   const folder = await contextOf({ Dockerfile: "FROM busybox\nADD --chown=9:9 a.tar /x\n", f: "" });
@@ -103,14 +103,14 @@ test("files from an archive keep their owners", async () => {
   await must("docker", ["build", "-t", "added", folder], { env: environment() });
   const owners = await node.docker("run", "--rm", "added", "stat", "-c", "%u:%g", "/x", "/x/f");
   expect(owners).toBe("9:9\n3:4");
-}, 60_000);
+});
 
 test("a modified file is copied again, but a touched file uses the cache", async () => {
   const Dockerfile = "FROM busybox\nCOPY f /f\n";
   await build({ Dockerfile, f: "1" });
   expect((await build({ Dockerfile, f: "1" })).out).toContain("Using cache");
   expect((await build({ Dockerfile, f: "2" })).out).not.toContain("Using cache");
-}, 60_000);
+});
 
 test("an image provides the build cache on a node that did not build it", async () => {
   const files = { Dockerfile: "FROM busybox\nCOPY f /f\nRUN date +%N > /made\n", f: "1" };
@@ -125,7 +125,7 @@ test("an image provides the build cache on a node that did not build it", async 
   await node.docker("load", "-i", archive);
   const { out } = await build(files, "--cache-from", "carried");
   expect(out.match(/Using cache/g), out).toHaveLength(2);
-}, 60_000);
+});
 
 test.each([
   ["RUN exit 7", "The command '/bin/sh -c exit 7' returned a non-zero code: 7", 7],
@@ -161,7 +161,7 @@ test("the classic builder builds unused stages, and keeps intermediate container
   };
   expect(await kept()).toEqual([""]);
   expect(await kept("--rm=false")).toEqual(["", "A /one"]);
-}, 60_000);
+});
 
 test("a built layer contains only its own files, reports their size, and keeps its digest in an archive", async () => {
   const since = String(Date.now() / 1000);
@@ -179,7 +179,7 @@ test("a built layer contains only its own files, reports their size, and keeps i
   expect(names.trim()).toBe("six");
   await node.docker("builder", "prune", "--all", "--force");
   expect(await node.docker("inspect", "-f", "{{.Id}}", id)).toBe(id);
-}, 60_000);
+});
 
 test.each(["386", "arm64"])(
   "BuildKit's protocol cross-builds for linux/%s",
@@ -260,7 +260,7 @@ RUN --mount=type=secret,id=key test "$(cat /run/secrets/key)" = hid-7c1e && echo
   expect(classic.out.trim(), classic.err).toBe(made.values["containerimage.digest"]);
   const { out } = await run("grep", ["-rl", "hid-7c1e", join(node.dataRoot, "layers")]);
   expect(out).toBe("");
-}, 60_000);
+});
 
 /** Builds `name` with BuildKit's protocol from a Dockerfile that has only a FROM instruction. */
 async function buildAlias(name: string, base: string, options: Record<string, string> = {}) {
@@ -326,7 +326,7 @@ test("two images that are built from each other have a history, and can be remov
   expect(await inspect("{{.Id}} {{.Parent}}", "mutual:3")).toBe(`${id} ${parent}`);
   expect(await node.docker("history", "-q", "--no-trunc", "mutual:1")).toBe(`${id}\n${parent}`);
   expect(await node.docker("rmi", "mutual:1", "mutual:2", "mutual:3")).toContain(`Deleted: ${id}`);
-}, 60_000);
+});
 
 test("a build accepts other builds, images and directories as named contexts", async () => {
   const first = "FROM busybox\nRUN echo 1 > /one\nENV A=env\n";
@@ -346,7 +346,7 @@ RUN --mount=from=image,target=/m cat /one /top; echo $A; ls /m/bin/busybox
   });
   expect(error).toBeNull();
   expect(lines.join("\n")).toContain("1\ntop\nenv\n/m/bin/busybox");
-}, 60_000);
+});
 
 /** `script/setup clients` puts the plugin on PATH, so that `docker build` stays as it is. */
 const buildx = (await findProgram("docker-buildx"))

@@ -73,4 +73,4 @@ test("a worker keeps the only copy, and removes a copy that a manager has", asyn
   await swarm.machine("kill", manager);
   const unknown = await importImage(worker, "unknown");
   expect(await prune(worker)).toEqual(new Set([own, unknown]));
-}, 60_000);
+});

@@ -5,6 +5,9 @@
 import { until } from "./command.ts";
 import type { ApiTask, Swarm } from "./swarm.ts";
 
+/** The default time limit of a wait, which only a test that fails reaches. */
+const waitMsMax = 40_000;
+
 export interface TaskRow extends ApiTask {
   readonly CreatedAt: string;
   readonly Spec: { readonly ContainerSpec: { readonly Image: string } };
@@ -77,7 +80,7 @@ export class Services {
   }
 
   /** Waits until exactly `count` tasks are meant to run, and all of them are running. */
-  async settled(name: string, count: number, timeoutMs = 20_000): Promise<Look> {
+  async settled(name: string, count: number, timeoutMs: number = waitMsMax): Promise<Look> {
     return await this.until(
       name,
       `${count} tasks, all running`,
@@ -94,7 +97,7 @@ export class Services {
     name: string,
     what: string,
     look: (rows: Look) => T | null,
-    timeoutMs = 20_000,
+    timeoutMs: number = waitMsMax,
   ): Promise<T> {
     let last: Look = [];
     try {
@@ -112,7 +115,7 @@ export class Services {
   }
 
   /** Waits until the update of a service reaches `state`, and returns its message. */
-  async updated(name: string, state: string, timeoutMs = 30_000): Promise<string> {
+  async updated(name: string, state: string, timeoutMs: number = waitMsMax): Promise<string> {
     let last = "";
     try {
       return await until(
@@ -162,7 +165,11 @@ export class Services {
   }
 
   /** Waits until exactly these hosts each run a task, in any order. */
-  async placedOn(name: string, hosts: readonly string[], timeoutMs = 20_000): Promise<void> {
+  async placedOn(
+    name: string,
+    hosts: readonly string[],
+    timeoutMs: number = waitMsMax,
+  ): Promise<void> {
     const wanted = [...hosts].sort().join(" ");
     await until(
       `${name} on ${wanted}`,
@@ -174,7 +181,7 @@ export class Services {
   /**
    * Waits until the service prints a matching line. Returns all of its output, with stderr last.
    */
-  async printed(name: string, pattern: RegExp, timeoutMs = 15_000): Promise<string> {
+  async printed(name: string, pattern: RegExp, timeoutMs: number = waitMsMax): Promise<string> {
     let last = "";
     try {
       return await until(
@@ -218,7 +225,7 @@ export class Services {
             .map((row) => `${row.Names[0]} ${row.State}`);
           return left.length === 0 ? true : null;
         },
-        10_000,
+        waitMsMax,
       );
     } catch (error) {
       throw new Error(`${String(error)}; left: ${left.join(", ")}`);

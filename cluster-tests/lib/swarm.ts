@@ -43,6 +43,8 @@ export interface ApiNode {
 
 /** The time limit for a killed daemon to respond again on a busy host, in milliseconds. */
 const startMsMax = 60_000;
+/** A request may have to wait for an election on a busy host. */
+const apiMsMax = 15_000;
 
 /**
  * Returns a subnet to which the host has no route yet. Concurrent test files choose from separate
@@ -178,7 +180,7 @@ export class Swarm {
   }
 
   /** Calls a machine's Engine API and returns the parsed JSON body. */
-  async api<T>(machine: string, path: string, timeoutMs = 3_000): Promise<T> {
+  async api<T>(machine: string, path: string, timeoutMs: number = apiMsMax): Promise<T> {
     return await new Promise<T>((resolve, reject) => {
       const outgoing = request(
         { socketPath: this.socket(machine), path: `/v1.50${path}`, timeout: timeoutMs },

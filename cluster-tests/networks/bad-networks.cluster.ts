@@ -14,10 +14,10 @@ beforeAll(async () => {
   await manager.start();
   await manager.init();
   await manager.loadBusybox();
-}, 60_000);
+});
 afterAll(async () => {
   await manager?.destroy();
-}, 60_000);
+});
 
 test("rejects networks with invalid names, drivers, subnets or gateways, and overlapping subnets", async () => {
   await manager.docker("network", "create", "-d", "overlay", "--subnet", "10.50.0.0/24", "fifty");

@@ -40,7 +40,7 @@ beforeAll(async () => {
   await docker("network create --internal closed");
   await docker("network create -d macvlan vlan");
   await docker("network create -d overlay --attachable --ipv6 over");
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });

@@ -75,7 +75,7 @@ beforeAll(async () => {
   await node.docker("service", "create", ...service, ...web);
   await node.converged("mesh", 1);
   await until("the routing mesh", async () => ((await answers(8081)) ? true : null));
-}, 60_000);
+});
 afterAll(async () => {
   await Promise.all([client, neighbor, remote, node].map((one) => one?.destroy()));
 });

@@ -112,7 +112,7 @@ beforeAll(async () => {
   await service("plain", "-p", "8082:80");
   await node.converged("plain", 1);
   await start("guest", "--network=front");
-}, 90_000);
+});
 afterAll(async () => {
   await node?.destroy();
   await router?.destroy();
@@ -161,7 +161,7 @@ const allSeen = (some: readonly (typeof paths)[number][]) =>
 
 describe.concurrent("paths", () => {
   test.for(paths)("%s", async ([, client, target, seen], { expect }) => {
-    await expect.poll(() => seenFrom(clientOf(client), target), { timeout: 5_000 }).toBe(seen);
+    await expect.poll(() => seenFrom(clientOf(client), target)).toBe(seen);
   });
 });
 
@@ -251,7 +251,7 @@ test("a saved nftables ruleset loads, and a restart after a flush restores every
   await expect.poll(() => allSeen(open), { timeout: 15_000 }).toEqual(open.map((path) => path[3]));
   expect(await allSeen(paths)).toEqual(paths.map((path) => path[3]));
   expect(await links()).toBe(before);
-}, 40_000);
+});
 
 test("a connection to a port on ::1 survives the core, and the port stays reserved", async () => {
   const [core = ""] = await node.processes(".*shoal-core serve .*");
@@ -271,4 +271,4 @@ test("a connection to a port on ::1 survives the core, and the port stays reserv
   expect(taken.err).toContain("Address already in use");
   await node.docker("rm", "-f", "peer");
   await node.inside("busybox", "httpd", "-p", "[::1]:7105");
-}, 40_000);
+});

@@ -16,7 +16,7 @@ beforeAll(async () => {
   await node.start();
   await node.loadBusybox();
   await node.init();
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });

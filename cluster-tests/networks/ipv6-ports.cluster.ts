@@ -42,7 +42,7 @@ beforeAll(async () => {
   await createService("web", "--replicas=2", "-p", "8080:80");
   await run("plain", "8081:80");
   await node.converged("web", 2);
-}, 60_000);
+});
 afterAll(async () => {
   await Promise.all([client, node].map((one) => one?.destroy()));
 });
@@ -61,7 +61,7 @@ test("the routing mesh and a container answer on every IPv6 address", async () =
     await expectBalancing(`${address}:8080`, from);
     await answers(`${address}:8081`, "plain", from);
   }
-}, 40_000);
+});
 
 test.runIf(isLong)(
   "mode=host answers, but 0.0.0.0 and shoal.publish exclude remote clients",

@@ -23,10 +23,10 @@ beforeAll(async () => {
       ...["busybox", "sleep", "3600"],
     );
   }
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
-}, 60_000);
+});
 
 /** Runs a web server that responds with its name. */
 async function serve(name: string, ...flags: string[]): Promise<void> {
@@ -61,7 +61,7 @@ test("containers on one network resolve each other by name and alias, and are un
     expect(await ask("back", host)).toBe("");
     expect(await ask("bridge", host)).toBe("");
   }
-}, 60_000);
+});
 
 test("containers cannot reach each other if the network disables inter-container communication", async () => {
   const option = "com.docker.network.bridge.enable_icc=false";
@@ -80,7 +80,7 @@ test("containers cannot reach each other if the network disables inter-container
   );
   expect(await ask("apart", "lonely")).toBe("");
   expect(await ask("apart", `${node.address}:8084`)).toBe("lonely");
-}, 60_000);
+});
 
 test("published ports are reachable from anywhere, but a port on localhost only from the node", async () => {
   await serve("wide", "-p", "8080:80");
@@ -93,7 +93,7 @@ test("published ports are reachable from anywhere, but a port on localhost only 
   expect(await askInside("wide", `${node.address}:8080`)).toBe("wide");
   const { err } = await node.dockerRun("run", "-p", "8080:80", "busybox", "true");
   expect(err).toContain("Bind for 0.0.0.0:8080 failed: port is already allocated");
-}, 60_000);
+});
 
 test("on an IPv6 network, a container has both addresses, resolves to both, and publishes ports on both", async () => {
   await node.docker("network", "create", "--ipv6", "--subnet", "fd00::/64", "six");
@@ -113,7 +113,7 @@ test("on an IPv6 network, a container has both addresses, resolves to both, and 
   expect(err).toContain(
     "has no IPv6 address; connect it to a network that was created with --ipv6",
   );
-}, 60_000);
+});
 
 test("an IPv6 subnet may have its own range and gateway", async () => {
   const six = ["--subnet", "fd05::/64", "--ip-range", "fd05::7:0:0/96", "--gateway", "fd05::ffff"];
@@ -131,7 +131,7 @@ test("an IPv6 subnet may have its own range and gateway", async () => {
     script,
   );
   expect(seen).toMatch(/fd05::7:0:2\/64.*default via fd05::ffff.*1 packets received/s);
-}, 60_000);
+});
 
 test("containers reach each other at their link-local addresses", async () => {
   await node.docker("network", "create", "near");
@@ -144,7 +144,7 @@ test("containers reach each other at their link-local addresses", async () => {
   expect(answer).toBe("linked");
   const { err } = await node.dockerRun("create", ...at("10.1.1.1"), "busybox", "true");
   expect(err).toContain("invalid link-local IP address: 10.1.1.1");
-}, 60_000);
+});
 
 test("containers attach to a parent interface of the host, and need it to start", async () => {
   // The other end of the veth pair represents the external network.
@@ -174,7 +174,7 @@ test("containers attach to a parent interface of the host, and need it to start"
   );
   await node.docker("rm", "-f", "stands");
   await node.docker("network", "rm", "lan");
-}, 60_000);
+});
 
 test("a network uses the configured bridge name", async () => {
   const named = ["--opt", "com.docker.network.bridge.name=br-web"];
@@ -187,7 +187,7 @@ test("a network uses the configured bridge name", async () => {
   await node.docker("rm", "-f", "behind");
   await node.docker("network", "rm", "named");
   await expect.poll(() => node.inside("ip", "link")).not.toContain("br-web");
-}, 60_000);
+});
 
 test("a running container joins a network and leaves another", async () => {
   expect(await askInside("wide", "one")).toBe("");
@@ -199,7 +199,7 @@ test("a running container joins a network and leaves another", async () => {
   expect(await askInside("wide", `${node.address}:8080`)).toBe("wide");
   const { err } = await node.dockerRun("network", "rm", "front");
   expect(err).toMatch(/network front has active endpoints \(name:"[\w-]+" id:"\w{12}"/);
-}, 60_000);
+});
 
 test("networks survive a daemon restart, and joining and leaving a swarm", async () => {
   // An overlay network may get the same addresses, because the allocator does not check node-local

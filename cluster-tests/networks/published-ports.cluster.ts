@@ -185,7 +185,7 @@ describe("ports that preserve the client's address", () => {
 test("doctor reports no problems, and then detects a firewall that drops forwarded traffic", async () => {
   const examine = async () => {
     const path = "/shoal/v1/networks/doctor";
-    const { Checks } = await swarm.api<{ Checks: Check[] }>(services.manager, path, 15_000);
+    const { Checks } = await swarm.api<{ Checks: Check[] }>(services.manager, path);
     const failed = Checks.filter(({ Problem }) => Problem !== null);
     return { count: Checks.length, failed: failed.map(({ Check, Node }) => `${Node} ${Check}`) };
   };

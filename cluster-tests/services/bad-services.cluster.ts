@@ -13,10 +13,10 @@ beforeAll(async () => {
   await manager.start();
   await manager.init();
   await manager.loadBusybox();
-}, 60_000);
+});
 afterAll(async () => {
   await manager?.destroy();
-}, 60_000);
+});
 
 const placed = (expression: string): object =>
   service({}, {}, { Placement: { Constraints: [expression] } });

@@ -191,7 +191,6 @@ describe.concurrent("stopping", () => {
       await services.settled(name, 1);
       await services.printed(name, /^up$/m);
     }
-    const started = Date.now();
     // Replace the tasks instead of removing them, so that the old tasks can still be inspected.
     for (const name of ["polite", "usr1", "deaf"])
       await services.update(name, "--args", "sleep 1d", "--stop-signal", "KILL");
@@ -204,8 +203,11 @@ describe.concurrent("stopping", () => {
     expect((await ended("usr1")).Status.ContainerStatus?.ExitCode).toBe(3);
     const deaf = await ended("deaf");
     expect(deaf.Status.ContainerStatus?.ExitCode).toBe(137);
-    expect(at(deaf.Status.Timestamp) - started).toBeGreaterThan(950);
-    expect(at(deaf.Status.Timestamp) - started).toBeLessThan(4_000);
+    // The successor is created when the stop is requested. The default grace period is 10 s.
+    const [successor] = await services.rows("deaf");
+    const stoppedAfterMs = at(deaf.Status.Timestamp) - at(successor?.CreatedAt ?? "");
+    expect(stoppedAfterMs).toBeGreaterThan(950);
+    expect(stoppedAfterMs).toBeLessThan(9_500);
     expect(await services.printed("polite", /^bye$/m)).toContain("got term\nbye");
     expect(await services.printed("usr1", /^got usr1$/m)).toContain("got usr1");
     await services.remove("polite", "usr1", "deaf");

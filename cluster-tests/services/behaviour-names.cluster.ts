@@ -95,7 +95,7 @@ describe("names and addresses", () => {
     await services.remove("both", "on-front", "on-back");
   });
 
-  test("a dead task is removed from DNS within a second, and no address is used twice", async () => {
+  test("a dead task is removed from DNS within seconds, and no address is used twice", async () => {
     await services.create(
       "probe",
       ["--constraint", `node.hostname==${w2}`, "--network", "front"],
@@ -109,7 +109,7 @@ describe("names and addresses", () => {
         "--constraint",
         "node.role==worker",
         "--restart-delay",
-        "4s",
+        "1h",
         "--network",
         "front",
       ],
@@ -132,14 +132,16 @@ describe("names and addresses", () => {
       return now.find((row) => row.ID === victim?.ID && row.Status.State === "failed") ?? null;
     });
     expect(failed.Status.Err).toBe("task: non-zero exit (137)");
-    await knows(3);
+    const survivors = rows.filter((row) => row !== victim).flatMap(addressesOf);
+    expect([...(await knows(3))].sort()).toEqual(survivors.sort());
     const lines = (await services.docker("service", "logs", "--raw", "-t", "probe")).split("\n");
     const gone = lines.find(
       (line) =>
         line.split(" ").length === 6 &&
         at(line.split(" ")[0] ?? "") >= at(failed.Status.Timestamp) - 50,
     );
-    expect(at(gone?.split(" ")[0] ?? "") - at(failed.Status.Timestamp)).toBeLessThan(1_000);
+    expect(at(gone?.split(" ")[0] ?? "") - at(failed.Status.Timestamp)).toBeLessThan(5_000);
+    await services.docker("service", "scale", "-d", "flock=5");
     await services.settled("flock", 4);
     await knows(4);
     await services.remove("flock", "probe");

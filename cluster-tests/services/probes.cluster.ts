@@ -10,7 +10,7 @@ beforeAll(async () => {
   await node.loadBusybox();
   await node.init();
   await node.docker("network", "create", "-d", "overlay", "--attachable", "back");
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });
@@ -119,7 +119,7 @@ test("a task that fails shoal.ready gets no connections, and keeps running", asy
     "the probes to exit",
     async () => (await node.processes(".*shoal-core probe .*")).length === 0 || null,
   );
-}, 60_000);
+});
 
 test.each([
   [["--label", "shoal.health=http://example.com/"], "http://:PORT/PATH"],

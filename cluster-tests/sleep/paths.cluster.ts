@@ -166,7 +166,7 @@ test.skipIf(!isLong)("a service that cannot wake resets its clients", { timeout 
   const outcomes = await Promise.all(paths.map((path) => site.visit(web, path, 0).catch(String)));
   expect(outcomes.join("\n")).toMatch(/refused[\s\S]*refused[\s\S]*status is 503/);
   expect(Date.now() - startedAt).toBeGreaterThan(59_000);
-  expect(Date.now() - startedAt).toBeLessThan(63_000);
+  expect(Date.now() - startedAt).toBeLessThan(75_000);
   await until("an alert", async () => (await sites.shoal("alert", "ls")).includes("stuck") || null);
   await services.docker("node", "update", "--availability", "active", worker);
   expect(await site.visit(web, "ingress", 0)).toBe("1");

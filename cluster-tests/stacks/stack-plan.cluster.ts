@@ -14,7 +14,7 @@ beforeAll(async () => {
   busyboxTar = await node.loadBusybox();
   await node.init();
   await node.nodesReady(1);
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });
@@ -96,7 +96,7 @@ test("a stack from the Docker CLI is planned, updated, exported and rolled back"
     code: 0,
   });
   await waitForMode("two");
-}, 90_000);
+});
 
 test("the plan after the Docker CLI is empty, although that has ignored depends_on", async () => {
   const idle = "image: docker.io/library/busybox, deploy: {replicas: 0}";

@@ -44,7 +44,7 @@ beforeAll(async () => {
   await node.start(...daemonFlags);
   await node.loadBusybox();
   await node.init();
-}, 60_000);
+});
 afterAll(async () => {
   await plugin?.close();
   await node?.destroy();

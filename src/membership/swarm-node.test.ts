@@ -171,7 +171,7 @@ test("init creates a single-node cluster only once, and a restart resumes it", a
   await again.resume();
   await again.manager().raft.linearize();
   expect(again.manager().store.digest()).toBe(before);
-}, 20_000);
+});
 
 test("managers and a worker join with tokens, the swarm survives losing its leader, and invalid tokens are rejected", async () => {
   const roots = [
@@ -218,7 +218,7 @@ test("managers and a worker join with tokens, the swarm survives losing its lead
   expect(committed.results).toEqual([{ ok: true }]);
   await third.manager().raft.linearize();
   expect(third.manager().store.digest()).toBe(second.manager().store.digest());
-}, 40_000);
+});
 
 test("--force-new-cluster: one manager continues alone with all of its state", async () => {
   const roots = [
@@ -261,7 +261,7 @@ test("--force-new-cluster: one manager continues alone with all of its state", a
   await again.resume();
   await again.manager().raft.linearize();
   expect(again.local().managerCount).toBe(2);
-}, 40_000);
+});
 
 test("--force-new-cluster gives a manager whose certificate has expired a new one", async () => {
   const root = await tempDirectory();
@@ -287,7 +287,7 @@ test("--force-new-cluster gives a manager whose certificate has expired a new on
   });
   expect(parseValidity(again.identity().certificatePem).until).toBeGreaterThan(now);
   expect(again.local()).toMatchObject({ state: "active", nodeId, managerCount: 1 });
-}, 20_000);
+});
 
 test("a backup restores the swarm on another node, and is refused on a node that is already in a swarm", async () => {
   const node = open(await tempDirectory());
@@ -362,7 +362,7 @@ test("a node that the swarm rejects reports that for every request, and can leav
   );
   await node.leave(false);
   expect(node.local().state).toBe("inactive");
-}, 20_000);
+});
 
 /** Starts the node on `root` again, as after a host reboot. */
 async function restart(node: SwarmNode, root: string): Promise<SwarmNode> {

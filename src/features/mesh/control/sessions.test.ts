@@ -64,7 +64,7 @@ test("with 1,000 nodes, one join costs each other node one small update", async 
     expect(changes).toMatchObject([{ put: [{ address: meshAddress(1000) }], remove: [] }]);
     expect(pack(changes).length).toBeLessThan(300);
   }
-}, 30_000);
+});
 
 test("only a relay's endpoints are passed on, and a removed node is withdrawn", async () => {
   const { proposer, node, pairs, settle, takeChanges } = await setUpMesh(3);
