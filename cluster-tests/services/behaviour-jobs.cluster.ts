@@ -3,7 +3,7 @@
  * three managers, and powers off the leader.
  */
 import { beforeAll, expect, test } from "vitest";
-import { until } from "../lib/command.ts";
+import { isLong, until } from "../lib/command.ts";
 import { type Look, Services } from "../lib/services.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
@@ -11,6 +11,7 @@ const swarm = testSwarm("jobs", 3, 0);
 const services = new Services(swarm);
 
 beforeAll(async () => {
+  if (!isLong) return;
   // The last test checks that this job runs, after the other tests and under a different leader.
   const schedule = ["--label", "shoal.schedule=* * * * *", "--label", "shoal.schedule.missed=run"];
   await services.create("minutely", ["--mode", "replicated-job", ...schedule], "true");
@@ -75,7 +76,7 @@ test("each run executes once when the leader dies during a job", async () => {
   expect((await witness.printed("dozen", /^(?:done\n?){12}/)).split("\n")).toHaveLength(12);
 });
 
-test("a scheduled job runs every minute", async () => {
+test.runIf(isLong)("a scheduled job runs every minute", { timeout: 150_000 }, async () => {
   const witness = await until("a manager that answers", async () => {
     for (const machine of swarm.managers) {
       const answer = await swarm.dockerRun(machine, ["service", "inspect", "minutely"]);
@@ -91,4 +92,4 @@ test("a scheduled job runs every minute", async () => {
     (rows) => (done(rows) === null || done(rows) === first ? null : true),
     70_000,
   );
-}, 150_000);
+});
