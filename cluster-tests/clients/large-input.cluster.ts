@@ -18,8 +18,11 @@ import { until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 import { PingWatch } from "../lib/ping-watch.ts";
 
-const pingMsMax = 500;
-const refusalMsMax = 1_000;
+/** These two limit CPU time, which the other processes of the host hardly change. */
+const busyMsMax = 500;
+const refusalCpuMsMax = 1_000;
+/** This one detects an event loop that is blocked without computing. */
+const pingMsMax = 5_000;
 const daemonBytesMax: number = 1024 ** 3;
 const archiveFiles = Number(process.env["LARGE_INPUT_FILES"] ?? 2_000);
 const dashboard = "http://127.0.0.1:8080";
@@ -40,7 +43,7 @@ beforeAll(async () => {
   const { headers } = await (await dashboardPost("/sign-in", new URL(link).hash.slice(1)))();
   const cookie = headers["set-cookie"]?.split(";")[0] ?? "";
   session = { ...session, cookie, "shoal-token": headers["shoal-token"] ?? "" };
-}, 60_000);
+});
 afterAll(async () => {
   await node?.destroy();
 });
@@ -311,15 +314,15 @@ const inputs: readonly (readonly [string, number, Input, Outcome, Outcome])[] = 
 ];
 
 async function check(title: string, send: () => Promise<string>, outcome: Outcome): Promise<void> {
-  const { result, tookMs, longestPingMs } = await watch.during(send);
+  const { result, cpuMs, longestBusyMs, longestPingMs } = await watch.during(send);
   const peakMiB = Math.round(watch.peakBytes() / 2 ** 20);
-  process.stdout.write(
-    `${title}: ${Math.round(tookMs)} ms, longest ping ${Math.round(longestPingMs)} ms, peak ${peakMiB} MiB\n`,
-  );
+  const ping = `longest ping ${Math.round(longestPingMs)} ms (${Math.round(longestBusyMs)} ms of CPU)`;
+  process.stdout.write(`${title}: ${cpuMs} ms of CPU, ${ping}, peak ${peakMiB} MiB\n`);
   expect(result).toMatch(outcome);
+  expect(longestBusyMs).toBeLessThan(busyMsMax);
   expect(longestPingMs).toBeLessThan(pingMsMax);
   expect(watch.peakBytes()).toBeLessThan(daemonBytesMax);
-  if (typeof outcome === "string") expect(tookMs).toBeLessThan(refusalMsMax);
+  if (typeof outcome === "string") expect(cpuMs).toBeLessThan(refusalCpuMsMax);
 }
 
 test.each(
@@ -361,7 +364,7 @@ test(
       await check(`${name} of ${archiveFiles} files`, send, outcome);
     }
   },
-  60_000 + archiveFiles * 5,
+  180_000 + archiveFiles * 5,
 );
 
 test("a build of steps that only change the configuration stops when its client disconnects", async () => {

@@ -117,7 +117,7 @@ describe.skipIf(needsRoot)("engine robustness (needs root)", () => {
     await nothingIsLeft();
   });
 
-  test("tails a multi-gigabyte log immediately, and streams all of it with little memory", async () => {
+  test("tails a multi-gigabyte log without reading it, and streams all of it with little memory", async () => {
     await node.docker("run", "--name", "chatty", "busybox", "seq", "1", "200000");
     const log = await node.docker("inspect", "-f", "{{.LogPath}}", "chatty");
     const { pid } = JSON.parse(await node.inside("cat", join(node.dataRoot, "lock")));
@@ -125,6 +125,8 @@ describe.skipIf(needsRoot)("engine robustness (needs root)", () => {
       const status = await node.inside("cat", `/proc/${pid}/status`);
       return Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]) / 1_024;
     };
+    const countReadBytes = async () =>
+      Number(/rchar: (\d+)/.exec(await node.inside("cat", `/proc/${pid}/io`))?.[1]);
     await node.inside("sh", "-c", `echo 5 >/proc/${pid}/clear_refs`);
     const before = await memory();
     const { out } = await node.dockerRun("logs", "chatty");
@@ -132,9 +134,11 @@ describe.skipIf(needsRoot)("engine robustness (needs root)", () => {
     // Append a 4 GB hole, followed by the same lines again.
     const more = `cp ${log} ${log}.end; truncate -s 4G ${log}; echo >>${log}; cat ${log}.end >>${log}; rm ${log}.end`;
     await node.inside("sh", "-c", more);
-    const began = performance.now();
+    const readBefore = await countReadBytes();
     const lines = await node.docker("logs", "--tail", "10", "chatty");
-    expect(performance.now() - began).toBeLessThan(2_000);
+    const readBytes = (await countReadBytes()) - readBefore;
+    expect(readBytes).toBeGreaterThan(lines.length);
+    expect(readBytes).toBeLessThan(64 * 2 ** 20);
     expect(lines.split("\n")).toEqual(Array.from({ length: 10 }, (_, at) => `${199_991 + at}`));
     expect((await memory()) - before).toBeLessThan(100);
     await node.docker("rm", "chatty");
