@@ -1,4 +1,6 @@
 /** The notice that `docker service ps`, `shoal service explain` and the dashboard show for a task. */
+
+import { madeRoomFor } from "./mentions.ts";
 import { displaySlot, isSuspended, type Task } from "./task.ts";
 import { describeVolumes, isSeparatedFromData } from "./task-volumes.ts";
 
@@ -28,7 +30,7 @@ export function dataNotice(task: Task): string | null {
 function stopNotice(task: Task): string | null {
   const { madeRoomFor: preemptor, stopReason } = task;
   if (preemptor !== undefined) {
-    return `made room for ${preemptor.name}, whose priority is ${preemptor.priority}`;
+    return `${madeRoomFor(preemptor.name)}, whose priority is ${preemptor.priority}`;
   }
   if (task.isEvicted === true) return "assigned node no longer meets constraints";
   if (stopReason === "volume-switch") return "stopped for a transfer or backup of its volume";

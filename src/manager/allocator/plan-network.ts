@@ -6,6 +6,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { firstFreeSubnet6, formatCidr6, overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
 import { defaultAddressPool, defaultSubnetSize, ipv6SubnetSize } from "../../model/defaults.ts";
+import { byObject } from "../../model/mentions.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { vniOption } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "../../overlay-net/plan/addresses.ts";
@@ -42,7 +43,7 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkAllocation | 
   if (removed !== null) {
     return failure(
       "conflict",
-      `network ${spec.name}: its subnet or VNI is still in use by network ${removed.spec.name}, which is being removed; try again when the tasks of that network have stopped`,
+      `network ${spec.name}: its subnet or VNI is still in use ${byObject("network", removed.spec.name)}, which is being removed; try again when the tasks of that network have stopped`,
     );
   }
   const vni = chooseVni(view, spec);
@@ -114,7 +115,7 @@ function checkVni(
   if (networkName === undefined) return vni;
   return failure(
     "conflict",
-    `network ${spec.name}: VNI ${vni} is in use by network ${networkName}; choose another one or leave out ${vniOption}`,
+    `network ${spec.name}: VNI ${vni} is in use ${byObject("network", networkName)}; choose another one or leave out ${vniOption}`,
   );
 }
 

@@ -1,5 +1,6 @@
 /** Allocates a service's published ports, using either the requested numbers or free ones. */
 import { isPortAllocated } from "../../model/endpoint.ts";
+import { byServiceWithId } from "../../model/mentions.ts";
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
@@ -128,5 +129,5 @@ export function portInUseMessage(
   mode: PublishedPort["mode"],
 ): string {
   const portKind = mode === "ingress" ? "an ingress port" : "a host-published port";
-  return `port '${published}' is already in use by service '${spec.name}' (${id}) as ${portKind}`;
+  return `port '${published}' is already in use ${byServiceWithId(spec.name, id)} as ${portKind}`;
 }

@@ -7,6 +7,7 @@
 import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import type { TemplateTask } from "../../model/expand.ts";
+import { ofService } from "../../model/mentions.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { compareAge, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -210,7 +211,7 @@ function describeWait(holder: Task, task: Task, view: View): string {
   if (isTerminal(holder.desired)) return "waiting for the previous task to stop";
   const { serviceName } = holder;
   if (holder.serviceId !== task.serviceId) {
-    return `a task of service ${serviceName} has it; stop that service, or ${readOnlyAdvice} in one of them`;
+    return `a task ${ofService(serviceName)} has it; stop that service, or ${readOnlyAdvice} in one of them`;
   }
   return holder.jobIteration === undefined && holder.slot > 0
     ? `another replica has it; run "docker service scale ${serviceName}=1"`

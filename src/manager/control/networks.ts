@@ -3,6 +3,7 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
 import { featureLevels } from "../../model/feature-level.ts";
+import { byObject } from "../../model/mentions.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { mtuOption } from "../../model/network-options.ts";
 import {
@@ -70,7 +71,7 @@ export function removeNetwork(
       "failed-precondition",
       network.spec.ingress
         ? `ingress network cannot be removed because service ${service.id} depends on it`
-        : `network ${network.id} is in use by service ${service.id}`,
+        : `network ${network.id} is in use ${byObject("service", service.id)}`,
     );
   }
   for (const task of view.table("tasks").by("network", network.id)) {
@@ -78,7 +79,10 @@ export function removeNetwork(
     const hasOwner =
       task.attached !== undefined || view.table("services").get(task.serviceId) !== undefined;
     if (!isStopping && hasOwner) {
-      throw rpcError("failed-precondition", `network ${network.id} is in use by task ${task.id}`);
+      throw rpcError(
+        "failed-precondition",
+        `network ${network.id} is in use ${byObject("task", task.id)}`,
+      );
     }
   }
   const removal = isAttached(view, network.id)

@@ -2,6 +2,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { theFollowingServices } from "../../model/mentions.ts";
 import type { Secret, SecretSpec } from "../../model/secret.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import {
@@ -92,7 +93,7 @@ export function removeFile(
   if (serviceNames.length > 0) {
     throw rpcError(
       "invalid",
-      `${noun} '${row.spec.name}' is in use by the following ${serviceNames.length === 1 ? "service" : "services"}: ${serviceNames.join(", ")}`,
+      `${noun} '${row.spec.name}' is in use by ${theFollowingServices(serviceNames)}`,
     );
   }
   for (const hooks of listHooks(view, table)) hooks.checkSecretRemoval?.(view, row);

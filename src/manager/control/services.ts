@@ -11,6 +11,7 @@ import { usesCanaryLabels } from "../../model/canary.ts";
 import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import { isHttpNetwork } from "../../model/http-routes.ts";
+import { waitForEachOther } from "../../model/mentions.ts";
 import { readScalePolicy } from "../../model/scale-policy.ts";
 import {
   isJob,
@@ -186,10 +187,7 @@ function checkDependencies(view: View, spec: ServiceSpec): void {
     return undefined;
   });
   if (cycle === null) return;
-  throw rpcError(
-    "invalid",
-    `label ${dependsOnLabel}: services cannot wait for each other: ${cycle.join(" -> ")}`,
-  );
+  throw rpcError("invalid", `label ${dependsOnLabel}: services cannot ${waitForEachOther(cycle)}`);
 }
 
 /**

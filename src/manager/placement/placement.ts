@@ -6,6 +6,7 @@
 import { hasAllowFrom } from "../../features/policy/model/network-policy.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
+import { evictingTasks } from "../../model/mentions.ts";
 import type { Node } from "../../model/node.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
@@ -159,8 +160,8 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     if (task.status.error !== cause.error) groups.push([setPendingReason(task, cause, now)]);
   });
   for (const eviction of prioritySchedule?.evictions ?? []) {
-    const names = eviction.victims.map(shortTaskName).join(", ");
-    const cause = withDetail(eviction.cause, `; evicting ${names} to make room`);
+    const names = eviction.victims.map(shortTaskName);
+    const cause = withDetail(eviction.cause, `; ${evictingTasks(names)}`);
     const task = tasks.get(eviction.task.id) ?? eviction.task;
     groups.push([setPendingReason(task, cause, now), ...stopVictims(view, eviction)]);
   }

@@ -1,6 +1,7 @@
 /** Removes the names of other stacks' objects from the messages that a user receives. */
 import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import type { EngineEvent } from "../../../model/event.ts";
+import { hideMentions } from "../../../model/mentions.ts";
 import type { Task } from "../../../model/task.ts";
 import type { View } from "../../../store/types.ts";
 import { findSecretProblem } from "../../volumes/control/backups/status.ts";
@@ -9,39 +10,25 @@ import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import type { UserSpec } from "../model/user.ts";
 import { isVisible } from "./visibility.ts";
 
-const hiddenName = "(another stack's)";
 export const hiddenVolumeError = "the details of this error require the role admin";
-/** Matches "by service 'web' (ID)", "by task ID" and "of network backend". */
-const singleReference = /\b(by|of) (service|network|task) '?([\w.-]+)'?(?: \(\w+\))?/g;
-/** Matches the lists of services that use a secret or that wait for each other. */
-const serviceList = /(the following services?|wait for each other): ([\w.,> -]+)/g;
-const preemptor = /made room for ([\w-]+)[\w.]*/g;
-const victims = /(?<=evicting )[\w.,\- ]+(?= to make room)/g;
 
 export function redactText(text: string, user: UserSpec, view: View): string {
-  const isHidden = (table: "services" | "networks" | "tasks", reference: string): boolean => {
-    const rows = view.table(table);
+  return hideMentions(text, (kind, reference) => {
+    const table = `${kind}s` as const;
     const [named] = table === "tasks" ? [] : view.table(table).by("name", reference.toLowerCase());
-    const row = rows.get(reference) ?? named;
-    if (row !== undefined) return !isVisible(user, view, table, row);
-    // A removed network is not in the index of names, but still holds its subnet.
-    return table === "networks" && /subnet/.test(text);
-  };
-  return text
-    .replace(singleReference, (match, word: string, noun: "service", reference: string) =>
-      isHidden(`${noun}s`, reference) ? `${word} a ${noun} of another stack` : match,
-    )
-    .replace(
-      serviceList,
-      (_match, start: string, names: string) =>
-        `${start}: ${names.replace(/\w[\w.-]*/g, (name) => (isHidden("services", name) ? hiddenName : name))}`,
-    )
-    .replace(victims, (names) =>
-      names.replace(/([\w-]+)[\w.]*/g, (task, service: string) =>
-        isHidden("services", service) ? hiddenName : task,
-      ),
-    )
-    .replace(preemptor, "made room for another task");
+    const row = view.table(table).get(reference) ?? named;
+    if (row !== undefined && !isVisible(user, view, table, row)) return true;
+    // A removed network is not in the index of names, but still holds its subnet and its VNI.
+    return (
+      table === "networks" &&
+      [...view.table(table).all()].some(
+        (network) =>
+          network.removed &&
+          network.spec.name === reference &&
+          !isVisible(user, view, table, network),
+      )
+    );
+  });
 }
 
 /** Returns the task without the names of other services in its status. */

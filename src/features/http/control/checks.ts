@@ -12,6 +12,7 @@ import {
   readRouting,
 } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { byObject } from "../../../model/mentions.ts";
 import type { Network, NetworkSpec } from "../../../model/network.ts";
 import type { PublishedPort } from "../../../model/port.ts";
 import type { Secret, SecretSpec } from "../../../model/secret.ts";
@@ -102,7 +103,7 @@ function checkProxy(view: View, spec: ServiceSpec, current: Service | null, isNe
   if (conflict === undefined) return;
   throw refuse(
     spec,
-    `the label shoal.http needs port ${conflict.port} for the HTTP proxy, but it is published by service ${conflict.service.spec.name}; remove that port, or move the proxy with \`shoal swarm update --http-port 8080 --https-port 8443\``,
+    `the label shoal.http needs port ${conflict.port} for the HTTP proxy, but it is published ${byObject("service", conflict.service.spec.name)}; remove that port, or move the proxy with \`shoal swarm update --http-port 8080 --https-port 8443\``,
   );
 }
 

@@ -135,7 +135,10 @@ function findVisibleHost(view: View, name: string, user: UserSpec | null): HttpH
   ]);
   const { issuance } = host;
   if (job === undefined || ownsStack(user, getOwner(job))) return host;
-  if (issuance.reason?.includes(job.spec.name) !== true) return host;
+  // Whatever else the reason says, it must not disclose the job's name.
+  const isNamed = issuance.reason?.includes(job.spec.name) === true;
+  const hasFailed = issuance.reason !== null && issuance.failure?.kind === "job";
+  if (!hasFailed && !isNamed) return host;
   const reason = "the swarm's DNS job has not created the record; an admin can see why";
   return { ...host, issuance: { ...issuance, reason } };
 }

@@ -2,6 +2,7 @@
 import type { LossForecast } from "../../../backend/nodes.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../../lib/steps.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { ofService } from "../../../model/mentions.ts";
 import type { Node } from "../../../model/node.ts";
 import { usesStartFirstOnShutdown } from "../../../model/placement-labels.ts";
 import { isJob, type Service } from "../../../model/service.ts";
@@ -103,7 +104,7 @@ function* judgeService(
   const { name, mode } = service.spec;
   const [volume] = outcomes.flatMap(({ volumes }) => volumes);
   if (volume !== undefined) {
-    return `a task of service ${name} could start elsewhere without the data in volume ${volume}; add the label shoal.volume=pinned to that volume`;
+    return `a task ${ofService(name)} could start elsewhere without the data in volume ${volume}; add the label shoal.volume=pinned to that volume`;
   }
   if (allowsReboot(service)) return null;
   const serving = yield* filterInSteps(view.table("tasks").by("service", service.id), isServing);

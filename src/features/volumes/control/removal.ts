@@ -3,6 +3,7 @@ import { failure } from "../../../lib/errors.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
+import { byObject } from "../../../model/mentions.ts";
 import type { Node } from "../../../model/node.ts";
 import { isVolumeName } from "../../../model/volume.ts";
 import type { View } from "../../../store/types.ts";
@@ -91,7 +92,7 @@ export function notFound({ name, node }: RemovalRequest): Error {
 function refuseIfMounted(name: string, view: View): void {
   const [service] = servicesUsing(name, view);
   if (service === undefined) return;
-  const reason = `it is in use by service ${service.spec.name}; remove the service first`;
+  const reason = `it is in use ${byObject("service", service.spec.name)}; remove the service first`;
   throw refusal("remove", name, reason);
 }
 

@@ -2,6 +2,7 @@
 
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
+import { ofService } from "../../../model/mentions.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import {
@@ -151,7 +152,7 @@ function constraintNotice(volume: ManagedVolume, view: View): string | null {
   if (!followsTasks(volume.labels)) return null;
   const task = tasksOnVolume(volume, view).find((user) => awaitsVolumeMove(user, view));
   if (task === undefined) return null;
-  return `volume ${volume.name} waits to leave ${volume.nodeName}, which does not meet the constraints of service ${task.serviceName}, until another node can take it`;
+  return `volume ${volume.name} waits to leave ${volume.nodeName}, which does not meet the constraints ${ofService(task.serviceName)}, until another node can take it`;
 }
 
 /** Returns why no task may start on a new copy yet, or null. */

@@ -6,6 +6,7 @@ import { nodeName } from "../../../manager/common/lookup.ts";
 import { nodeViews } from "../../../manager/common/node-views.ts";
 import { taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
+import { ofService } from "../../../model/mentions.ts";
 import type { Node } from "../../../model/node.ts";
 import { conditionsOf, isBlocked, listKinds } from "../../../model/node-conditions.ts";
 import type { Service } from "../../../model/service.ts";
@@ -105,7 +106,7 @@ export function targetProblem(
     ({ spec }) => !meetsConstraints(spec.task.placement, node),
   );
   if (excluding !== undefined) {
-    return `the node does not meet the constraints of service ${excluding.spec.name}`;
+    return `the node does not meet the constraints ${ofService(excluding.spec.name)}`;
   }
   // A task that is already on the node has its resources there.
   const arriving = tasks.filter((task) => task.nodeId !== nodeId);
@@ -121,7 +122,7 @@ export function targetProblem(
   const task =
     arriving.find(({ id }) => unplaced.some(({ taskId }) => taskId === id)) ?? arriving[0];
   const beside = expected.length === 0 ? "" : " beside the tasks of other moves";
-  return `a task of service ${task?.serviceName} does not fit there${beside} (${unplaced[0]?.error})`;
+  return `a task ${ofService(task?.serviceName ?? "")} does not fit there${beside} (${unplaced[0]?.error})`;
 }
 
 /** Returns the best node for a group among those that `isAllowed` accepts, or null. */
