@@ -47,5 +47,5 @@ jobs:
           rustup component add clippy rustfmt
           rustup target add aarch64-unknown-linux-gnu
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: script/setup
+      - run: script/setup basic
       - run: script/test ${{ matrix.arguments }}

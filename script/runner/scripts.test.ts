@@ -76,7 +76,7 @@ test("without a program of the full tier, no test starts, and the advice works",
   const checkout = await StandInCheckout.create();
   checkout.writeTest("src/a.test.ts", record("quick"));
   checkout.writeTest("cluster-tests/x/a.cluster.ts", record("rest"));
-  checkout.writeProgram("script/setup", '[ "$#" = 0 ]');
+  checkout.writeProgram("script/setup", '[ "$*" = basic ]');
   const refusal = checkout.run("script/test --all");
   expect(refusal.code).toBe(2);
   const advice = /run "(.*)"/.exec(refusal.output)?.[1] ?? "false";
