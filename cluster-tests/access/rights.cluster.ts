@@ -120,7 +120,8 @@ test("idle connections to every port block neither the API socket nor a node", a
     }
   }
   process.stdout.write(`the slowest /_ping took ${Math.round(slowestMs)} ms\n`);
-  expect(slowestMs).toBeLessThan(500);
+  // A blocked socket would wait until an idle connection expires, after a minute or more.
+  expect(slowestMs).toBeLessThan(5_000);
   const credentials = await credentialsOf(w1);
   expect(await probe(m1, clusterPaths.session, credentials)).toBe(101);
   expect(await statusOf(`http://${host}:9323/metrics`)).toBe(200);
@@ -175,7 +176,7 @@ test("node.role changes with promote and demote, and tasks move", async () => {
   expect(await workers()).not.toBe("");
   await runsOn("manager", m1, m2);
   await runsOn("worker", w1);
-}, 60_000);
+});
 
 interface Credentials {
   readonly cert: string;
@@ -255,7 +256,7 @@ test("a demoted manager loses its open connections and its rights, and a removed
   expect(await probe(w1, engine, old)).toBe(403);
   expect(await probe(w1, blobs, old)).toBe(403);
   expect(await probe(w1, engine, current)).toBe(101);
-}, 60_000);
+});
 
 test("a worker rejects a node that was removed before those in its summary, and serves other nodes", async () => {
   const token = await swarm.docker(m1, "swarm", "join-token", "-q", "worker");
@@ -281,4 +282,4 @@ test("a worker rejects a node that was removed before those in its summary, and 
   });
   expect(await probe(w1, blobs, first)).toBe(403);
   expect(await probe(w1, blobs, kept)).toBe(200);
-}, 60_000);
+});

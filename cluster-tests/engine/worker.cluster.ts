@@ -5,7 +5,7 @@
 
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { systemRandom } from "../../src/io/host/system-random.ts";
 import { silentLog } from "../../src/lib/log.ts";
@@ -18,6 +18,7 @@ import { type Agent, createAgent } from "../../src/worker/agent.ts";
 import { anAssignedTask, FakeManager, noManagers } from "../../src/worker/testing/fakes.ts";
 import type { WorkerDb } from "../../src/worker/worker-db.ts";
 import { busyboxArchive, stream } from "../lib/busybox-image.ts";
+import { run, until } from "../lib/command.ts";
 import { destroy, type EngineNode, executorOf, leave, missing, open } from "../lib/engine-node.ts";
 
 interface Worker {
@@ -59,7 +60,7 @@ async function openWorker(root: string): Promise<Worker> {
   });
   await agent.start();
   networks.start();
-  await vi.waitFor(() => expect(manager.received.length).toBeGreaterThan(0));
+  await until("the agent's first message", async () => manager.received.length > 0 || null);
   manager.welcome();
   return { node, db, agent, networks, manager };
 }
@@ -110,10 +111,15 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
 
   test("one task starts quickly, and 25 concurrent tasks take little longer", async () => {
     const one = task("one", "exec sleep 300");
-    const began = performance.now();
-    assign([one]);
-    await reached("one", "running");
-    const single = performance.now() - began;
+    // The fastest of several starts excludes the noise of a busy host.
+    const times: number[] = [];
+    for (const item of [task("first", "exec sleep 300"), task("second", "exec sleep 300"), one]) {
+      const began = performance.now();
+      assign([item]);
+      await reached(item.id, "running");
+      times.push(performance.now() - began);
+    }
+    const single = Math.min(...times);
     const many = Array.from({ length: 25 }, (_, at) => task(`many${at}`, "exec sleep 300"));
     const manyBegan = performance.now();
     assign([one, ...many]);
@@ -129,16 +135,21 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
   });
 
   test("a restarted agent adopts running tasks, and reports those that exited", async () => {
-    const tasks = [task("one", "exec sleep 300"), task("short", "sleep 0.3; exit 6")];
+    const exitsOnSignal = "trap 'exit 6' USR1; sleep 300 & wait";
+    const tasks = [task("one", "exec sleep 300"), task("short", exitsOnSignal)];
     assign(tasks);
     await reached("short", "running");
     const { pid } = await worker.node.engine.get("web.1.one");
+    const { pid: shortPid } = await worker.node.engine.get("web.1.short");
     const { node } = worker;
     await worker.agent.stop();
     worker.networks.stop();
     await worker.db.close();
     leave(node);
-    await new Promise((resolve) => setTimeout(resolve, 600));
+    // The shell ignores the signal until it has set its trap.
+    await until("the task to exit", async () => {
+      return (await run("sh", ["-c", `kill -USR1 ${shortPid}`])).code !== 0 || null;
+    });
     worker = await openWorker(root);
     await reached("short", "failed");
     expect(worker.agent.statusOf("short")).toMatchObject({
