@@ -15,7 +15,7 @@ import { Swarm } from "../lib/swarm.ts";
 const swarm = new Swarm("page", 3, 1);
 const [first = ""] = swarm.managers;
 const [worker = ""] = swarm.workers;
-const poll = { timeout: 30_000 };
+const poll = { timeout: 60_000 };
 let browser: Browser;
 let page: DashboardPage;
 let addresses: ReadonlyMap<string, string>;

@@ -11,7 +11,8 @@ import { testSwarm } from "../lib/test-swarm.ts";
 
 const swarm = testSwarm("fail", 3, 2);
 
-const create = ["service", "create", "-d", "--no-resolve-image", "--restart-delay", "200ms"];
+const quick = ["--restart-delay", "200ms", "--stop-signal", "KILL"];
+const create = ["service", "create", "-d", "--no-resolve-image", ...quick];
 
 test("a dead worker's tasks move as the simulation predicted, and the worker rejoins", async () => {
   const [m1 = ""] = swarm.managers;

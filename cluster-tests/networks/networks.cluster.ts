@@ -218,7 +218,17 @@ test("networks survive a daemon restart, and joining and leaving a swarm", async
   await node.docker("network", "create", "-d", "overlay", "mesh");
   const script = "echo task > /www/index.html; exec httpd -f -p 80 -h /www";
   await node.docker(
-    ...["service", "create", "--detach", "--name", "web", "--network", "mesh"],
+    ...[
+      "service",
+      "create",
+      "--detach",
+      "--name",
+      "web",
+      "--network",
+      "mesh",
+      "--stop-signal",
+      "KILL",
+    ],
     ...["--publish", "mode=host,published=8083,target=80", "busybox", "sh", "-c", script],
   );
   await node.converged("web", 1);

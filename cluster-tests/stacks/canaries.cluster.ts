@@ -82,7 +82,8 @@ test("a canary at 5% gets its share, and an abort leaves the other tasks running
       ...["--constraint", "node.role==worker", "--stop-grace-period", "5s"],
       ...["--label", "shoal.canary=1", "--label", "shoal.canary.traffic=5%"],
       ...["--health-cmd", "wget -qO- 127.0.0.1", "--health-interval", "500ms"],
-      ...["--health-start-period", "20s", "--update-monitor", "500ms"],
+      ...["--health-start-period", "1m", "--health-start-interval", "500ms"],
+      ...["--update-monitor", "500ms"],
     ],
     ...webCommand,
   );
@@ -155,19 +156,25 @@ test("a check job aborts a bad version and promotes a good one", async () => {
   expect((await services.settled("api", 2)).map((task) => task.ID)).toEqual(stable);
   await services.update("api", "--env-add", "VERSION=good");
   await services.updated("api", "completed");
-}, 90_000);
+});
 
 test("a paused update replaces no task until it is resumed", async () => {
   const { services } = await follower();
-  const flags = ["--replicas", "3", "--update-delay", "1s", "--update-monitor", "100ms"];
-  await services.create("slow", flags);
+  const flags = ["--replicas", "3", "--update-delay", "2s", "--update-monitor", "100ms"];
+  // A task on the leader would be replaced because of the power cut.
+  await services.create("slow", [...flags, "--constraint", "node.role==worker"]);
   await services.settled("slow", 3);
-  await services.update("slow", "--env-add", "V=2");
-  await services.updated("slow", "updating");
-  const next = await killLeaderAfter((client) => shoal(client, "service", "pause", "slow"));
+  let countAtPause = 0;
+  const next = await killLeaderAfter(async (client) => {
+    await client.update("slow", "--env-add", "V=2");
+    await client.updated("slow", "updating");
+    await shoal(client, "service", "pause", "slow");
+    countAtPause = (await client.rows("slow")).length;
+  });
   expect(await next.updated("slow", "updating")).toMatch(/^update held by a user/);
-  // Without the pause, the update would have finished while the leader restarted.
-  expect((await next.rows("slow")).length).toBeLessThan(6);
+  // Without the pause, the update would have continued while the leader restarted.
+  expect(await next.rows("slow")).toHaveLength(countAtPause);
+  expect(countAtPause).toBeLessThan(6);
   await shoal(next, "service", "resume", "slow");
   await next.updated("slow", "completed");
-}, 90_000);
+});

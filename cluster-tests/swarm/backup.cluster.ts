@@ -77,7 +77,7 @@ test.runIf(isLong)("a new swarm finds the data of a swarm whose unlock key is lo
     await manager.docker(
       ...["service", "create", "-d", "--no-resolve-image", "--name", "db", ...constraint],
       ...["--mount", "source=data,target=/data,volume-label=shoal.volume=follow"],
-      ...["busybox", "sleep", "1d"],
+      ...["--stop-signal", "KILL", "busybox", "sleep", "1d"],
     );
     await manager.converged("db", 1);
     return await worker.docker("ps", "-q", "--latest");
