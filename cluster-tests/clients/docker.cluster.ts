@@ -53,8 +53,7 @@ afterAll(async () => {
 }, 120_000);
 
 if (found.length === 0) {
-  test("the Docker CLI's commands", (context) =>
-    context.skip("missing: there is no Docker CLI"));
+  test("the Docker CLI's commands", (context) => context.skip("missing: there is no Docker CLI"));
 }
 
 test.each(found)(

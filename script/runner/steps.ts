@@ -101,7 +101,7 @@ export class Steps {
 
   async #checkTypeScript(): Promise<void> {
     await this.#check("tsc", ["node_modules/.bin/tsc", "-p", "."]);
-    await this.#check("biome", ["node_modules/.bin/biome", "ci", "."]);
+    await this.#check("biome", ["node_modules/.bin/biome", "ci", "--colors=off", "."]);
   }
 
   async #checkRust(): Promise<void> {

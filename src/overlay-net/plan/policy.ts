@@ -1,5 +1,6 @@
 /** Computes the packet filters that enforce network policy on one node. */
 
+import type { PolicyPort } from "../../features/policy/model/allow-from.ts";
 import {
   decideAccess,
   hasStackPolicy,
@@ -8,7 +9,6 @@ import {
   type PolicyTarget,
   toPolicyTarget,
 } from "../../features/policy/model/network-policy.ts";
-import type { PolicyPort } from "../../features/policy/model/allow-from.ts";
 import { isHttpNetwork, readRouting } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
