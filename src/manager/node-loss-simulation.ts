@@ -25,7 +25,7 @@ const startMsMax = 5 * 60_000;
 /** Start times are rounded, so that the tasks of many services are rehearsed together. */
 const startMsPrecision = 100;
 const keptByVolumeReason =
-  "it keeps running until its managed volume has moved; a pinned volume moves only on request";
+  "it keeps running until its managed volume has moved, but the volume is pinned, or no other node can run the task";
 
 export interface NodeLossSimulationOptions {
   readonly lostNodeIds: ReadonlySet<string>;

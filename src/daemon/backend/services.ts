@@ -15,7 +15,6 @@ import type { Random } from "../../lib/random.ts";
 import { filterInSteps, type Steps } from "../../lib/steps.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { connectionPoolWarnings } from "../../manager/common/proxies.ts";
-import { blockedNodeWarnings } from "../../manager/condition-warnings.ts";
 import { controlRollout } from "../../manager/control/rollouts.ts";
 import { withName } from "../../manager/control/service-name.ts";
 import {
@@ -26,18 +25,13 @@ import {
 } from "../../manager/control/services.ts";
 import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { assessServices } from "../../manager/health/service-health.ts";
-import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
+import { specWarnings } from "../../manager/spec-warnings.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { parseConstraints } from "../../model/constraint.ts";
-import { scaleWarnings } from "../../model/scale-policy.ts";
-import { contextLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import { sleepWarnings } from "../../model/sleep-conflicts.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import {
   type LocalNetworks,
@@ -190,17 +184,11 @@ function trafficWarnings(view: View, [action]: ActionGroup): string[] {
 }
 
 function collectWarnings(view: View, spec: ServiceSpec, group: ActionGroup): string[] {
-  const constraints = parseConstraints(spec.task.placement?.constraints ?? []);
   return [
-    ...serviceLabelWarnings(view, spec),
-    ...constraintWarnings(constraints),
-    ...selinuxWarnings(contextLabels(spec.task.container.selinuxContext)),
+    ...specWarnings(view, spec),
     ...writerWarnings(spec, view),
     ...labelChangeWarnings(spec, view),
     ...missingSecretWarnings(spec, view),
-    ...blockedNodeWarnings(spec, view),
     ...trafficWarnings(view, group),
-    ...scaleWarnings(spec),
-    ...sleepWarnings(spec),
   ];
 }

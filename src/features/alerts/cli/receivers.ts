@@ -17,6 +17,7 @@ const path = `${alertsApiPath}/receivers`;
 
 const create: CommandSpec = {
   name: "create",
+  aliases: ["add"],
   usage: "[OPTIONS] NAME",
   summary: "Create a receiver of alerts",
   arguments: [1, 1],

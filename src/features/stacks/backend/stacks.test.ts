@@ -149,6 +149,14 @@ describe("a plan", () => {
     ]);
   });
 
+  test("warns of a backup secret that does not exist, as the deployment does", async () => {
+    const swarm = new StackFixture();
+    const file = web("volumes: ['data:/d']", "volumes: {data: {labels: [shoal.backup=ofsite]}}");
+    const warning = expect.stringContaining("volume st_data is not backed up: secret ofsite");
+    expect((await swarm.plan(file)).Warnings).toEqual([warning]);
+    expect((await swarm.deploy(file)).Warnings).toEqual([warning]);
+  });
+
   const onNode = (node: string, volume: string, labels = "") =>
     web(
       `volumes: ['${volume}:/d'], deploy: {placement: {constraints: [node.hostname==${node}]}}`,

@@ -2,18 +2,19 @@
 
 import type { StackDefinition } from "../../../backend/stacks.ts";
 import type { Steps } from "../../../lib/steps.ts";
-import { serviceLabelWarnings } from "../../../manager/label-warnings.ts";
 import { describeEvictions, describeMoves } from "../../../manager/rehearsal/outcomes.ts";
-import { parseConstraints } from "../../../model/constraint.ts";
+import { specWarnings } from "../../../manager/spec-warnings.ts";
 import { labelWarnings } from "../../../model/label-warnings.ts";
 import { isJob, type Service, type ServiceSpec } from "../../../model/service.ts";
 import { isEquivalentSpec, normalizeSpec } from "../../../model/spec-comparison.ts";
-import { constraintWarnings } from "../../../scheduler/constraint-warnings.ts";
 import type { View } from "../../../store/types.ts";
 import { redactText } from "../../access/control/redact.ts";
 import type { UserSpec } from "../../access/model/user.ts";
 import { ignoredCountWarnings } from "../../scaling/model/count.ts";
-import { labelChangeWarnings } from "../../volumes/control/protection-warnings.ts";
+import {
+  labelChangeWarnings,
+  missingSecretWarnings,
+} from "../../volumes/control/protection-warnings.ts";
 import { writerWarnings } from "../../volumes/control/writer-warnings.ts";
 import type {
   FieldChangeJson,
@@ -117,12 +118,12 @@ export function* collectWarnings(
     const add = (texts: readonly string[]) =>
       warnings.push(...texts.map((text) => `${step.kind} ${step.name}: ${text}`));
     if (step.kind === "service") {
-      add(serviceLabelWarnings(view, step.spec));
+      add(specWarnings(view, step.spec));
+      add(missingSecretWarnings(step.spec, written));
       // In a stack file, the count is known to apply only to a new service.
       const current = step.origin === "update" ? view.table("services").get(id) : undefined;
       if (current !== undefined) add(ignoredCountWarnings(step.spec, current));
       add(findTrafficWarnings(view, written, id));
-      add(constraintWarnings(parseConstraints(step.spec.task.placement?.constraints ?? [])));
     } else if (step.kind !== "remove-service") add(labelWarnings(step.kind, step.spec.labels));
     const network = step.kind === "network" ? view.table("networks").get(id) : undefined;
     if (network !== undefined && step.kind === "network") {

@@ -1,5 +1,6 @@
 /** Describes the state of a managed volume for `service explain`, `volume ls` and `node drain`. */
 
+import { meetsConstraints } from "../../../manager/common/constraints.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
 import { ofService } from "../../../model/mentions.ts";
@@ -144,8 +145,23 @@ function drainNotice(volume: ManagedVolume, view: View): string | null {
   const problem = sourceProblem(volume, view);
   if (problem !== null) return `volume ${name} and its running tasks stay, because ${problem}`;
   return followsTasks(volume.labels)
-    ? `volume ${name} waits to leave ${holder} until another node can take it`
+    ? `volume ${name} waits to leave ${holder} until another node can take it${describeExclusion(volume, view)}`
     : `volume ${name} is pinned to ${holder}, so its tasks stay there; move it with "shoal volume move ${name} NODE"`;
+}
+
+/** Returns a clause about the constraints that exclude all other nodes, or an empty string. */
+function describeExclusion(volume: ManagedVolume, view: View): string {
+  const others = [...view.table("nodes").all()].filter(
+    ({ id, state, spec }) =>
+      id !== volume.nodeId && state === "ready" && spec.availability === "active",
+  );
+  if (others.length === 0) return "";
+  for (const { serviceId, serviceName } of tasksOnVolume(volume, view)) {
+    const placement = view.table("services").get(serviceId)?.spec.task.placement ?? null;
+    if (others.some((node) => meetsConstraints(placement, node))) continue;
+    return `, but no active node meets the constraints ${ofService(serviceName)}`;
+  }
+  return "";
 }
 
 function constraintNotice(volume: ManagedVolume, view: View): string | null {

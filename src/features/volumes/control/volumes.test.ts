@@ -113,6 +113,18 @@ test("a node cannot report on a copy that it was not assigned", async () => {
   expect(storeReport(removed, other, fixture.store.view(), fixture.clock.now())).toBeNull();
 });
 
+test("a drain names the service whose constraints exclude all other nodes", async () => {
+  const { fixture, run, volume } = createCluster();
+  const base = spec([testVolumeMount("db", follow)]);
+  fixture.createService("db", constrained(base, "node.id==n1"));
+  await run(1_000);
+  fixture.setNode("n1", { spec: { ...fixture.node("n1").spec, availability: "drain" } });
+  await run(1_000);
+  expect(volumeNotice(volume("db"), fixture.store.view())).toContain(
+    "no active node meets the constraints of service db",
+  );
+});
+
 test.for(["service", "node"])(
   "after a change to the %s breaks a constraint, the task runs until its volume is copied",
   async (changed) => {
