@@ -229,7 +229,7 @@ test("on a full disk, docker run and commit fail with the reason and no partial 
     ]);
   }
   // Poll, because the swarm may be writing a file at any moment.
-  await until("nothing to be left", async () => ((await files()) === before ? true : null));
+  await expect.poll(files).toBe(before);
   expect(worker.output).not.toContain("request failed unexpectedly");
   // A log that does not fit has a gap. The container keeps running, and exec, stop and remove still
   // work.

@@ -1,5 +1,5 @@
 /** Sets up one swarm for a test file. */
-import { afterAll, beforeAll, expect } from "vitest";
+import { afterAll, beforeAll, beforeEach, expect } from "vitest";
 import { type Holdings, holdings, leaked } from "./leaks.ts";
 import { removalMsMax, Swarm } from "./swarm.ts";
 
@@ -23,6 +23,10 @@ export function testSwarm(
     await swarm.make(...flags);
     await swarm.loadBusybox();
   }, makeMsMax);
+  // No test is repeated, so the first failure must show what the nodes did.
+  beforeEach(({ onTestFailed }) =>
+    onTestFailed(async () => void process.stdout.write(`${await swarm.logs()}\n`)),
+  );
   afterAll(async () => {
     await swarm.destroy();
     expect(leaked(before, await holdings(), swarm.marks)).toEqual([]);

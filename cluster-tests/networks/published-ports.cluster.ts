@@ -156,7 +156,8 @@ describe("ports that preserve the client's address", () => {
             const isOwn = [...found.values()].every(
               (address) => (address === own) === (mode !== "nat"),
             );
-            return isWhole && isOwn ? found : null;
+            if (isWhole && isOwn) return found;
+            throw new Error(`the tasks saw ${JSON.stringify([...found])}`);
           });
           for (const [node, address] of seen) {
             lines.push(`${mode}: ${name} ${own} by ${entry.name} to ${node}: seen ${address}`);
