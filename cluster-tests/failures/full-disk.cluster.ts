@@ -59,6 +59,14 @@ async function untilRestricted(isRestricted: boolean): Promise<void> {
   });
 }
 
+async function untilOneContainer(): Promise<void> {
+  await until("the worker to hold one container", async () => {
+    const held = await worker.get<{ Names: string[]; Status: string }[]>("/containers/json?all=1");
+    if (held.length === 1) return true;
+    throw new Error(held.map(({ Names, Status }) => `${Names.join(" ")} ${Status}`).join(", "));
+  });
+}
+
 test("the only manager replaces tasks, scales down and removes while a service floods its disk", async () => {
   const onWorker = ["--constraint", "node.role==worker", "--replicas", "2"];
   await manager.docker(...create, ...onWorker, "--name", "web", "busybox", "sleep", "2d");
@@ -129,11 +137,7 @@ test("a manager starts on a full disk with all acknowledged writes", async () =>
 test("a worker whose disk is full keeps its running tasks, and new ones wait with the reason", async () => {
   // Wait for the earlier tests' services to be removed. The worker learns of the last one from a
   // manager that has just restarted.
-  await until("the worker to hold one container", async () => {
-    const held = await worker.get<{ Names: string[]; Status: string }[]>("/containers/json?all=1");
-    if (held.length === 1) return true;
-    throw new Error(held.map(({ Names, Status }) => `${Names.join(" ")} ${Status}`).join(", "));
-  });
+  await untilOneContainer();
   const pids = await worker.processes("sleep 7d");
   await fill(worker);
   await manager.docker(
@@ -160,6 +164,7 @@ test("a worker whose disk is full keeps its running tasks, and new ones wait wit
   await free(worker);
   await manager.converged("more", 1);
   await manager.docker("service", "rm", "more");
+  await untilOneContainer();
 });
 
 test("an image that does not fit is rejected and leaves nothing behind", async () => {
@@ -201,13 +206,19 @@ test("an image that does not fit is rejected and leaves nothing behind", async (
 });
 
 test("on a full disk, docker run and commit fail with the reason and no partial results, and containers can be stopped", async () => {
+  // The daemon changes these by itself, whatever the commands do.
+  const own = ["filler", "swarm", "logs", ".spare-files", "disk-probe"];
+  const find = `find . ${own.map((name) => `-path ./${name} -prune -o`).join(" ")} -print`;
   const files = async () =>
-    await worker.inside("sh", "-c", `cd ${worker.dataRoot} && find . ! -name filler | sort`);
+    await worker.inside("sh", "-c", `cd ${worker.dataRoot} && ${find} | sort`);
   const prints = "while :; do echo line; sleep 0.02; done";
   await worker.docker("run", "-d", "--name", "talks", "busybox", "sh", "-c", prints);
   const writes = ["dd", "if=/dev/urandom", "of=/big", "bs=1M", "count=20"];
   await worker.docker("run", "--name", "wrote", "busybox", ...writes);
-  const before = await files();
+  const before = await until("the records to be written", async () => {
+    const listing = await files();
+    return listing.includes(".tmp-") ? null : listing;
+  });
   await fill(worker);
   const refused = [
     ["create", "busybox", "true"],
@@ -228,7 +239,6 @@ test("on a full disk, docker run and commit fail with the reason and no partial 
       expect.stringMatching(/ .+: no space left on device/),
     ]);
   }
-  // Poll, because the swarm may be writing a file at any moment.
   await expect.poll(files).toBe(before);
   expect(worker.output).not.toContain("request failed unexpectedly");
   // A log that does not fit has a gap. The container keeps running, and exec, stop and remove still
