@@ -1,7 +1,7 @@
 /**
  * Verifies that a node with a full disk rejects new work with a clear error, keeps running tasks,
- * and loses no acknowledged write. The data roots of a manager and a worker are small in-memory
- * file systems, which the tests fill and free.
+ * and loses no acknowledged write. The data roots are small in-memory file systems, which the tests
+ * fill and free.
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -22,24 +22,30 @@ const create = [
 
 let manager: LoneNode;
 let worker: LoneNode;
+/**
+ * A node outside the swarm, whose disk stays full. A worker frees the log records of removed tasks
+ * seconds later, and one free block is enough to create or start a container.
+ */
+let standalone: LoneNode;
 
 beforeAll(async () => {
   manager = await LoneNode.create("full-m");
   worker = await LoneNode.create("full-w", 2, manager);
-  for (const node of [manager, worker])
+  standalone = await LoneNode.create("full-s");
+  const nodes = [manager, worker, standalone];
+  for (const node of nodes)
     await node.inside("mount", "-t", "tmpfs", "-o", `size=${dataBytes}`, "tmpfs", node.dataRoot);
-  await Promise.all([manager.start(), worker.start()]);
+  await Promise.all(nodes.map((node) => node.start()));
   await manager.init();
   const token = await manager.docker("swarm", "join-token", "-q", "worker");
   await worker.docker("swarm", "join", "--token", token, `${manager.address}:2377`);
   await manager.nodesReady(2);
-  await manager.loadBusybox();
-  await worker.loadBusybox();
+  for (const node of nodes) await node.loadBusybox();
   await manager.docker(...create, "--mode", "global", "--name", "base", "busybox", "sleep", "7d");
   await manager.converged("base", 2);
 });
 afterAll(async () => {
-  for (const node of [worker, manager]) await node?.destroy();
+  for (const node of [standalone, worker, manager]) await node?.destroy();
 });
 
 /** Fills the node's data root until only `bytes` are free. */
@@ -207,19 +213,19 @@ test("an image that does not fit is rejected and leaves nothing behind", async (
 
 test("on a full disk, docker run and commit fail with the reason and no partial results, and containers can be stopped", async () => {
   // The daemon changes these by itself, whatever the commands do.
-  const own = ["filler", "swarm", "logs", ".spare-files", "disk-probe"];
+  const own = ["filler", ".spare-files", "disk-probe"];
   const find = `find . ${own.map((name) => `-path ./${name} -prune -o`).join(" ")} -print`;
   const files = async () =>
-    await worker.inside("sh", "-c", `cd ${worker.dataRoot} && ${find} | sort`);
+    await standalone.inside("sh", "-c", `cd ${standalone.dataRoot} && ${find} | sort`);
   const prints = "while :; do echo line; sleep 0.02; done";
-  await worker.docker("run", "-d", "--name", "talks", "busybox", "sh", "-c", prints);
+  await standalone.docker("run", "-d", "--name", "talks", "busybox", "sh", "-c", prints);
   const writes = ["dd", "if=/dev/urandom", "of=/big", "bs=1M", "count=20"];
-  await worker.docker("run", "--name", "wrote", "busybox", ...writes);
+  await standalone.docker("run", "--name", "wrote", "busybox", ...writes);
   const before = await until("the records to be written", async () => {
     const listing = await files();
     return listing.includes(".tmp-") ? null : listing;
   });
-  await fill(worker);
+  await fill(standalone);
   const refused = [
     ["create", "busybox", "true"],
     ["run", "--rm", "busybox", "true"],
@@ -229,10 +235,7 @@ test("on a full disk, docker run and commit fail with the reason and no partial 
     ["volume", "create", "data"],
   ];
   for (const args of refused) {
-    // Also fill any space that the node has freed in the meantime.
-    const rest = `head -c 1000000 /dev/zero >>${worker.dataRoot}/filler || true`;
-    await worker.inside("sh", "-c", rest);
-    const { code, err } = await worker.dockerRun(...args);
+    const { code, err } = await standalone.dockerRun(...args);
     expect([args, code === 0, err]).toEqual([
       args,
       false,
@@ -240,14 +243,14 @@ test("on a full disk, docker run and commit fail with the reason and no partial 
     ]);
   }
   await expect.poll(files).toBe(before);
-  expect(worker.output).not.toContain("request failed unexpectedly");
+  expect(standalone.output).not.toContain("request failed unexpectedly");
   // A log that does not fit has a gap. The container keeps running, and exec, stop and remove still
   // work.
-  expect(await worker.docker("exec", "talks", "echo", "on")).toBe("on");
-  await worker.docker("stop", "-t", "0", "talks");
-  await worker.docker("rm", "-f", "talks");
-  await free(worker);
-  await worker.docker("start", "-a", "wrote");
-  await worker.docker("rm", "wrote");
-  expect(await worker.docker("run", "--rm", "busybox", "echo", "on")).toBe("on");
+  expect(await standalone.docker("exec", "talks", "echo", "on")).toBe("on");
+  await standalone.docker("stop", "-t", "0", "talks");
+  await standalone.docker("rm", "-f", "talks");
+  await free(standalone);
+  await standalone.docker("start", "-a", "wrote");
+  await standalone.docker("rm", "wrote");
+  expect(await standalone.docker("run", "--rm", "busybox", "echo", "on")).toBe("on");
 });
