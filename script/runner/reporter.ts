@@ -1,5 +1,6 @@
 /** A Vitest reporter that writes the result of each file to the file SHOAL_RESULTS_FILE. */
 import { readFileSync, writeFileSync } from "node:fs";
+import { stripVTControlCharacters } from "node:util";
 import type { Reporter, TestCase, TestModule, TestSuite } from "vitest/node";
 import type { Failure, FileResult, Skip } from "./results.ts";
 import { type Depth, findSkipReason, readCondition } from "./skips.ts";
@@ -19,7 +20,7 @@ function readDepth(): Depth {
 function readModule(module: TestModule): FileResult {
   const source = readFileSync(module.moduleId, "utf8");
   const errors = [module, ...module.children.allSuites()].flatMap((suite) => suite.errors());
-  const failures: Failure[] = errors.map(({ message }) => ({ name: "", message }));
+  const failures: Failure[] = errors.map((error) => ({ name: "", message: describe(error) }));
   const skips: Skip[] = [];
   let passed = 0;
   for (const test of module.children.allTests()) {
@@ -28,7 +29,7 @@ function readModule(module: TestModule): FileResult {
     if (pattern?.test(name.replaceAll(" > ", " ")) === false) continue;
     // A test that passed at a second attempt still has the errors of the first.
     if (result.state === "failed" || test.diagnostic()?.flaky === true) {
-      failures.push({ name, message: result.errors?.[0]?.message ?? "it failed" });
+      failures.push({ name, message: describe(result.errors?.[0]) });
     } else if (result.state === "passed") {
       passed += 1;
     } else {
@@ -40,6 +41,15 @@ function readModule(module: TestModule): FileResult {
   const { collectDuration, duration } = module.diagnostic();
   const seconds = (collectDuration + duration) / 1_000;
   return { file: module.relativeModuleId, seconds, passed, failures, skips };
+}
+
+/** Vitest abbreviates the values in a message, so their difference follows it. */
+function describe(
+  error: { readonly message: string; readonly diff?: unknown } | undefined,
+): string {
+  if (error === undefined) return "it failed";
+  const diff = typeof error.diff === "string" ? stripVTControlCharacters(error.diff) : "";
+  return [error.message, diff].join("\n");
 }
 
 /** Returns the note of a test that skipped itself, or the conditions of it and its skipped suites. */

@@ -4,6 +4,7 @@ import type { SkipReason } from "./skips.ts";
 export interface Failure {
   /** The test, or "" if the file failed outside of a test. */
   readonly name: string;
+  /** One line, which may be followed by details such as the values that differ. */
   readonly message: string;
 }
 

@@ -35,6 +35,15 @@ test("a retry that a test asks for, a failed hook and a stray error make the run
   expect(output).toMatch(/Failed:\n(.*\n)*.*a\.sim\.ts: keeps rows: lost rows/);
 });
 
+test("the summary shows the values that differ", async () => {
+  const checkout = await StandInCheckout.create();
+  const compare =
+    'expect([["start"], true, "x".repeat(50)]).toEqual([["start"], false, "refused"])';
+  checkout.writeTest("sim/a.sim.ts", `test("a", ({ expect }) => ${compare});`);
+  const { output } = checkout.run("script/test --rest");
+  expect(output.slice(output.lastIndexOf("Failed:"))).toMatch(/- +"refused",\n.*\n +\+ +"x{50}"/);
+});
+
 test("a missing PostgreSQL is a named skip, and in CI a failure", async () => {
   const checkout = await StandInCheckout.create();
   checkout.writeTest("src/a.test.ts", record("quick"));

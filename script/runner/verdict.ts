@@ -21,6 +21,9 @@ export interface Verdict {
 export const skipsHeading = "Skipped because ";
 
 const slowestCount = 10;
+/** The summary must be enough to understand a failure, because CI may keep only the end of a log. */
+const failureLinesMax = 25;
+const failureLineLengthMax = 500;
 
 export function judge(results: readonly FileResult[], rules: Rules): Verdict {
   const passed = results.reduce((sum, result) => sum + result.passed, 0);
@@ -32,7 +35,7 @@ export function judge(results: readonly FileResult[], rules: Rules): Verdict {
   let skipped = 0;
   for (const { file, skips, ...result } of [...results, ...problems]) {
     for (const { name, message } of result.failures) {
-      failures.push([file, name, message.split("\n", 1)[0]].filter(Boolean).join(": "));
+      failures.push([file, name, shorten(message)].filter(Boolean).join(": "));
     }
     for (const skip of skips) {
       const { reason, objection } = judgeSkip(file, skip, rules);
@@ -56,6 +59,12 @@ export function judge(results: readonly FileResult[], rules: Rules): Verdict {
     total: `${passed} passed, ${failures.length} failed, ${skipped} skipped`,
     hasPassed: failures.length === 0,
   };
+}
+
+function shorten(message: string): string {
+  const lines = message.split("\n").filter((line) => line.trim() !== "");
+  const kept = lines.slice(0, failureLinesMax).map((line) => line.slice(0, failureLineLengthMax));
+  return [...kept, ...(lines.length > kept.length ? ["..."] : [])].join("\n    ");
 }
 
 function judgeSkip(
