@@ -16,7 +16,7 @@ class LongFirst extends BaseSequencer {
 
 export default defineConfig({
   test: {
-    // Of its own accord vitest leaves one processor idle: of two that is half of the machine.
+    // By default, Vitest leaves one CPU idle, which is half of a host with two.
     maxWorkers: "100%",
     // Timeouts are for tests that hang, and long: a busy machine takes five times as long as an idle one.
     expect: { poll: { timeout: 30_000 } },
@@ -61,7 +61,7 @@ export default defineConfig({
         test: {
           name: "vm",
           include: ["cluster-tests/**/*.vm.ts"],
-          // Emulated machines share the processors of this box.
+          // Emulated machines share the CPUs of the host.
           fileParallelism: false,
           globalSetup: [guestLock, "cluster-tests/lib/bundle-programs.ts"],
           env: { SHOAL_PROGRAMS: join(import.meta.dirname, "dist/tested/bin") },

@@ -18,7 +18,7 @@ export class Round {
     this.#signal = signal;
   }
 
-  /** Returns each figure by its description, and leaves the cluster without tasks. */
+  /** Returns each measurement by its description, and leaves the cluster without tasks. */
   async measure(tasks: number): Promise<Record<string, number>> {
     await this.awaitReady();
     const singles: number[] = [];

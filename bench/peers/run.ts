@@ -1,5 +1,5 @@
 /**
- * Measures the figures of the README: the same work on five nodes of Shoal, of dockerd's swarm mode
+ * Takes the measurements of the README: the same work on five nodes of Shoal, of dockerd's swarm mode
  * and of Nomad. All clusters run at once, and take turns in each round.
  */
 import { mkdtemp, rm } from "node:fs/promises";
@@ -15,7 +15,7 @@ import { NomadCluster, nomad } from "./nomad.ts";
 import { Round } from "./round.ts";
 import { SwarmCluster } from "./swarm.ts";
 
-/** The values of each figure, with one list for each cluster. */
+/** The values of each measurement, with one list for each cluster. */
 type Results = Map<string, number[][]>;
 
 const { values: flags } = parseArgs({
@@ -48,8 +48,8 @@ async function measure(clusters: readonly Cluster[], archive: string): Promise<R
   const results: Results = new Map();
   for (let round = 0; round < rounds; round += 1) {
     for (const [position, cluster] of clusters.entries()) {
-      const figures = await new Round(cluster, round, signal).measure(tasks);
-      for (const [what, value] of Object.entries(figures)) {
+      const measurements = await new Round(cluster, round, signal).measure(tasks);
+      for (const [what, value] of Object.entries(measurements)) {
         const values = results.get(what) ?? clusters.map((): number[] => []);
         values[position]?.push(value);
         results.set(what, values);

@@ -78,7 +78,7 @@ beforeAll(async () => {
   if (!hasPrometheus) return;
   const folder = join(swarm.storage, "prometheus");
   await mkdir(folder);
-  // A scrape must end within its interval, so each figure may be absent for a while on a busy host.
+  // A scrape must end within its interval, so each metric may be absent for a while on a busy host.
   const config = (await readFile(join(packaged, "prometheus.yml"), "utf8"))
     .replace(/scrape_interval: 15s/, "scrape_interval: 1s\n  evaluation_interval: 1s")
     .replaceAll(/^( +)role: \w+$/gm, "$&\n$1refresh_interval: 2s")
@@ -143,7 +143,7 @@ withPrometheus("prometheus has the kernel's figures, which docker stats shows, t
     const recent = `${samples} and timestamp(${samples}) > ${after / 1_000}`;
     return awaitSamples(recent, "container_label_com_docker_swarm_task_id", 3);
   };
-  // Each scrape of a task forks its server, which changes the figures. A paused task keeps them.
+  // Each scrape of a task forks its server, which changes the values. A paused task keeps them.
   const hosts = await new Services(swarm).hosts();
   const onEach = async (verb: string) => {
     for (const { NodeID = "", Status } of tasks) {

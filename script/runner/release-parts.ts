@@ -9,7 +9,7 @@ export interface Part {
   readonly name: string;
   /** A shell command. SHOAL_TEST_SEED is set for it. */
   readonly command: string;
-  /** An estimate for two processors without KVM, or null if the part needs `--exhaustive`. */
+  /** An estimate for two CPU cores without KVM, or null if the part needs `--exhaustive`. */
   readonly minutes: number | null;
   uses(path: string): boolean;
 }

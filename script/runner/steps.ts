@@ -36,7 +36,7 @@ export class Steps {
   }
 
   /**
-   * Compilers and linters run in the background at the lowest priority, in the processor time that
+   * Compilers and linters run in the background at the lowest priority, in the CPU time that
    * the tests leave idle.
    */
   async run({ files, checks }: Plan): Promise<readonly FileResult[]> {
