@@ -35,7 +35,9 @@ export function listHostsParts(files: readonly string[]): readonly string[] {
 }
 
 function listVitestFiles(): readonly TestFile[] {
-  const output = execFileSync("node_modules/.bin/vitest", ["list", "--filesOnly", "--json"], {
+  // The default loader writes to node_modules, which a user may only be able to read.
+  const args = ["list", "--filesOnly", "--json", "--configLoader=runner"];
+  const output = execFileSync("node_modules/.bin/vitest", args, {
     encoding: "utf8",
     timeout: listingMsMax,
   });

@@ -75,9 +75,12 @@ test("without root or a program, no test starts, and the advice works", async ()
   expect(checkout.run("script/test --help").code).toBe(0);
 
   // The stand-in already has its packages. Root switches to a user, if that one can read them.
-  const asUser = "chown -R 65534 . && setpriv --reuid 65534 --regid 65534 --clear-groups";
+  const asUser = "chmod 755 . && setpriv --reuid 65534 --regid 65534 --clear-groups";
   const canSwitch = checkout.run(`${asUser} node node_modules/.bin/vitest -v`).code === 0;
-  const { code, output } = checkout.run(`${canSwitch ? asUser : ""} npm test`);
+  const listing = checkout.run(`${canSwitch ? asUser : ""} script/test --list unit`);
+  expect(listing).toEqual({ code: 0, output: expect.stringContaining("src/a.test.ts") });
+  const asOwner = canSwitch ? `chown -R 65534 . && ${asUser}` : "";
+  const { code, output } = checkout.run(`${asOwner} npm test`);
   expect([code, checkout.read("ran")], output).toEqual([0, "unit "]);
 });
 
