@@ -148,6 +148,22 @@ test("a plan exits with 1 for a task that would not fit, and for an invalid serv
   });
 });
 
+test.for([
+  ["exits", "restart_policy: {condition: none}", "60s", "non-zero exit (3)"],
+  ["unplaced", "placement: {constraints: [node.labels.typo==a]}", "1s", "no suitable node"],
+] as const)(
+  "a wait for the stack %s fails, and advises a command that shows the cause",
+  async ([stack, deploy, timeout, cause]) => {
+    const service = `image: busybox, command: [busybox, sh, -c, exit 3], deploy: {${deploy}}`;
+    const path = writeStack(`services: {web: {${service}}}`);
+    const { code, err } = await shoal("stack", "deploy", "--timeout", timeout, "-c", path, stack);
+    const [, advised = ""] = /see "shoal (.+)"/.exec(err) ?? [];
+    expect([code, advised], err).toEqual([1, `service explain ${stack}_web`]);
+    await expect.poll(async () => (await shoal(...advised.split(" "))).out).toContain(cause);
+    await node.docker("stack", "rm", stack);
+  },
+);
+
 test.runIf(isLong)(
   "a stack with canaries is aborted, promoted and rolled back",
   async () => {

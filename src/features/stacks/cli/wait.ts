@@ -58,7 +58,7 @@ export async function waitForStack(
     if (goal.kind === "rollback") await requireRevision(cli, stack, goal.result.Revision);
     const failed = progress.filter(({ state }) => state === "failed");
     if (failed.length > 0) {
-      throw failure("failed-precondition", `stack ${stack} failed: ${formatProgress(failed)}`);
+      throw failure("failed-precondition", `stack ${stack} failed: ${describeProblems(failed)}`);
     }
     const pending = progress.filter(({ state }) => state === "open");
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
@@ -70,7 +70,7 @@ export async function waitForStack(
     if (cli.now() >= deadline) {
       const details =
         pending.length > 0
-          ? formatProgress(pending)
+          ? describeProblems(pending)
           : "its services are running but have not been stable for long enough";
       throw failure(
         "unavailable",
@@ -138,6 +138,8 @@ async function requireRevision(cli: Cli, stack: string, revision: number | null)
   );
 }
 
-function formatProgress(services: readonly ServiceProgress[]): string {
-  return escapeLine(services.map(({ name, text }) => `${name}: ${text}`).join("; "));
+/** Describes the services that have not converged, and advises a next step for the first. */
+function describeProblems(services: readonly ServiceProgress[]): string {
+  const states = services.map(({ name, text }) => `${name}: ${text}`).join("; ");
+  return escapeLine(`${states}; see "shoal service explain ${services[0]?.name}"`);
 }
