@@ -113,6 +113,21 @@ describe("a missing volume", () => {
   });
 });
 
+test("a task whose volume is on a node that is down continues when that node returns", async () => {
+  const { fixture, volume, run, explain } = await start(spec([testVolumeMount("db", follow)]));
+  const { copyId } = volume("db");
+  fixture.setNode("n1", { state: "down" });
+  await run(60_000);
+  expect(explain()).toMatchObject({
+    state: "waiting",
+    advice: expect.stringMatching(/^Start or reconnect .*n1\./),
+  });
+  fixture.setNode("n1", { state: "ready" });
+  await run(20_000);
+  expect(fixture.running("db")).toMatchObject([{ nodeId: "n1" }]);
+  expect([volume("db").copyId, explain().state]).toEqual([copyId, "healthy"]);
+});
+
 describe("a pinned volume on a node that cannot run its task", () => {
   const db = spec([testVolumeMount("db", { "shoal.volume": "pinned" })]);
 

@@ -29,11 +29,24 @@ export function explainVolumeWait(
   }
   const placed = volumes.find(({ nodeId }) => nodeId !== null);
   if (placed === undefined) return {};
+  if (awaitsItsNode(placed, view)) {
+    const holder = nodeName(view, placed.nodeId ?? "");
+    return {
+      advice: `Start or reconnect ${holder}. The task then continues there with the newest data.`,
+    };
+  }
   const isNodeUnsuitable = task.status.reason?.kind === "volume-node-unsuitable";
   if (!isNodeUnsuitable || !canMove(placed, view, now)) return {};
   return {
     advice: `Run "shoal volume move ${placed.name}" to move the volume to a node that can run the task.`,
   };
+}
+
+/** Returns true if the valid copy is on a node that is down, and nothing is replacing it. */
+function awaitsItsNode({ nodeId, state, transfer }: ManagedVolume, view: View): boolean {
+  const node = nodeId === null ? undefined : view.table("nodes").get(nodeId);
+  if (node?.state !== "down" || node.silence?.hasLeft === true) return false;
+  return state === "ready" && transfer === null;
 }
 
 function canMove(volume: ManagedVolume, view: View, now: InstantMs): boolean {
