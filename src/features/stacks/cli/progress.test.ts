@@ -8,6 +8,12 @@ const both = [task(1), task(2)];
 const unready = task(2, { Err: "not ready: status 503" });
 const ended = task(1, { State: "failed" }, "shutdown");
 const endedInFuture = { ...ended, CreatedAt: "2099-01-01T00:00:00Z" };
+const at = (minute: number, one: TaskJson) => ({
+  ...one,
+  CreatedAt: `2026-01-01T00:0${minute}:00Z`,
+});
+const crashed = task(1, { State: "failed", Err: "exit 1" }, "shutdown");
+const previous = "open: 0 of 2 updated, 1 running the previous version";
 const holds: Record<string, string> = {
   held: "update held",
   "held by a user": "update held by a user",
@@ -32,6 +38,8 @@ test.for<[string, "deploy" | "rollback", TaskJson[], TaskJson[], string]>([
     both,
     "open: 0 of 2 updated, 2 running the previous version",
   ],
+  ["rollback_started", "rollback", [at(1, crashed)], [at(2, task(1))], previous],
+  ["rollback_started", "rollback", [at(3, crashed)], [at(2, task(1))], `${previous}: exit 1`],
   ["rollback_paused", "rollback", both, [], "failed: rollback_paused"],
   ["rollback_completed", "rollback", both, [], "done: 2 of 2 running"],
 ])(

@@ -68,7 +68,11 @@ export function computeProgress(
       ? new Set([...newest, ...outdated].map(({ NodeID }) => NodeID)).size
       : (mode.Replicated?.Replicas ?? mode.ReplicatedJob?.TotalCompletions ?? 1);
   const unconverged = newest.filter((task) => !isConverged(task));
-  const reason = unconverged.find(({ Status: { Err: error } }) => error)?.Status.Err ?? "";
+  // A rollback also lists the ended tasks of the spec that it restores. Their errors are history.
+  const outdatedSince = new Map(outdated.map((task) => [slotKey(service, task), task.CreatedAt]));
+  const isHistory = (task: TaskJson) =>
+    (task.CreatedAt ?? "") < (outdatedSince.get(slotKey(service, task)) ?? "");
+  const reason = unconverged.find((task) => task.Status.Err && !isHistory(task))?.Status.Err ?? "";
   const oldCount = outdated.filter(({ Status }) => Status.State === "running").length;
   // Promoted canaries run beside the replicas until these have been replaced.
   const doneCount = Math.min(converged.length, desiredCount);
@@ -95,12 +99,16 @@ function newestTasks(service: ServiceJson, tasks: readonly TaskJson[]): readonly
   const bySlot = new Map<string, TaskJson>();
   for (const task of tasks) {
     if (task.JobIteration?.Index !== service.JobStatus?.JobIteration.Index) continue;
-    const isGlobal = task.Slot === undefined && service.Spec.Mode.ReplicatedJob === undefined;
-    const key = isGlobal ? (task.NodeID ?? "") : String(task.Slot ?? 0);
+    const key = slotKey(service, task);
     const other = bySlot.get(key);
     if (other === undefined || isNewer(task, other)) bySlot.set(key, task);
   }
   return [...bySlot.values()];
+}
+
+function slotKey(service: ServiceJson, task: TaskJson): string {
+  const isGlobal = task.Slot === undefined && service.Spec.Mode.ReplicatedJob === undefined;
+  return isGlobal ? (task.NodeID ?? "") : String(task.Slot ?? 0);
 }
 
 /** A task that was shut down is the older one, even if a leader's clock dated it in the future. */
