@@ -4,7 +4,7 @@ import type { DiskStatus } from "./monitor.ts";
 import type { DiskState } from "./policy.ts";
 
 const freeSpaceAdvice =
-  "Free space there, for example with `docker system prune`, or remove the service that fills it with `docker service rm`. If a volume fills it, delete files in the volume, remove it with `docker volume rm`, or enlarge the disk.";
+  "Free space on its host, for example with `docker system prune`, or remove the service that fills it with `docker service rm`. If a volume fills it, delete files in the volume, remove it with `docker volume rm`, or enlarge the disk.";
 const repairAdvice = "Free space or repair the disk; the manager then recovers by itself.";
 const stateTexts: Readonly<Record<Exclude<DiskState, "ok">, string>> = {
   slow: "is on a disk that takes seconds for a write",
@@ -21,15 +21,18 @@ export function failureText({ error }: Pick<DiskStatus, "error">): string | null
 
 /** Returns which writes the swarm refuses and what to do, or null if it refuses none. */
 export function restrictionText({ mode, state }: DiskStatus): string | null {
-  const place = state === "ok" || state === "slow" ? "another manager's" : "this manager's";
+  const isElsewhere = state === "ok" || state === "slow";
+  const place = isElsewhere ? "another manager's" : "this manager's";
+  // Only the leader knows the disks of the other managers.
+  const where = isElsewhere ? "`docker info` on the leader names that manager. " : "";
   const restricted = `the swarm's state is restricted, because the disk of ${place} Raft log is full: nothing can be created or updated`;
   switch (mode) {
     case "open":
       return null;
     case "restricted":
-      return `${restricted}, but removals and scale-downs work, and failed tasks are replaced on nodes that have space. ${freeSpaceAdvice}`;
+      return `${restricted}, but removals and scale-downs work, and failed tasks are replaced on nodes that have space. ${where}${freeSpaceAdvice}`;
     case "removals-only":
-      return `${restricted}, and failed tasks are no longer replaced, but removals and scale-downs work. ${freeSpaceAdvice}`;
+      return `${restricted}, and failed tasks are no longer replaced, but removals and scale-downs work. ${where}${freeSpaceAdvice}`;
     case "frozen":
       return `the swarm's state is frozen, because ${place} Raft log cannot be written: running tasks stay, but changes are not recorded and failed tasks are not replaced. ${repairAdvice}`;
     default:
