@@ -5,7 +5,7 @@ import { formatGoDuration } from "../../lib/format-duration.ts";
 import { type CanaryPolicy, currentTraffic, findCheckJob } from "../../model/canary.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { type CanaryState, isJob, type Service } from "../../model/service.ts";
-import type { Task } from "../../model/task.ts";
+import { hasEndedWithNode, type Task } from "../../model/task.ts";
 import {
   heldAtCanaries,
   heldForRequests,
@@ -18,6 +18,7 @@ import type { Action } from "../../store/types.ts";
 import { progressDeadlineMs } from "../common/limits.ts";
 import { isInFuture, isLive, type Slot } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
+import { isInterrupted, isOwnFailure } from "./restart.ts";
 
 /** How often the tasks of a check job are examined. */
 const checkPollMs = 500;
@@ -25,6 +26,8 @@ const checkPollMs = 500;
 export const requestsWaitMs = 60_000;
 /** How long the old tasks stay after a blue-green switch, so that a rollback takes effect immediately. */
 export const keepOldTasksMs = 30_000;
+
+const withItsNode = "with its node, and its restart policy does not replace it";
 
 export interface HoldDecision extends UpdateMessage {
   readonly state: CanaryState;
@@ -57,14 +60,15 @@ export function decideHold(
   slots: readonly Slot[],
 ): HoldDecision {
   const { service, now, builder, isDirty } = context;
-  const current = slots.flatMap(({ tasks }) => tasks).filter((task) => !isDirty(task));
+  const current = slots.flatMap((slot) =>
+    slot.tasks.filter((task) => !isDirty(task) && !isInterrupted(task, slot)),
+  );
   const hasExited = (task: Task) => isFailure(task) || task.status.state === "complete";
   const failed = current.find(hasExited);
   if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
-    const { state: end, error, exitCode } = failed.status;
-    const exit = exitCode ? ` with exit code ${exitCode}` : "";
+    const { error } = failed.status;
     const detailed = error === null ? state : { ...state, abortError: abbreviate(error, 2_000) };
-    return abort(detailed, `canary task ${failed.id} has ended (${end})${exit}`, now);
+    return abort(detailed, `canary task ${failed.id} has ended ${describeEnd(failed)}`, now);
   }
   const traffic = currentTraffic(service);
   if (traffic?.verdict === "bad") return abort(state, traffic.comparison, now);
@@ -150,9 +154,19 @@ function decideCheck(
   const tasks = [...view.table("tasks").by("service", service.id)].filter(
     ({ jobIteration }) => jobIteration === iteration,
   );
-  if (tasks.some(isFailure)) return abort(state, `the check job ${jobName} has failed`, now);
-  if (!hasCompleted(service, tasks)) return { state, message };
-  return { state: { ...state, check: { iteration, hasPassed: true } }, message };
+  if (tasks.some(isOwnFailure)) return abort(state, `the check job ${jobName} has failed`, now);
+  if (hasCompleted(service, tasks)) {
+    return { state: { ...state, check: { iteration, hasPassed: true } }, message };
+  }
+  return tasks.some(hasEndedWithNode) && !tasks.some(isLive)
+    ? abort(state, `the check job ${jobName} has ended ${withItsNode}`, now)
+    : { state, message };
+}
+
+function describeEnd(task: Task): string {
+  if (hasEndedWithNode(task)) return withItsNode;
+  const { state, exitCode } = task.status;
+  return `(${state})${exitCode ? ` with exit code ${exitCode}` : ""}`;
 }
 
 function hasCompleted({ spec: { mode } }: Service, tasks: readonly Task[]): boolean {

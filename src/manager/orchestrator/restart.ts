@@ -145,6 +145,14 @@ export function isOwnFailure(task: Task): boolean {
   return isFailure(task) && !hasEndedWithNode(task);
 }
 
+/**
+ * Returns true if the task ended with its node, and another takes its place. That says nothing
+ * about its spec, so an update judges the other task instead.
+ */
+export function isInterrupted(task: Task, slot: Slot): boolean {
+  return hasEndedWithNode(task) && !(task === slot.newest && isFinished(slot));
+}
+
 /** Returns when a task ended, preferring the time at which a manager stored the status. */
 export function endedAt(task: Task): InstantMs {
   return task.status.appliedAt ?? task.status.at;

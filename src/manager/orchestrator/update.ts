@@ -35,7 +35,7 @@ import { hooksOf } from "../hooks.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { isKeptByFeature } from "./kept-tasks.ts";
-import { createSuccessor, endedAt } from "./restart.ts";
+import { createSuccessor, endedAt, isInterrupted } from "./restart.ts";
 import { restoreSpec } from "./restored-spec.ts";
 import { canStartFirst } from "./start-first.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
@@ -276,9 +276,12 @@ function slotProgress(
   slot: Slot,
   config: UpdateConfig,
 ): SlotProgress {
-  const attempts = tasksCreatedByUpdate(slot, service);
+  const created = tasksCreatedByUpdate(slot, service);
+  const attempts = created.filter(
+    (task) => !(isInterrupted(task, slot) && hasEndedEarly(task, config)),
+  );
   const first = attempts[0];
-  const previous = slot.tasks.findLast((task) => !attempts.includes(task));
+  const previous = slot.tasks.findLast((task) => !created.includes(task));
   const base = {
     slot,
     tried: true,
@@ -288,13 +291,12 @@ function slotProgress(
     isStuck: false,
     ranBefore: previous !== undefined && runningAt(previous) !== null,
   };
-  if (first === undefined) return { ...base, tried: false };
+  // An interrupted task stays live until its replacement is created.
+  if (first === undefined) return { ...base, tried: created.some(isLive) };
   const decidingTask = attempts.find((task) => runningAt(task) !== null || endedOnItsOwn(task));
   if (decidingTask !== undefined) {
-    const ranAt = runningAt(decidingTask);
-    const endedEarly = ranAt === null || endedAt(decidingTask) <= after(ranAt, monitorMs(config));
-    const failed = endedOnItsOwn(decidingTask) && endedEarly ? decidingTask : null;
-    return { ...base, settledAt: ranAt ?? endedAt(decidingTask), failed };
+    const failed = hasEndedEarly(decidingTask, config) ? decidingTask : null;
+    return { ...base, settledAt: runningAt(decidingTask) ?? endedAt(decidingTask), failed };
   }
   // A manager stopped all of the update's tasks in this slot, for example by draining a node. Treat
   // the slot as not yet updated.
@@ -329,6 +331,14 @@ function slotFreedAt(task: Task, slot: Slot): InstantMs {
 /** Returns whether the task ended without being stopped by a manager or losing its node. */
 function endedOnItsOwn({ status }: Task): boolean {
   return status.state === "failed" || status.state === "rejected" || status.state === "complete";
+}
+
+/** Returns whether the task ended on its own before its monitoring period was over. */
+function hasEndedEarly(task: Task, config: UpdateConfig): boolean {
+  const ranAt = runningAt(task);
+  return (
+    endedOnItsOwn(task) && (ranAt === null || endedAt(task) <= after(ranAt, monitorMs(config)))
+  );
 }
 
 function runningAt(task: Task): InstantMs | null {

@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { isDirty } from "../../../manager/common/dirty.ts";
 import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
-import { endedAt } from "../../../manager/orchestrator/restart.ts";
+import { endedAt, isOwnFailure } from "../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
@@ -56,7 +56,7 @@ function hasNeverWorked(view: View, service: Service, now: InstantMs): boolean {
 /** An exit with code 0 is a failure of a task that is meant to keep running. */
 function hasFailed(task: Task, { spec }: Service): boolean {
   const keepsRunning = !isJob(spec) && (spec.task.restart?.condition ?? "any") === "any";
-  return isFailure(task) || (keepsRunning && task.status.state === "complete");
+  return keepsRunning ? isOwnFailure(task) || task.status.state === "complete" : isFailure(task);
 }
 
 function isUnplaceable({ status, desired }: Task): boolean {
