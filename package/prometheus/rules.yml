@@ -48,7 +48,7 @@ groups:
           severity: warning
         annotations:
           summary: The update of service {{ $labels.subject }} has failed and was rolled back
-          description: Read the output of the failed tasks with "docker service logs --since 1h {{ $labels.subject }}".
+          description: If the failed tasks ran, read their output with "docker service logs --since 1h {{ $labels.subject }}". Otherwise correct what their error names.
       - alert: SwarmUpdatePaused
         expr: shoal_service_update_paused == 1 and on (instance) swarm_manager_leader == 1
         labels:

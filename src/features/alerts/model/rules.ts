@@ -121,7 +121,8 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: 0,
     summary: "The update of service $name has failed and was rolled back",
-    advice: 'Read the output of the failed tasks with "docker service logs --since 1h $name".',
+    advice:
+      'If the failed tasks ran, read their output with "docker service logs --since 1h $name". Otherwise correct what their error names.',
     recovery: "Service $name is stable after its rollback",
   },
   SwarmUpdatePaused: {
