@@ -121,7 +121,7 @@ describe.runIf(isLong)("the shared address", { timeout: 180_000 }, () => {
     const own = await swarm.machine("ip", holder);
     const path = await inside(holder, "ip", "route", "get", await swarm.machine("ip", m1));
     expect(path).toContain(`src ${own} `);
-    const script = `import("${checkout}/dist/src/io/host/info.js").then(async (host) => console.log((await host.ipv4Interfaces()).flatMap((one) => one.addresses).join()))`;
+    const script = `import("${checkout}/dist/src/io/host/info.js").then(async (host) => console.log((await host.listInterfaces()).flatMap((one) => one.addresses).join()))`;
     const advertisable = (await inside(holder, process.execPath, "-e", shellQuote(script))).split(
       ",",
     );

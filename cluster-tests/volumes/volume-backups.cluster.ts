@@ -110,7 +110,7 @@ describe.runIf(isLong)("with --long", () => {
     await shoal.volume("backup", "--detach", "queue");
     const advice = await until("the advice", async () => {
       const { Notice } = await shoal.inspect("queue");
-      return /for at most 30m0s; "shoal volume (cancel queue)"/.exec(Notice)?.[1] ?? null;
+      return /for at most 30m0s; "shoal volume (abort queue)"/.exec(Notice)?.[1] ?? null;
     });
     await shoal.volume(...advice.split(" "));
     expect((await shoal.inspect("queue")).Notice).toContain("failed: it was canceled");

@@ -242,7 +242,7 @@ describe.runIf(isLong)("with --long", () => {
     await shell(packs.map((pack) => `mv ${pack} ${pack}.away; mkfifo ${pack}`).join(";"));
     await shoal.volume("restore", "wiki_db", "--as", "wiki_copy", "--detach");
     const { err } = await shoal.run("volume", "restore", "wiki_db", "--as", "wiki_copy");
-    await followAdvice(shoal, err, /run "shoal volume (cancel .*?)"/);
+    await followAdvice(shoal, err, /run "shoal volume (abort .*?)"/);
     await shell(packs.map((pack) => `mv ${pack}.away ${pack}`).join(";"));
     await shoal.volume("restore", "wiki_db", "--as", "wiki_copy");
     expect(await inVolume(production, "wiki_copy", "cat file")).toBe("pages");
