@@ -44,6 +44,8 @@ export const featureLevels = {
   scaling: 15,
   /** The current names of the labels that have an earlier name. */
   labelNames: 16,
+  /** Recovery from the loss of a node or of the swarm, and what alerts say about it. */
+  recovery: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
