@@ -6,7 +6,12 @@ import {
   readHttpSettingFlags,
   updateHttpSettings,
 } from "../../features/http/cli/settings-flags.ts";
-import { logSettingFlags, withLogSettings } from "../../features/logs/cli/settings-flags.ts";
+import {
+  confirmLogSettings,
+  logRemovalFlag,
+  logSettingFlags,
+  withLogSettings,
+} from "../../features/logs/cli/settings-flags.ts";
 import {
   abortUpgradeCommand,
   readRebootWindow,
@@ -306,7 +311,7 @@ const update: CommandSpec = {
   usage: "[OPTIONS]",
   summary: "Update the swarm",
   arguments: [0, 0],
-  flags: [...updateFlags, ...httpSettingFlags, rebootWindowFlag],
+  flags: [...updateFlags, ...httpSettingFlags, rebootWindowFlag, logRemovalFlag],
   run: async ({ cli, flags }) => {
     const http = readHttpSettingFlags(flags);
     const mesh = readMeshFlag(flags);
@@ -315,6 +320,7 @@ const update: CommandSpec = {
       (http ?? window) === null || updateFlags.some(({ name }) => flags.has(name));
     // The HTTP settings are a second request, and a mistake in them must not leave half a change.
     if (http !== null && (hasSpecChange || window !== null)) await checkHttpSettings(cli, http);
+    await confirmLogSettings(cli, flags);
     if (window !== null) await updateRebootWindow(cli, window);
     const isNewlyLocked = hasSpecChange && (await updateSpec(cli, flags));
     try {

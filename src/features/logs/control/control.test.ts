@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { requireCluster } from "../../../manager/common/lookup.ts";
+import { updateCluster } from "../../../manager/control/swarm.ts";
 import { setUp } from "../../../manager/testing/dispatcher-fixture.ts";
 import { createTestRandom } from "../../../manager/testing/random.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
@@ -47,6 +48,20 @@ test("a node gets the settings with its session, and again when they change", as
   );
   expect(assignments.map(({ spaceBytes }) => spaceBytes)).toEqual([1.5 * 1024 ** 3]);
   expect(connect("n2").sent).toContainEqual(expect.objectContaining({ logs: assignments[0] }));
+});
+
+test("a new retention in plain minutes is refused, and a stored one stays valid", () => {
+  const swarm = new RouteFixture();
+  const update = (retention: string) => () => {
+    const { meta, spec } = requireCluster(swarm.view);
+    const labels = { "shoal.logs.retention": retention };
+    const rotate = { workerToken: false, managerToken: false, unlockKey: false };
+    updateCluster(swarm.view, meta.version, { ...spec, labels }, rotate, createTestRandom(1), null);
+  };
+  expect(update("6m")).toThrow("for 6 months write 180d, and for minutes write 6m0s");
+  for (const text of ["180d", "6m0s", "1h6m", "0m"]) expect(update(text)).not.toThrow();
+  swarm.commit(setLabels(swarm.view, { "shoal.logs.retention": "6m" }));
+  expect(update("6m")).not.toThrow();
 });
 
 test("a host name also selects the logs that its node wrote under an earlier ID", () => {

@@ -2,7 +2,7 @@
 import { archivedFilesMax } from "./limits.ts";
 import type { Segment } from "./task-log.ts";
 
-const defaultSpaceBytes = 2 * 1024 ** 3;
+export const defaultSpaceBytes: number = 2 * 1024 ** 3;
 const defaultDiskShare = 0.1;
 /** A file occupies whole blocks, and its task has a directory and a record. */
 const fileOverheadBytes = 12 * 1024;
