@@ -76,6 +76,8 @@ export interface AdmissionHooks {
   checkRollback?(view: View, spec: ServiceSpec, current: Service): void;
   checkNetwork?(view: View, spec: NetworkSpec): void;
   checkNetworkRemoval?(view: View, network: Network): void;
+  /** Checks new content, both of a new secret and of a renewal. */
+  checkSecretContent?(spec: Secret["spec"]): void;
   checkSecretRenewal?(view: View, secret: Secret, spec: Secret["spec"]): void;
   checkSecretRemoval?(view: View, secret: Secret): void;
   /** Returns the services that use a secret without mounting it. They prevent its removal. */

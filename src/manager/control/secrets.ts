@@ -35,6 +35,7 @@ export function createFile(
   for (const _other of view.table(table).by("name", spec.name.toLowerCase())) {
     throw rpcError("conflict", `${noun} ${spec.name} already exists`);
   }
+  for (const hooks of listHooks(view, table)) hooks.checkSecretContent?.(spec);
   const id = random.id();
   return { id, group: [insertRow(table, { id, spec })] };
 }
@@ -58,7 +59,10 @@ export function updateFile(
   const hasNewContent = spec.data !== "" && spec.data !== data;
   if (spec.name === name && hasNewContent && readLabel(shoalLabels.renew, spec.labels) === "auto") {
     validateFileSpec(nouns[table], spec);
-    for (const hooks of listHooks(view, table)) hooks.checkSecretRenewal?.(view, row, spec);
+    for (const hooks of listHooks(view, table)) {
+      hooks.checkSecretContent?.(spec);
+      hooks.checkSecretRenewal?.(view, row, spec);
+    }
     return { group: renewFile(view, table, row, spec, random, now) };
   }
   if (

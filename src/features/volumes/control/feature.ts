@@ -1,6 +1,11 @@
 /** Joins managed volumes and their backups to the control plane. */
 import type { ControlFeature } from "../../../manager/hooks.ts";
 import { adviseDrain, explainVolumeWait, listVolumeNotices } from "./advice.ts";
+import {
+  checkRepositoryFile,
+  listAmbiguousSecrets,
+  retentionWarnings,
+} from "./backups/ambiguities.ts";
 import { backupController } from "./backups/controller.ts";
 import { volumeController } from "./controller.ts";
 import { volumeDeclarationController } from "./declare.ts";
@@ -29,7 +34,7 @@ export const volumesFeature: ControlFeature = {
     afterRecovery: doubtLocations,
   },
   sessionParts: [VolumeSessions],
-  admission: { checkService: checkVolumeDeclarations },
+  admission: { checkService: checkVolumeDeclarations, checkSecretContent: checkRepositoryFile },
   placement: {
     *openPass(view) {
       yield;
@@ -38,6 +43,8 @@ export const volumesFeature: ControlFeature = {
   },
   updates: { keepsTask: awaitsVolumeMove },
   verdicts: {
+    warnAboutSwarm: listAmbiguousSecrets,
+    warnAboutSpec: retentionWarnings,
     refineVerdict: (verdict, { blocked, view, now }) =>
       blocked === null ? verdict : { ...verdict, ...explainVolumeWait(blocked, view, now) },
     adviseOnBlockedNode: adviseDrain,

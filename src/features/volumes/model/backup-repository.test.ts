@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { parseBackupRepository, redactCredentials } from "./backup-repository.ts";
+import {
+  findAmbiguity,
+  namesBackupRepository,
+  parseBackupRepository,
+  redactCredentials,
+} from "./backup-repository.ts";
 import { backupRetention } from "./backup-retention.ts";
 
 const parse = (...lines: string[]) => parseBackupRepository("offsite", btoa(lines.join("\n")));
@@ -66,6 +71,33 @@ test.for([
 ])("a secret is refused without showing its values: %s", ([reason = "", text = ""]) => {
   expect(() => parse(password, text)).toThrow(reason);
   expect(() => parse(password, text)).not.toThrow("hunter2");
+});
+
+test.for([
+  ["hunter2   # keep a copy", "hunter2   # keep a copy", "followed by a comment"],
+  [' "hunter2"', ' "hunter2"', "white space"],
+  ["$(hunter2)", "$(hunter2)", "special to a shell"],
+  ["~/hunter2", "~/hunter2", "special to a shell"],
+  ["hunter2&a=b", "hunter2&a=b", "special to a shell"],
+  ['"$hunter2"', "$hunter2", "special inside double quotes"],
+  ["'hunter2 \nb'", "hunter2\nb", "ends with white space"],
+  ["hunter2\xe9", "hunter2\uFFFD", "not valid UTF-8"],
+])("the password %j keeps its literal meaning, and is reported", ([text, value, cause = ""]) => {
+  const lines = ["RESTIC_REPOSITORY=/a", `RESTIC_PASSWORD=${text}`];
+  expect(parse(...lines).variables["RESTIC_PASSWORD"]).toBe(value);
+  const ambiguity = findAmbiguity(btoa(lines.join("\n")));
+  expect(ambiguity).toContain("the value on line 2");
+  expect(ambiguity).toContain(cause);
+  expect(ambiguity).not.toContain("hunter2");
+});
+
+test.for<[string, Buffer, boolean]>([
+  ["a byte order mark", Buffer.from("\uFEFFRESTIC_REPOSITORY=/a\r\n"), true],
+  ["UTF-16", Buffer.from("\uFEFFRESTIC_REPOSITORY=/a\r\n", "utf16le"), true],
+  ["an unclosed quote", Buffer.from("A='\nexport RESTIC_REPOSITORY='/a"), true],
+  ["only a comment", Buffer.from("# RESTIC_REPOSITORY=/a"), false],
+])("whether a file with %s names a repository", ([, content, expected]) => {
+  expect(namesBackupRepository(content.toString("base64"))).toBe(expected);
 });
 
 test.for<[string, unknown]>([

@@ -1,7 +1,8 @@
 /**
  * Parses the secret that describes a restic repository. Error messages never contain its values.
  */
-import { failure, type ShoalError } from "../../../lib/errors.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import { parseVariableFile } from "./variable-file.ts";
 
 export interface BackupRepository {
   readonly location:
@@ -68,13 +69,49 @@ const credentialVariables = [
 
 type Reject = (reason: string) => ShoalError;
 
+export interface RepositoryFile {
+  /** The literal reading of the file, which is the same in every release. */
+  readonly repository: BackupRepository;
+  /** Describes the first value that a shell reads differently, with its line and the remedy. */
+  readonly ambiguity: string | null;
+}
+
 /** Parses the base64-encoded content of a secret. Throws ShoalError("invalid") if it is invalid. */
 export function parseBackupRepository(secretName: string, data: string): BackupRepository {
-  const content = Buffer.from(data, "base64");
-  const reject: Reject = (reason) =>
-    failure("invalid", `secret ${secretName} is not a valid backup secret: ${reason}`);
+  const subject = `secret ${secretName} is not a valid backup secret`;
+  return parseRepositoryFile(subject, Buffer.from(data, "base64")).repository;
+}
+
+/**
+ * Parses a repository file. Throws ShoalError("invalid") with the prefix `subject` if it is invalid.
+ * An ambiguous file is valid, because backups may have been made with it. Before a file is used
+ * for new backups, call `requireUnambiguous`.
+ */
+export function parseRepositoryFile(subject: string, content: Buffer): RepositoryFile {
+  const reject: Reject = (reason) => failure("invalid", `${subject}: ${reason}`);
   if (content.length > secretBytesMax) throw reject(`it is larger than ${secretBytesMax} bytes`);
-  const all = parseVariables(content.toString(), reject);
+  const { variables, ambiguity } = parseVariables(content, reject);
+  // An ambiguous value is the likely cause of an error about that value.
+  const rejectValue: Reject = (reason) =>
+    reject(ambiguity === null ? reason : `${reason}; also, ${ambiguity}`);
+  return { repository: toRepository(variables, rejectValue), ambiguity };
+}
+
+/** Throws ShoalError("invalid") with the prefix `subject` if a shell reads the file differently. */
+export function requireUnambiguous(subject: string, ambiguity: string | null): void {
+  if (ambiguity === null) return;
+  throw failure(
+    "invalid",
+    `${subject}: ${ambiguity}. If Shoal has already made backups with this file, it has used all the text after the equals sign, including any comment, so keep that text`,
+  );
+}
+
+/** Returns the ambiguity of a valid backup secret, and null for any other secret. */
+export function findAmbiguity(data: string): string | null {
+  return tryParse(data)?.ambiguity ?? null;
+}
+
+function toRepository(all: Record<string, string>, reject: Reject): BackupRepository {
   for (const name of ["RESTIC_REPOSITORY", "RESTIC_PASSWORD"]) {
     if (!all[name]) throw reject(`it does not set ${name}`);
   }
@@ -95,15 +132,26 @@ export function parseBackupRepository(secretName: string, data: string): BackupR
 /** Returns true if a secret is meant to describe a repository, even if it is invalid. */
 export function namesBackupRepository(data: string): boolean {
   const text = Buffer.from(data.slice(0, 2 * secretBytesMax), "base64").toString();
-  return /^[ \t]*(?:export[ \t]+)?RESTIC_REPOSITORY=/m.test(text);
+  // Each line is parsed alone, so that an unclosed quote does not hide the following ones. The
+  // characters that are removed are those of a file in UTF-16.
+  return text
+    .replace(/[\0\uFFFD]/g, "")
+    .split("\n")
+    .flatMap((line) => [...parseVariableFile(line)])
+    .some((entry) => entry.kind !== "malformed" && entry.name === "RESTIC_REPOSITORY");
 }
 
 /** Returns true if a secret describes a directory of the node that uses it. */
 export function isDirectoryRepository(data: string): boolean {
+  return tryParse(data)?.repository.location.kind === "directory";
+}
+
+function tryParse(data: string): RepositoryFile | null {
   try {
-    return parseBackupRepository("", data).location.kind === "directory";
-  } catch {
-    return false;
+    return parseRepositoryFile("", Buffer.from(data, "base64"));
+  } catch (error) {
+    if (error instanceof ShoalError) return null;
+    throw error;
   }
 }
 
@@ -116,20 +164,17 @@ export function redactCredentials({ variables }: BackupRepository, output: strin
   }, output);
 }
 
-/**
- * Parses lines of the form `[export] NAME=VALUE`. A value in quotes can span lines. Nothing is
- * expanded or unescaped.
- */
-function parseVariables(content: string, reject: Reject): Record<string, string> {
-  if (content.includes("\0")) throw reject("it is not text");
+function parseVariables(content: Buffer, reject: Reject) {
+  if (content.includes(0)) throw reject("it is not text in UTF-8; if it is UTF-16, convert it");
+  if (content.includes("\r") && !content.includes("\n")) {
+    throw reject("its lines end with carriage returns; save it with Unix line endings");
+  }
   const variables: Record<string, string> = {};
-  const lines = content.split(/\r?\n/);
-  for (let index = 0; index < lines.length; index++) {
-    const line = (lines[index] ?? "").trim();
-    if (line === "" || line.startsWith("#")) continue;
-    const position = `line ${index + 1}`;
-    const [, name, text = ""] = /^(?:export\s+)?([A-Za-z_]\w*)=(.*)$/s.exec(line) ?? [];
-    if (name === undefined) throw reject(`${position} does not have the form NAME=VALUE`);
+  let ambiguity: string | null = null;
+  for (const entry of parseVariableFile(content.toString())) {
+    const position = `line ${entry.line}`;
+    if (entry.kind === "malformed") throw reject(`${position} does not have the form NAME=VALUE`);
+    const { name } = entry;
     if (!allowedVariables.includes(name)) {
       // Other text before an equals sign may be a part of a password.
       const shown = /^[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+$/.test(name) ? name : "a variable";
@@ -137,18 +182,14 @@ function parseVariables(content: string, reject: Reject): Record<string, string>
         `${position} sets ${shown}, which is not supported; use only ${allowedVariables.join(", ")}`,
       );
     }
-    const quote = /^["']/.exec(text)?.[0];
-    const parts = [quote === undefined ? text : text.slice(1)];
-    while (quote !== undefined && !parts.at(-1)?.includes(quote) && index + 1 < lines.length) {
-      parts.push((lines[++index] ?? "").trimEnd());
-    }
-    const value = parts.join("\n");
-    if (quote !== undefined && (value === "" || value.indexOf(quote) !== value.length - 1)) {
+    if (entry.kind === "unclosed") {
       throw reject(`the value on ${position} does not end with its closing quote`);
     }
-    variables[name] = quote === undefined ? value : value.slice(0, -1);
+    variables[name] = entry.value;
+    if (entry.ambiguity === null) continue;
+    ambiguity ??= `a shell would read the value on ${position} differently, because ${entry.ambiguity}`;
   }
-  return variables;
+  return { variables, ambiguity };
 }
 
 function parseLocation(

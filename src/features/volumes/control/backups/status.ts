@@ -8,6 +8,7 @@ import type { Secret } from "../../../../model/secret.ts";
 import type { View } from "../../../../store/types.ts";
 import { parseBackupRepository } from "../../model/backup-repository.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { describeAmbiguousSecret } from "./ambiguities.ts";
 import { findSecret } from "./jobs.ts";
 
 /** Returns the reason why the volume's node cannot start a backup now, or null. */
@@ -92,6 +93,7 @@ export function backupNotices(volume: ManagedVolume, view: View): string[] {
   const secretProblem = findSecretProblem(view, policy.secretName);
   if (secretProblem !== null) notices.push(`volume ${name} is not backed up: ${secretProblem}`);
   else notices.push(...describeDistantDirectory(volume, view));
+  notices.push(...describeAmbiguousSecret(view, policy.secretName));
   if (backup?.failure != null) {
     notices.push(`the last backup of volume ${name} failed: ${backup.failure.reason}`);
   } else if (backup?.last?.warning != null) {
