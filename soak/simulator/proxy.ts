@@ -26,7 +26,8 @@ export class SimProxy implements AgentProxy {
   }
 
   receive(assignment: HttpAssignment): void {
-    this.#routes.receive(assignment);
+    // The simulated proxy serves no certificates, so the time does not matter.
+    this.#routes.receive(assignment, 0);
   }
 
   async apply(): Promise<void> {}

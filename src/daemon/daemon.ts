@@ -61,7 +61,7 @@ import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
 import { BuiltInRoutes } from "./built-in-routes.ts";
 import { createLocalNetworks } from "./common/local-networks.ts";
-import { openConditions } from "./conditions/open-conditions.ts";
+import { openConditions, openNodeClock } from "./conditions/open-conditions.ts";
 import type { Config } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
@@ -220,7 +220,9 @@ async function openNode(
     () => worker.meshAddress(),
     log,
   );
+  const nodeClock = await openNodeClock(config.dataRoot, clock, log);
   const logs = await openLogs({
+    findClockDoubt: () => nodeClock.findDoubt(),
     dataRoot: config.dataRoot,
     engine,
     swarm: () => swarm,
@@ -239,7 +241,14 @@ async function openNode(
   });
   const { execRoot } = config;
   const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
-  const conditions = await openConditions({ config, engine, disk: nodeEngine, clock, log });
+  const conditions = await openConditions({
+    config,
+    engine,
+    disk: nodeEngine,
+    nodeClock,
+    clock,
+    log,
+  });
   const rebooter = new Rebooter(openHost(config.reboot, clock), log, () =>
     worker.refreshDescription(),
   );

@@ -22,7 +22,8 @@ export function followWithIssuer(
   };
 }
 
-function runWhileLeader({ store, raft }: Manager, environment: IssuerEnvironment): () => void {
+function runWhileLeader(manager: Manager, environment: IssuerEnvironment): () => void {
+  const { store, raft } = manager;
   let running: { readonly term: number; readonly abort: AbortController } | null = null;
   const start = async (term: number, signal: AbortSignal) => {
     const { startIssuer } = await import("../features/http/issuer/issuer.ts");
@@ -36,6 +37,7 @@ function runWhileLeader({ store, raft }: Manager, environment: IssuerEnvironment
           NO_PROXY: proxies.noProxy,
         }),
       clock,
+      findClockDoubt: () => manager.findClockDoubt(),
       log,
       store,
       signal,

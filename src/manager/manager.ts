@@ -6,6 +6,7 @@
 import { assert } from "../lib/assert.ts";
 import { after, wakeAligned } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import type { ClockDoubt } from "../model/clock-doubt.ts";
 import type { Proposer, Store } from "../store/types.ts";
 import type { CertificateAuthority, Identity } from "../wire/authority.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -61,6 +62,8 @@ export interface Manager {
   leaderAddress(): string | null;
   /** Returns the dispatcher if this manager is the leader, and null otherwise. */
   dispatcher(): Dispatcher | null;
+  /** Returns null if this manager is the leader and the swarm trusts its wall clock. */
+  findClockDoubt(): ClockDoubt | null;
 }
 
 /** Creates a manager, which does nothing until start() is called. */
@@ -158,6 +161,11 @@ class ClusterManager implements Manager {
 
   dispatcher(): Dispatcher | null {
     return this.#leadership?.dispatcher ?? null;
+  }
+
+  findClockDoubt(): ClockDoubt | null {
+    const dispatcher = this.dispatcher();
+    return dispatcher === null ? { kind: "unmeasured" } : dispatcher.findClockDoubt();
   }
 
   /** Starts or stops the leader-only components to match the Raft role. */

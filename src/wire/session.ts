@@ -73,6 +73,8 @@ export type ToManager =
       readonly attempt?: number;
       /** The factor by which the agent has extended its own timeouts. Defaults to 1. */
       readonly patience?: number;
+      /** Agents of earlier releases do not send it. */
+      readonly wallClockMs?: number;
       /** Has the effect of a `host-shutdown` message, and keeps the node from being marked ready. */
       readonly isShuttingDown?: true;
       /** All task statuses that the agent has, because the manager may have missed some. */
@@ -199,7 +201,12 @@ export type ToAgent =
    */
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   /** How far the node's clock is ahead of the swarm's. It answers heartbeats with `wallClockMs`. */
-  | { readonly kind: "clock-offset"; readonly offsetMs: number }
+  | {
+      readonly kind: "clock-offset";
+      readonly offsetMs: number;
+      /** The swarm's time, if a majority of several nodes has it and this node is among them. */
+      readonly confirmedTimeMs?: number;
+    }
   /** A follower adds its own round trip to the leader. Earlier releases do not. */
   | { readonly kind: "heartbeat-reply"; readonly sequence: number; readonly relayMs?: number }
   /** The tasks of a `lease-request` that may run. */

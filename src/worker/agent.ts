@@ -370,7 +370,7 @@ class WorkerAgent implements Agent {
         this.#setSuspects(message.nodeIds);
         return;
       case "clock-offset":
-        this.#options.conditions?.setClockOffset(message.offsetMs);
+        this.#options.conditions?.setClockOffset(message.offsetMs, message.confirmedTimeMs);
         return;
       case "lease-grant":
         this.#leases.onGranted(message);

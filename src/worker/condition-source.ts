@@ -11,7 +11,7 @@ export interface ConditionSource {
   /** Measures immediately, because a task has failed to start. It never rejects. */
   examine(didNotFit: boolean): Promise<void>;
   /** Receives the leader's measurement of this node's clock. */
-  setClockOffset(offsetMs: number): void;
+  setClockOffset(offsetMs: number, confirmedTimeMs?: number): void;
   /** Returns a function that unregisters the listener. */
   onChange(listener: () => void): () => void;
 }

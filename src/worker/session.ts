@@ -285,6 +285,7 @@ export class Session {
       description: this.#withRoundTrip(hello.description),
       relayable: true,
       attempt: ++this.#helloCount,
+      wallClockMs: this.#options.clock.now(),
       patience: this.#adaptiveTimeoutFactor(),
     });
   }

@@ -1,4 +1,5 @@
 /** Decides which conditions a node has, from one set of readings. It has no side effects. */
+import { describeClockDoubt } from "../../model/clock-doubt.ts";
 import { type DiskLevel, type DiskSpace, taskStartBytesMin } from "../../model/disk-level.ts";
 import { formatDiskSize } from "../../model/disk-usage.ts";
 import type { ConditionEffect, NodeCondition } from "../../model/node.ts";
@@ -108,8 +109,7 @@ function processIds({ processIds: supply }: Readings): Finding | null {
 
 function clockOffset({ clockOffsetMs }: Readings): Finding | null {
   if (Math.abs(clockOffsetMs) <= clockOffsetMsMax) return null;
-  const direction = clockOffsetMs > 0 ? "ahead of" : "behind";
-  const message = `the clock is ${formatDuration(Math.abs(clockOffsetMs))} ${direction} the other nodes`;
+  const message = `the clock ${describeClockDoubt({ kind: "offset", offsetMs: clockOffsetMs })}`;
   // The onset outlasts the wrong measurements that a paused leader makes when it continues.
   return finding("clock-offset", "avoid", message, 8_000);
 }
@@ -129,12 +129,4 @@ function finding(
   onsetMs = 0,
 ): Finding {
   return { kind, effect, message, onsetMs };
-}
-
-function formatDuration(ms: number): string {
-  if (ms < 120_000) return `${Math.round(ms / 1_000)} seconds`;
-  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} minutes`;
-  return ms < 172_800_000
-    ? `${Math.round(ms / 3_600_000)} hours`
-    : `${Math.round(ms / 86_400_000)} days`;
 }

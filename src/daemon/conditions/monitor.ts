@@ -1,4 +1,5 @@
 /** Measures the node periodically, and keeps its conditions. */
+
 import { statfs } from "node:fs/promises";
 import { hungFileSystems } from "../../io/user-paths/file-helpers.ts";
 import { after, type Clock, monotonic, wakeAligned } from "../../lib/clock.ts";
@@ -13,6 +14,7 @@ import type { CauseFinders } from "./causes.ts";
 import { DiskProbe } from "./disk-probe.ts";
 import type { HostSupplies } from "./host-supplies.ts";
 import type { MemoryReserve } from "./memory-reserve.ts";
+import type { NodeClock } from "./node-clock.ts";
 import { ConditionTracker } from "./tracker.ts";
 
 const tickMs = 2_000;
@@ -26,6 +28,7 @@ export interface MonitorOptions {
   readonly supplies: HostSupplies;
   readonly reserve: MemoryReserve;
   readonly causes: CauseFinders;
+  readonly nodeClock: NodeClock;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -86,8 +89,10 @@ export class ConditionMonitor implements ConditionSource {
     this.#evaluate();
   }
 
-  setClockOffset(offsetMs: number): void {
-    if (Number.isFinite(offsetMs)) this.#clockOffsetMs = offsetMs;
+  setClockOffset(offsetMs: number, confirmedTimeMs?: number): void {
+    if (!Number.isFinite(offsetMs)) return;
+    this.#clockOffsetMs = offsetMs;
+    this.#options.nodeClock.noteSwarmTime(offsetMs, confirmedTimeMs);
   }
 
   /** Adds the findings that another component makes, such as the mesh. */
@@ -104,6 +109,7 @@ export class ConditionMonitor implements ConditionSource {
     this.#cancelTick = wakeAligned(this.#clock, tickMs, () => {
       this.#scheduleTick();
       this.#options.reserve.enforce();
+      this.#options.nodeClock.update();
       this.#probe.tick(tickMs);
       // A reading that has not returned since the last tick must not delay the other conditions.
       if (this.#diskReading !== null) this.#evaluate();

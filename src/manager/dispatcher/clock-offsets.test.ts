@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { after } from "../../lib/clock.ts";
 import type { ToAgent } from "../../wire/session.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { ClockOffsets } from "./clock-offsets.ts";
@@ -13,7 +14,11 @@ async function measure(skews: readonly number[], delayMs = (_round: number) => 0
       send: (message: ToAgent) => message.kind === "clock-offset" && offsets.push(message.offsetMs),
     } as unknown as Session["channel"],
   }));
-  const offsets = new ClockOffsets(clock, () => sessions);
+  const offsets = new ClockOffsets({
+    clock,
+    sessions: () => sessions,
+    countLiveNodes: () => skews.length,
+  });
   for (let round = 0; round < 10; round++) {
     for (const [index, session] of sessions.entries()) {
       offsets.note(session, clock.now() + (skews[index] ?? 0) - (index === 1 ? delayMs(round) : 0));
@@ -37,4 +42,76 @@ test("delayed heartbeats are not mistaken for a late clock", async () => {
     [0],
     [0],
   ]);
+});
+
+/** A leader and the other nodes. `skews[0]` is the error of the leader's clock. */
+function createSwarm(nodeCount: number) {
+  const real = createTestClock();
+  const skews: number[] = Array(nodeCount).fill(0);
+  const confirmed: (number | undefined)[] = [];
+  const sessions = skews.map((_, index) => ({
+    channel: {
+      send: (message: ToAgent) => {
+        if (message.kind === "clock-offset") confirmed[index] = message.confirmedTimeMs;
+      },
+    } as unknown as Session["channel"],
+  }));
+  const clock = { ...real, monotonic: real, now: () => after(real.now(), skews[0] ?? 0) };
+  const offsets = new ClockOffsets({
+    clock,
+    sessions: () => sessions,
+    countLiveNodes: () => nodeCount,
+  });
+  const report = (index: number) =>
+    offsets.note(sessions[index] as Session, real.now() + (skews[index] ?? 0));
+  const settle = async () => {
+    for (let round = 0; round < 5; round++) {
+      for (const index of skews.keys()) report(index);
+      await real.advance(3_000);
+    }
+  };
+  return { real, skews, confirmed, offsets, report, settle };
+}
+
+const hoursMs = 7_200_000;
+
+test.for([
+  [2, hoursMs],
+  [3, hoursMs],
+  [3, -hoursMs],
+] as const)(
+  "the leader of %d nodes is doubted from the moment of its jump by %d ms until its correction",
+  async ([nodeCount, offsetMs]) => {
+    const { skews, offsets, confirmed, settle } = createSwarm(nodeCount);
+    await settle();
+    skews[0] = offsetMs;
+    expect(offsets.findDoubt()).toEqual({ kind: "offset", offsetMs });
+    await settle();
+    expect([offsets.findDoubt(), confirmed[0]]).toEqual([{ kind: "offset", offsetMs }, undefined]);
+    skews[0] = 0;
+    expect(offsets.findDoubt()).toBeNull();
+  },
+);
+
+test.for([1, 3])("the leader is trusted after the clocks of all %d nodes moved", async (count) => {
+  const { real, skews, offsets, confirmed, settle } = createSwarm(count);
+  await settle();
+  skews.fill(hoursMs);
+  await settle();
+  expect(offsets.findDoubt()).toBeNull();
+  const isConfirmed = (timeMs = 0) => timeMs > real.now() + hoursMs / 2;
+  expect(confirmed.map(isConfirmed)).toEqual(skews.map(() => count > 1));
+});
+
+test("a new leader is not trusted before a majority has told its time, or 10 s have passed", async () => {
+  const [wrong, alone] = [createSwarm(3), createSwarm(3)];
+  wrong.skews[0] = hoursMs;
+  const kinds = [0, 1, 2].map((index) => {
+    wrong.report(index);
+    return wrong.offsets.findDoubt()?.kind;
+  });
+  expect(kinds).toEqual(["unmeasured", "unmeasured", "offset"]);
+  alone.report(0);
+  await alone.real.advance(10_000);
+  expect(alone.offsets.findDoubt()).toBeNull();
 });

@@ -1,63 +1,118 @@
 /**
- * Tells each node how far its clock is from the swarm's. The swarm's time is the median of all
- * nodes, so that a leader with a wrong clock blames itself and not the others.
+ * Compares the clocks of the nodes. It tells each node how far its clock is from the swarm's, and
+ * decides whether the leader's clock is trusted. The swarm's time is the median of all nodes, so
+ * that a leader with a wrong clock blames itself and not the others.
  */
 import { type Clock, monotonic } from "../../lib/clock.ts";
+import { type ClockDoubt, clockErrorMsMax } from "../../model/clock-doubt.ts";
 import type { Session } from "./session.ts";
 
 /** A delayed message makes a clock look late, so the largest of this many samples is used. */
 const samplesKept = 3;
+/** A node whose last sample is older has no say in the swarm's time. */
+const sampleAgeMsMax = 60_000;
 /** How long the median is reused. */
 const medianMs = 3_000;
-/** A node is told of its offset again when it has changed by this much. */
+/** A node is told of its offset again when that, or its clock, has changed by this much. */
 const changeMsMin = 2_000;
+/** How long a new leader waits for the time of a majority, before it goes by those that it has. */
+const majorityWaitMs = 10_000;
 
 interface Samples {
   /** The node's wall clock minus the leader's monotonic clock, newest last. */
   readonly values: number[];
-  toldMs: number | null;
+  takenAt: number;
+  told: { readonly offsetMs: number; readonly value: number; readonly isConfirmed: boolean } | null;
+}
+interface SwarmTime {
+  /** In the unit of the samples. */
+  readonly median: number;
+  /** The number of nodes that are expected to tell their time. */
+  readonly nodeCount: number;
+  /** True if more than half of them agree with the median. */
+  readonly hasMajority: boolean;
+  readonly validUntil: number;
 }
 type Sender = Pick<Session, "channel">;
 
-export class ClockOffsets {
-  readonly #clock: Clock;
-  readonly #sessions: () => Iterable<Sender>;
-  readonly #samples = new WeakMap<Sender, Samples>();
-  #median = { value: 0, validUntil: Number.NEGATIVE_INFINITY };
+export interface ClockOffsetsOptions {
+  /** The wall clock. */
+  readonly clock: Clock;
+  readonly sessions: () => Iterable<Sender>;
+  readonly countLiveNodes: () => number;
+}
 
-  constructor(clock: Clock, sessions: () => Iterable<Sender>) {
-    this.#clock = clock;
-    this.#sessions = sessions;
+export class ClockOffsets {
+  readonly #options: ClockOffsetsOptions;
+  readonly #samples = new WeakMap<Sender, Samples>();
+  readonly #startedAt: number;
+  #swarmTime: SwarmTime | null = null;
+
+  constructor(options: ClockOffsetsOptions) {
+    this.#options = options;
+    this.#startedAt = monotonic(options.clock).now();
   }
 
-  /** Handles the wall-clock time in a heartbeat. */
+  /** Handles the wall-clock time in a hello or a heartbeat. */
   note(session: Sender, wallClockMs: unknown): void {
     if (typeof wallClockMs !== "number" || !Number.isSafeInteger(wallClockMs)) return;
-    const now = monotonic(this.#clock).now();
-    const samples = this.#samples.get(session) ?? { values: [], toldMs: null };
+    const now = monotonic(this.#options.clock).now();
+    const samples = this.#samples.get(session) ?? { values: [], takenAt: now, told: null };
+    if (samples.values.length === 0) this.#swarmTime = null;
     this.#samples.set(session, samples);
+    samples.takenAt = now;
     if (samples.values.push(wallClockMs - now) > samplesKept) samples.values.shift();
     if (samples.values.length < samplesKept) return;
-    if (now >= this.#median.validUntil) {
-      this.#median = { value: this.#findMedian(now), validUntil: now + medianMs };
-    }
-    const offsetMs = Math.max(...samples.values) - this.#median.value;
-    if (samples.toldMs !== null && Math.abs(offsetMs - samples.toldMs) < changeMsMin) return;
-    samples.toldMs = offsetMs;
-    session.channel.send({ kind: "clock-offset", offsetMs });
+    const { median, nodeCount, hasMajority } = this.#getSwarmTime(now);
+    const value = Math.max(...samples.values);
+    const offsetMs = value - median;
+    // A node alone cannot confirm its own clock.
+    const isConfirmed = nodeCount > 1 && hasMajority && Math.abs(offsetMs) <= clockErrorMsMax;
+    const { told } = samples;
+    const isKnown =
+      told?.isConfirmed === isConfirmed &&
+      Math.abs(offsetMs - told.offsetMs) < changeMsMin &&
+      Math.abs(value - told.value) < changeMsMin;
+    if (isKnown) return;
+    samples.told = { offsetMs, value, isConfirmed };
+    const confirmation = isConfirmed && { confirmedTimeMs: median + now };
+    session.channel.send({ kind: "clock-offset", offsetMs, ...confirmation });
   }
 
-  /** Of two middle values, the one that is closer to the leader's own clock is the median. */
-  #findMedian(now: number): number {
+  /**
+   * Returns null if the leader's clock is trusted. The samples do not depend on that clock, so a
+   * jump is noticed by the first call after it.
+   */
+  findDoubt(): ClockDoubt | null {
+    const { clock } = this.#options;
+    const now = monotonic(clock).now();
+    const { median, nodeCount, hasMajority } = this.#getSwarmTime(now);
+    if (nodeCount <= 1) return null;
+    if (!hasMajority && now - this.#startedAt < majorityWaitMs) return { kind: "unmeasured" };
+    const offsetMs = clock.now() - now - median;
+    return Math.abs(offsetMs) > clockErrorMsMax ? { kind: "offset", offsetMs } : null;
+  }
+
+  #getSwarmTime(now: number): SwarmTime {
+    if (this.#swarmTime !== null && now < this.#swarmTime.validUntil) return this.#swarmTime;
+    const { clock, sessions, countLiveNodes } = this.#options;
     const values = Float64Array.from(
-      [...this.#sessions()].flatMap((session) => {
+      [...sessions()].flatMap((session) => {
         const samples = this.#samples.get(session);
-        return samples === undefined ? [] : Math.max(...samples.values);
+        const isCurrent = samples !== undefined && now - samples.takenAt <= sampleAgeMsMax;
+        return isCurrent ? Math.max(...samples.values) : [];
       }),
     ).sort();
-    const own = this.#clock.now() - now;
+    const own = clock.now() - now;
     const lower = values[(values.length - 1) >> 1] ?? own;
     const upper = values[values.length >> 1] ?? own;
-    return Math.abs(lower - own) < Math.abs(upper - own) ? lower : upper;
+    // The monotonic clock began at the wall-clock time of the daemon's start. Of two middle values,
+    // the smaller one in magnitude therefore belongs to the clock that has not jumped since.
+    const median = Math.abs(lower) < Math.abs(upper) ? lower : upper;
+    const nodeCount = Math.max(values.length, countLiveNodes());
+    const agreeing = values.filter((value) => Math.abs(value - median) <= clockErrorMsMax);
+    const hasMajority = 2 * agreeing.length > nodeCount;
+    this.#swarmTime = { median, nodeCount, hasMajority, validUntil: now + medianMs };
+    return this.#swarmTime;
   }
 }

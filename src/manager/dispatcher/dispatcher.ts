@@ -8,6 +8,7 @@ import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { Timeouts } from "../../lib/timeouts.ts";
+import type { ClockDoubt } from "../../model/clock-doubt.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
@@ -76,6 +77,8 @@ export interface Dispatcher {
   accept(channel: AgentChannel, peer: SessionPeer): void;
   /** Returns all sessions, in no particular order. */
   sessions(): readonly SessionInfo[];
+  /** Returns why this leader's wall clock is not trusted, or null if it is. */
+  findClockDoubt(): ClockDoubt | null;
   /** Returns a feature's part, which holds what the nodes have reported to this leader. */
   readonly getPart: SessionContext["getPart"];
 }
@@ -124,7 +127,12 @@ class LeaderDispatcher implements Dispatcher {
     this.#options = options;
     this.#wallClock = input.clock;
     this.#writer = createRowWriter(options);
-    this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
+    this.#clockOffsets = new ClockOffsets({
+      clock: input.clock,
+      sessions: () => this.#sessions.values(),
+      countLiveNodes: () =>
+        [...input.store.view().table("nodes").all()].filter(({ state }) => state !== "down").length,
+    });
     this.#leases = new Leases({ ...input, writer: this.#writer });
     const context: SessionContext = {
       ...input,
@@ -200,6 +208,10 @@ class LeaderDispatcher implements Dispatcher {
         load,
       }),
     );
+  }
+
+  findClockDoubt(): ClockDoubt | null {
+    return this.#clockOffsets.findDoubt();
   }
 
   getPart<T extends SessionPart>(type: abstract new (context: SessionContext) => T): T {
@@ -290,6 +302,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#leavingTasks.sessionOpened(node.id, session.revision);
     for (const id of session.sent.networks.keys()) this.#networks.join(session, id);
     this.#heartbeats.watch(session, hello.patience);
+    this.#clockOffsets.note(session, hello.wallClockMs);
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
     syncHeartbeatScale(session, view, this.#timeouts.minimumFactor);
     this.#sendMembership(session, view, managerAddresses(view), cluster);

@@ -1,7 +1,9 @@
 /** What the parts of the issuer share during one term of leadership. */
+
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Log } from "../../../lib/log.ts";
+import type { FindClockDoubt } from "../../../model/clock-doubt.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, Store } from "../../../store/types.ts";
 import type { HttpHost } from "../model/host.ts";
@@ -11,6 +13,7 @@ import { localWorkMax } from "./limits.ts";
 export interface IssuerContext {
   readonly store: Store;
   readonly clock: Clock;
+  readonly findClockDoubt: FindClockDoubt;
   readonly log: Log;
   /** It is aborted when the term ends. */
   readonly signal: AbortSignal;

@@ -1,14 +1,17 @@
 /** Makes the certificate of each host match its source. It runs on the leader, for one term. */
+
 import { setMaxListeners } from "node:events";
 import type { Clock } from "../../../lib/clock.ts";
 import type { Log } from "../../../lib/log.ts";
 import { isProxyTask } from "../../../manager/common/proxy-network.ts";
+import type { FindClockDoubt } from "../../../model/clock-doubt.ts";
 import type { ActionGroup, Change, Proposer, Store } from "../../../store/types.ts";
 import { isServingEntry } from "../control/entry-nodes.ts";
 import type { HttpHost } from "../model/host.ts";
 import type { AcmeSource } from "./acme/acme-source.ts";
 import type { AcmeTransport } from "./adapters/acme-connection.ts";
 import { type NameProbe, systemProbe } from "./adapters/name-probe.ts";
+import { ClockHold } from "./clock-hold.ts";
 import { type IssuerContext, type Plan, planChanges } from "./context.ts";
 import { getTarget, needsCleanup } from "./decisions/acme.ts";
 import { LocalSources } from "./local-sources.ts";
@@ -23,6 +26,7 @@ export interface IssuerOptions {
   readonly openTransport: () => AcmeTransport;
   readonly probe?: NameProbe;
   readonly clock: Clock;
+  readonly findClockDoubt: FindClockDoubt;
   readonly log: Log;
   /** Stops the issuer. */
   readonly signal: AbortSignal;
@@ -37,6 +41,7 @@ class Issuer {
   readonly #context: IssuerContext;
   readonly #queue: WorkQueue;
   readonly #local: LocalSources;
+  readonly #clockHold: ClockHold;
   /** It is loaded for the first host that needs it. */
   #acme: AcmeSource | null = null;
   /** The IDs of the hosts that name a secret or a job. */
@@ -44,16 +49,17 @@ class Issuer {
   #hasServingEntry = false;
 
   constructor(options: IssuerOptions) {
-    const { store, clock, log, signal } = options;
+    const { store, clock, findClockDoubt, log, signal } = options;
     // Each request and each wait for a job listens to it.
     setMaxListeners(0, signal);
     const writer = new BatchWriter(options.proposer, options.admits);
     const write = (group: ActionGroup) =>
       signal.aborted ? Promise.reject(signal.reason) : writer.write(group);
     this.#options = options;
-    this.#context = { store, clock, log, signal, write };
+    this.#context = { store, clock, findClockDoubt, log, signal, write };
     this.#queue = new WorkQueue(this.#context, (id) => this.#plan(id));
     this.#local = new LocalSources(this.#context);
+    this.#clockHold = new ClockHold(this.#context, () => this.#addAll());
   }
 
   start(): void {
@@ -112,11 +118,15 @@ class Issuer {
     }
     const target = getTarget(view, host);
     if (target !== null) {
-      return this.#acme?.plan(host, target, this.#hasServingEntry) ?? this.#planLoading();
+      const plan = this.#acme?.plan(host, target, this.#hasServingEntry);
+      return plan === undefined ? this.#planLoading() : this.#clockHold.apply(host, plan);
     }
     if (host.stack === null) return { until: null };
-    if (source.kind === "internal") return this.#local.planInternal(host);
-    if (source.kind === "secret") return this.#local.planSecret(host, source.names);
+    if (source.kind === "internal")
+      return this.#clockHold.apply(host, this.#local.planInternal(host));
+    if (source.kind === "secret") {
+      return this.#clockHold.apply(host, this.#local.planSecret(host, source.names));
+    }
     return planChanges(this.#context, host, { issuance: null, renewalRequestedAt: null });
   }
 

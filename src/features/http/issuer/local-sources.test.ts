@@ -2,7 +2,7 @@ import { X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, describe, expect, test } from "vitest";
+import { afterAll, describe, expect, test, vi } from "vitest";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { findSecret, getHttpState } from "../control/lookup.ts";
 import { readBundle } from "./adapters/certificate-bundle.ts";
@@ -48,6 +48,37 @@ describe("the swarm's own CA", () => {
     fixture.clock.skip(61_000);
     expect((await fixture.certificate("a.test", third)).notBefore).toBeLessThan(Date.now());
   });
+
+  test.each([100 * dayMs, dayMs / 12, -100 * dayMs])(
+    "signs nothing while the leader's clock is off by %d ms, and says so to each request",
+    async (offsetMs) => {
+      const fixture = new IssuerFixture().start();
+      fixture.addHost("a.test", { kind: "internal" });
+      const first = await fixture.certificate("a.test");
+      fixture.clock.jumpedMs = offsetMs;
+      fixture.clockDoubt = { kind: "offset", offsetMs };
+      fixture.clock.skip(61_000);
+      for (const failureCount of [1, 2]) {
+        fixture.clock.skip(1);
+        fixture.update("a.test", { renewalRequestedAt: fixture.clock.now() });
+        await vi.waitUntil(() => fixture.host("a.test").issuance?.failureCount === failureCount);
+      }
+      fixture.addHost("b.test", { kind: "internal" });
+      await vi.waitUntil(() => fixture.host("b.test").issuance);
+      expect(fixture.host("a.test").certificate).toEqual(first);
+      expect(fixture.host("b.test")).toMatchObject({
+        certificate: null,
+        issuance: { reason: expect.stringMatching(/^the leader's clock is .* the other nodes/) },
+      });
+
+      fixture.clock.jumpedMs = 0;
+      fixture.clockDoubt = null;
+      fixture.clock.skip(1_000);
+      expect((await fixture.certificate("a.test", first)).notBefore).toBeLessThan(Date.now());
+      await fixture.certificate("b.test");
+      expect(fixture.host("a.test").issuance).toBeNull();
+    },
+  );
 
   test("signs many hosts with one root and shared log entries", async () => {
     const fixture = new IssuerFixture();

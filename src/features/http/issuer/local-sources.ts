@@ -60,14 +60,17 @@ export class LocalSources {
   }
 
   async #sign(host: HttpHost): Promise<void> {
-    const { store, clock, signal, write } = this.#context;
+    const { store, clock, findClockDoubt, signal, write } = this.#context;
     const { authority } = getHttpState(store.view());
     if (authority === null) return await this.#authorityCreation.run();
     const certificate = await this.#signing.run(async () => {
       await nextTurn();
       signal.throwIfAborted();
-      return await signSite(authority, host.name, clock.now());
+      const now = clock.now();
+      // The clock may have jumped while this host waited for its turn.
+      return findClockDoubt() === null ? await signSite(authority, host.name, now) : null;
     });
+    if (certificate === null) return;
     const changes = { certificate, issuance: null, renewalRequestedAt: null };
     await write([updateRow("httpHosts", host, changes)]);
   }

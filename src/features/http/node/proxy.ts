@@ -176,7 +176,7 @@ export class HttpProxy {
   }
 
   receive(assignment: HttpAssignment): void {
-    this.#routes.receive(assignment);
+    this.#routes.receive(assignment, this.#options.clock.now());
     for (const listener of this.#assignmentListeners) listener();
     this.#isStale = true;
   }
@@ -262,11 +262,13 @@ export class HttpProxy {
       if (this.#run === null) throw error;
       return this.#run.program;
     });
+    const hasNewCertificate = this.#routes.releaseCertificates(this.#options.clock.now());
     const table = this.#routes.table;
     if (table === null) {
       throw failure("unavailable", "waiting for a manager to send the routes and their keys");
     }
-    const hasChanged = this.#expireTaskWaits() || program.stamp !== this.#run?.program.stamp;
+    const hasChanged =
+      this.#expireTaskWaits() || hasNewCertificate || program.stamp !== this.#run?.program.stamp;
     if (wasStale || hasChanged || this.#run === null || this.#status?.problem != null) {
       await this.#applyTable(table, place, program);
     }

@@ -127,6 +127,18 @@ test("a task of an earlier release is archived when it is removed, unless it has
   expect(await swarm.search()).toEqual(["rotated", "current"]);
 });
 
+test("no file expires while the clock is doubted, unless nothing is to be archived", async () => {
+  const { swarm, a, all } = await createSwarm();
+  a.clockDoubt = { kind: "jump", offsetMs: 720 * 3_600_000 };
+  a.assign({ retentionMs: 1_000 });
+  await a.logs.sweeper.sweep();
+  expect(await swarm.search()).toEqual(all);
+  expect(a.logs.warnings()).toEqual([expect.stringMatching(/No logs expire.*jumped forward/)]);
+  a.assign({ retentionMs: 0 });
+  await a.logs.sweeper.sweep();
+  expect(await swarm.search()).toEqual(all.slice(200));
+});
+
 test("expiry and a full disk remove archived files, but not the log of a container", async () => {
   const { swarm, a, all } = await createSwarm();
   a.assign({ retentionMs: Date.now() - startMs - 15_000 });

@@ -27,6 +27,8 @@ export interface SenderOptions {
   readonly assignment: () => LogAssignment;
   readonly nodeId: () => string | null;
   readonly connect: (partner: Partner) => Promise<Duplex>;
+  /** Returns the time before which files have expired. */
+  readonly getExpiryMs: () => number;
   readonly clock: Clock;
 }
 
@@ -130,9 +132,9 @@ export class CopySender {
 
   /** Running tasks come first, and the quiet ones before those that write much. */
   async #listPending(connection: Connection): Promise<readonly PendingFile[]> {
-    const { archive, assignment, nodeId, clock } = this.#options;
+    const { archive, nodeId, getExpiryMs } = this.#options;
     const [ownId, now] = [nodeId(), this.#clock.now()];
-    const expiredBeforeMs = clock.now() - assignment().retentionMs;
+    const expiredBeforeMs = getExpiryMs();
     const pending: PendingFile[] = [];
     for (const { stored } of await archive.list((task) => task.nodeId === ownId)) {
       if (stored === null) continue;

@@ -1,10 +1,12 @@
 /** Runs the log archive of a node: its settings, its timers and its connections. */
+
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { readChecked, writeChecked } from "../../../io/files/checked-json.ts";
 import { after, monotonic, wakeAligned } from "../../../lib/clock.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { SerialQueue } from "../../../lib/serial-queue.ts";
+import { describeClockDoubt, type FindClockDoubt } from "../../../model/clock-doubt.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
 import {
   type ArchiveRequest,
@@ -26,6 +28,7 @@ const sweepIntervalMs = 5_000;
 
 export interface NodeLogsOptions extends ArchiveOptions, Pick<SenderOptions, "connect"> {
   readonly readSpace: () => Promise<DiskSpace>;
+  readonly findClockDoubt: FindClockDoubt;
   readonly scanner?: Scanner;
 }
 
@@ -52,8 +55,10 @@ export class NodeLogs {
     const isPartnerOf = (originId: string) => this.#assignment.origins.includes(originId);
     this.#options = options;
     this.archive = archive;
-    this.sweeper = new Sweeper({ archive, settings: assignment, isAssigned, readSpace, clock });
-    this.sender = new CopySender({ archive, assignment, nodeId, connect, clock });
+    const getExpiryMs = () => this.#getExpiryMs();
+    const shared = { archive, getExpiryMs, clock };
+    this.sweeper = new Sweeper({ ...shared, settings: assignment, isAssigned, readSpace });
+    this.sender = new CopySender({ ...shared, assignment, nodeId, connect });
     this.#receiver = new CopyReceiver({ archive, isPartnerOf, readSpace });
     this.#scanner = options.scanner ?? new Scanner();
   }
@@ -97,7 +102,12 @@ export class NodeLogs {
   /** Returns the warnings for `docker info`. */
   warnings(): readonly string[] {
     const [copyProblem, sweepProblem] = [this.sender.findProblem(), this.#sweepProblem];
+    const doubt = this.#options.findClockDoubt();
+    const pause = doubt && this.#assignment.retentionMs > 0 && describeClockDoubt(doubt);
     return [
+      ...(pause
+        ? [`WARNING: No logs expire until the time is confirmed: this node's clock ${pause}.`]
+        : []),
       ...(copyProblem ? [`WARNING: The logs of this node have no copy: ${copyProblem}.`] : []),
       ...(sweepProblem ? [`WARNING: Maintaining the log archive fails: ${sweepProblem}.`] : []),
     ];
@@ -127,6 +137,15 @@ export class NodeLogs {
     const context = { archive: this.archive, scanner: this.#scanner, isSelected, isRedundant };
     this.#searches++;
     await new NodeSearch(context, request, channel).run().finally(() => this.#searches--);
+  }
+
+  /** Returns the time before which archived files have expired. */
+  #getExpiryMs(): number {
+    const { clock, findClockDoubt } = this.#options;
+    const { retentionMs } = this.#assignment;
+    if (retentionMs === 0) return Number.POSITIVE_INFINITY;
+    const expiryMs = clock.now() - retentionMs;
+    return findClockDoubt() === null ? expiryMs : Number.NEGATIVE_INFINITY;
   }
 
   async #sweep(): Promise<number> {

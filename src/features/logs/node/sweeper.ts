@@ -20,7 +20,9 @@ const emptyMsMax = 600_000;
 
 export interface SweeperOptions {
   readonly archive: LogArchive;
-  readonly settings: () => Pick<LogAssignment, "retentionMs" | "spaceBytes">;
+  readonly settings: () => Pick<LogAssignment, "spaceBytes">;
+  /** Returns the time before which files have expired. */
+  readonly getExpiryMs: () => number;
   readonly isAssigned: (taskId: string) => boolean;
   readonly readSpace: () => Promise<DiskSpace>;
   readonly clock: Clock;
@@ -41,17 +43,17 @@ export class Sweeper {
 
   sweep(): Promise<void> {
     return this.#queue.run(async () => {
-      const { archive, settings, readSpace, clock } = this.#options;
+      const { archive, settings, readSpace, getExpiryMs } = this.#options;
       const logs = await archive.list(() => true, "archived");
       if (logs.length === 0) return;
       try {
         await this.#compress(listFiles(logs));
       } finally {
-        const { retentionMs, spaceBytes } = settings();
+        const { spaceBytes } = settings();
         const files = listFiles(logs);
         if (files.length > 0) {
           const space = spaceBytes ?? getDefaultSpace((await readSpace()).sizeBytes);
-          for (const file of listEvictions(files, space, clock.now() - retentionMs)) {
+          for (const file of listEvictions(files, space, getExpiryMs())) {
             await file.stored.remove(file.segment);
           }
         }

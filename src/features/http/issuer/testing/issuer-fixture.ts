@@ -1,4 +1,5 @@
 /** An issuer on a real store. Its leader can crash at any write or request, and its clock can skip. */
+
 import { onTestFinished, vi } from "vitest";
 import {
   type HttpRequest,
@@ -9,6 +10,7 @@ import { after, type Clock, type InstantMs } from "../../../../lib/clock.ts";
 import { silentLog } from "../../../../lib/log.ts";
 import { createTestProposer, type TestProposer } from "../../../../manager/testing/proposer.ts";
 import * as rows from "../../../../manager/testing/rows.ts";
+import type { ClockDoubt } from "../../../../model/clock-doubt.ts";
 import { proxyContainerId } from "../../../../model/http-routes.ts";
 import type { Task } from "../../../../model/task.ts";
 import { insertRow, updateRow } from "../../../../store/actions.ts";
@@ -71,6 +73,7 @@ export class IssuerFixture {
   /** The requests that were sent, apart from those for nonces. */
   readonly requests: HttpRequest[] = [];
   orderCount = 0;
+  clockDoubt: ClockDoubt | null = null;
   /** The points before and after each write and request that have been passed. */
   pointCount = 0;
   /** The leader crashes at this point, and another one starts. */
@@ -123,6 +126,7 @@ export class IssuerFixture {
         fetchToken: (...args) => this.probe.fetchToken(...args),
       },
       clock: this.clock,
+      findClockDoubt: () => this.clockDoubt,
       log: silentLog,
       signal,
     });

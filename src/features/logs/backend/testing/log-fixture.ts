@@ -1,4 +1,5 @@
 /** Real log archives in temporary directories, connected to each other and to a backend in memory. */
+
 import { appendFile, link, mkdir, mkdtemp, rm, utimes, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,6 +11,7 @@ import { systemClock } from "../../../../io/host/system-clock.ts";
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { silentLog } from "../../../../lib/log.ts";
 import type { Manager } from "../../../../manager/manager.ts";
+import type { ClockDoubt } from "../../../../model/clock-doubt.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
 import type { Node } from "../../../../model/node.ts";
 import type { View } from "../../../../store/types.ts";
@@ -61,6 +63,7 @@ export class TestNode {
   readonly #connections = new Set<Duplex>();
   state: Node["state"] = "ready";
   level: number = featureLevels.operations;
+  clockDoubt: ClockDoubt | null = null;
   availableBytes: number = 100 * gibibyte;
 
   constructor(id: string, root: string, swarm: TestSwarm, scanMsMax?: number) {
@@ -78,6 +81,7 @@ export class TestNode {
         return partner.connect((socket) => partner.logs.acceptCopies(socket, id));
       },
       scanner: new Scanner((onStep) => ({ post: createScanServer(onStep, scanMsMax), stop() {} })),
+      findClockDoubt: () => this.clockDoubt,
       clock: systemClock,
       log: silentLog,
     });
