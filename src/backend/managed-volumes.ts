@@ -25,6 +25,8 @@ export interface ManagedVolumeBackend {
   move(name: string, node: string | null): Promise<StartedTransfer>;
   /** Starts the switch to the standby copy. */
   promote(name: string): Promise<StartedTransfer>;
+  /** Returns warnings about what the tasks would lack after a promotion. It changes nothing. */
+  checkPromotion(name: string): Promise<readonly string[]>;
   cancel(name: string): Promise<void>;
   /** `isForced` allows it while the current data is available. */
   adopt(name: string, node: string, isForced: boolean): Promise<void>;

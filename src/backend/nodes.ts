@@ -41,7 +41,8 @@ export interface NodeBackend {
     isDrain?: boolean,
   ): Promise<LossForecast>;
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
-  remove(reference: string, force: boolean): Promise<void>;
+  /** Returns warnings about the data and the tasks that the node had. */
+  remove(reference: string, force: boolean): Promise<readonly string[]>;
   /** Marks the exclusive tasks of a node that is off as stopped, and returns their names. */
   fence(reference: string): Promise<readonly string[]>;
 }

@@ -259,6 +259,7 @@ async function openNode(
     conditions,
     sockets: taskSockets,
     images: housekeeping.withCollection(sources.forTasks),
+    findImageId: (reference) => images.find(reference)?.id ?? null,
     roots: config,
     corePath: config.coreBinary,
     proxies: config.proxies,
@@ -404,7 +405,8 @@ async function createBackend(
     dashboard,
     registry: sources.registry,
     nodeDisks: createNodeDiskBackend(swarm),
-    listRetainedImages: sources.listRetained,
+    listRetainedImages: async () =>
+      new Set([...(await sources.listRetained()), ...worker.listStandbyImageIds()]),
     plugins: createPluginBackend({
       managed: nodeEngine.plugins.managed,
       store: nodeEngine.plugins.store,

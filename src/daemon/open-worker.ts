@@ -20,7 +20,7 @@ import { parseBackupRepository } from "../features/volumes/model/backup-reposito
 import type { BackupSnapshot } from "../features/volumes/model/backup-snapshot.ts";
 import { DiskVolumeHost } from "../features/volumes/node/adapters/volume-host.ts";
 import { handleVolumeRequest } from "../features/volumes/node/adapters/volume-requests.ts";
-import { findHolder } from "../features/volumes/node/agent-part.ts";
+import { findHolder, listStandbyImages } from "../features/volumes/node/agent-part.ts";
 import { openEngineConnection } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { createLoadMeter } from "../io/host/load.ts";
@@ -62,6 +62,8 @@ export interface WorkerOpener {
   /** Serves a connection from a node that copies a managed volume. */
   serveVolumeCopy(connection: Duplex, peerNodeId: string): void;
   handleVolumeRequest(request: VolumeRequest): Promise<VolumeProbe>;
+  /** Returns the IDs of the images that the tasks on this node's standby copies would need. */
+  listStandbyImageIds(): readonly string[];
   /** Lists the snapshots of a volume in a backup repository. */
   listSnapshots(request: SnapshotsRequest): Promise<readonly BackupSnapshot[]>;
 }
@@ -75,6 +77,7 @@ export function createWorkerOpener(dependencies: {
   readonly engine: Engine;
   readonly native: NativeCore;
   readonly images: TaskImages;
+  readonly findImageId: (reference: string) => string | null;
   readonly sockets: TaskSocketProvider;
   readonly logs: NodeLogs;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
@@ -92,6 +95,7 @@ export function createWorkerOpener(dependencies: {
   const volumeHost = new DiskVolumeHost({
     engine,
     images: dependencies.images,
+    hasImage: (image) => dependencies.findImageId(image) !== null,
     dataRoot: dependencies.roots.dataRoot,
     execRoot: dependencies.roots.execRoot,
     backupStore: createResticStore({
@@ -110,6 +114,10 @@ export function createWorkerOpener(dependencies: {
       const repository = parseBackupRepository(secret.name, secret.data);
       return await volumeHost.backups.store.snapshots(repository, volumeName);
     },
+    listStandbyImageIds: () =>
+      listStandbyImages(agent?.parts ?? []).flatMap(
+        (image) => dependencies.findImageId(image) ?? [],
+      ),
     handleVolumeRequest: (request) => handleVolumeRequest(request, volumeHost, engine),
     serveVolumeCopy: (connection, peerNodeId) =>
       volumeHost.serve(connection, peerNodeId, (name) => findHolder(agent?.parts ?? [], name)),
@@ -172,11 +180,8 @@ export function createWorkerOpener(dependencies: {
           options.onRegistered();
         },
         onGoodbye: (reason) => {
-          if (reason === "duplicate") options.onRefused(reason);
-          if (reason === "removed" || reason === "unknown-node") options.onRefused("removed");
-          // A load balancer would keep using a proxy that gets no more routes. An unknown node keeps its
-          // proxy, because the managers may have been restored from an older backup.
-          if (reason === "removed") void httpProxy.leave();
+          if (reason === "duplicate" || reason === "removed" || reason === "unknown-node")
+            options.onRefused(reason);
         },
       });
       const cleanUp = async (): Promise<void> => {
@@ -188,6 +193,12 @@ export function createWorkerOpener(dependencies: {
         connected,
         problem: () => newAgent.problem,
         describe: () => newAgent.describe(),
+        setRemoved(isRemoved) {
+          newAgent.setRemoved(isRemoved);
+          // A load balancer would keep using a proxy that gets no more routes. An unknown node keeps its
+          // proxy, because the managers may have been restored from an older backup.
+          if (isRemoved && agent === newAgent) void httpProxy.leave();
+        },
         announceStop: () => newAgent.announceStop(),
         hostShutdown: newAgent.hostShutdown,
         async start() {

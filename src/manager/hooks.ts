@@ -3,11 +3,13 @@
  * of features, and every view carries that list. A decision therefore applies the same rules on the
  * leader, in a backend and in a rehearsal.
  */
+
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Steps } from "../lib/steps.ts";
 import type { ClusterSpec } from "../model/cluster.ts";
 import type { Network, NetworkSpec } from "../model/network.ts";
+import type { Node } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
 import type { ServiceHealth } from "../model/service-health.ts";
@@ -125,6 +127,8 @@ export interface VerdictHooks {
   warnAboutSpec?(spec: ServiceSpec): readonly string[];
   /** Returns warnings that only `docker info` shows. */
   warnAboutService?(service: Service, view: View): readonly string[];
+  /** Returns sentences about what the swarm gives up with a node that is about to be removed. */
+  warnAboutNodeRemoval?(node: Node, view: View): readonly string[];
   /** Makes the verdict on a service more specific. */
   refineVerdict?(verdict: Verdict, context: VerdictContext): Verdict;
   /** Returns a sentence that tells how a service can leave a blocked node, or null. */

@@ -16,6 +16,8 @@ export interface AgentHandle {
   problem(): string | null;
   /** Sends this node's current description to the managers. */
   describe(): void;
+  /** Records that the node was removed from the swarm, or is a member again. */
+  setRemoved(isRemoved: boolean): void;
   /** Notifies the leader that this daemon is stopping, so that its tasks stay in service. */
   announceStop(): Promise<void>;
   /** Hands over and stops the tasks when the host shuts down. */
@@ -50,8 +52,8 @@ export interface AgentOptions {
   ) => Promise<Channel<ToManager, ToAgent>>;
   readonly timeouts: Timeouts;
   readonly onMembership: (message: Extract<ToAgent, { kind: "membership" }>) => void;
-  /** Called if the cluster has removed this node, or if another host is using its identity. */
-  readonly onRefused: (reason: "removed" | "duplicate") => void;
+  /** Called if the cluster has removed this node or does not know it, or if another host is using its identity. */
+  readonly onRefused: (reason: "removed" | "unknown-node" | "duplicate") => void;
   /** Called when the cluster has recorded this node as ready. */
   readonly onRegistered: () => void;
 }

@@ -109,7 +109,7 @@ export class SwarmMembership {
     this.#options = options;
     this.#routes = new ManagerRoutes({
       state: () => this.#state,
-      save: (change) => this.#saveRoutes(change),
+      save: (change) => this.#saveIfPossible(change),
       host: thisHost,
     });
     this.#access = new SwarmAccess({
@@ -493,11 +493,25 @@ export class SwarmMembership {
             ),
           );
       },
-      onRefused: (reason) => this.#markRejected(reason === "removed" ? removedText : clonedText),
+      onRefused: (reason) => {
+        if (reason === "removed") this.#setRemoved(true);
+        this.#markRejected(reason === "duplicate" ? clonedText : removedText);
+      },
       onRegistered: () => {
         this.#rejectionReason = null;
+        // The swarm was restored from a backup that was taken before the removal.
+        this.#setRemoved(false);
       },
     });
+    if (this.#state.isRemoved !== true) return;
+    this.#rejectionReason = removedText;
+    this.#agent.setRemoved(true);
+  }
+
+  /** The removal is saved, because no manager may be reachable after the next restart. */
+  #setRemoved(isRemoved: boolean): void {
+    this.#agent?.setRemoved(isRemoved);
+    if (isRemoved !== (this.#state.isRemoved ?? false)) void this.#saveIfPossible({ isRemoved });
   }
 
   #isOnlyNode(): boolean {
@@ -514,8 +528,10 @@ export class SwarmMembership {
       return session;
     } catch (error) {
       // Only a removed node's certificate is forbidden from opening a session.
-      if (error instanceof ShoalError && error.code === "forbidden")
+      if (error instanceof ShoalError && error.code === "forbidden") {
+        this.#setRemoved(true);
         this.#markRejected(removedText);
+      }
       // The certificate has expired, or the root was rotated while this node was offline.
       if (error instanceof ShoalError && error.code === "unauthorized") {
         this.#certificate.renewSoon();
@@ -619,8 +635,8 @@ export class SwarmMembership {
     }
   }
 
-  /** The routes also apply if they cannot be saved, because they can be chosen again. */
-  #saveRoutes(change: Pick<SwarmState, "managerRoutes">): Promise<void> {
+  /** These fields also apply if they cannot be saved, because the node can learn them again. */
+  #saveIfPossible(change: Pick<SwarmState, "managerRoutes" | "isRemoved">): Promise<void> {
     const { saves, files, isCurrent, log } = this.#options;
     return saves.run(async () => {
       this.#state = { ...this.#state, ...change };
@@ -628,7 +644,7 @@ export class SwarmMembership {
       await files
         .saveState(this.#state)
         .catch((error: unknown) =>
-          log.warn({ error: errorMessage(error) }, "saving the managers' addresses failed"),
+          log.warn({ error: errorMessage(error) }, "saving the node's swarm state failed"),
         );
     });
   }

@@ -54,6 +54,7 @@ async function tempDirectory(): Promise<string> {
 }
 
 const agents: AgentOptions[] = [];
+const removals: boolean[] = [];
 let unreachable: string | null = null;
 function open(dataRoot: string): SwarmNode {
   const node = createSwarmNode({
@@ -71,6 +72,7 @@ function open(dataRoot: string): SwarmNode {
         connected: Promise.resolve(),
         problem: () => unreachable,
         describe: () => {},
+        setRemoved: (isRemoved) => void removals.push(isRemoved),
         announceStop: async () => {},
         hostShutdown: { handOver: async () => {}, stopTasks: async () => {} },
         stop: async () => {},
@@ -362,6 +364,23 @@ test("a node that the swarm rejects reports that for every request, and can leav
   );
   await node.leave(false);
   expect(node.local().state).toBe("inactive");
+});
+
+test("a node remembers its removal across a restart, until a restored swarm accepts it again", async () => {
+  const root = await tempDirectory();
+  const first = open(root);
+  await init(first);
+  removals.length = 0;
+  agents.at(-1)?.onRefused("unknown-node");
+  expect(removals).toEqual([]);
+  agents.at(-1)?.onRefused("removed");
+  await expect.poll(async () => (await swarmFiles(root).load())?.state.isRemoved).toBe(true);
+  const node = await restart(first, root);
+  expect(removals).toEqual([true, true]);
+  expect(node.local()).toMatchObject({ state: "error", error: expect.stringMatching(/removed/) });
+  agents.at(-1)?.onRegistered();
+  expect(removals).toEqual([true, true, false]);
+  await expect.poll(async () => (await swarmFiles(root).load())?.state.isRemoved).toBe(false);
 });
 
 /** Starts the node on `root` again, as after a host reboot. */

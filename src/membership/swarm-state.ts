@@ -65,6 +65,8 @@ export interface SwarmState {
   readonly asked?: RequestedAddresses;
   /** The last known managers and removed nodes. Absent if the leader runs an earlier release. */
   readonly rights?: RightsSummary | undefined;
+  /** True once a manager has reported that this node was removed from the swarm. */
+  readonly isRemoved?: boolean;
 }
 export interface SwarmFiles {
   /**

@@ -322,6 +322,8 @@ export interface AssignedTask {
   readonly policy?: PolicyLabels;
   /** True if the task has not ended, and its service has the label `shoal.scale`. */
   readonly isMeasured?: true;
+  /** True if the service has `shoal.exclusive` now, but did not when the task was created. */
+  readonly isExclusive?: true;
   /** True if the task was stopped because its service went to sleep. */
   readonly hasSlept?: true;
 }

@@ -70,16 +70,24 @@ export interface TargetAssignment extends NamedCopy {
   readonly restore?: AssignedRestore | undefined;
   readonly images: readonly Pick<ContainerSpec, "image" | "registryAuth">[];
 }
+/** The images that a node fetches and keeps, so that the tasks can start on its standby copy. */
+export interface StandbyImages {
+  readonly pulls: TargetAssignment["images"];
+  /** It changes with the specs of the services, because a tag may then name another image. */
+  readonly version: string;
+}
 /** The node updates a standby copy. */
 export interface StandbyAssignment extends NamedCopy {
   readonly role: "standby";
   readonly runId: string;
   readonly labels: Labels;
   readonly source: CopySource;
+  readonly images?: StandbyImages | undefined;
 }
 /** The node keeps a copy that is not in use, such as a standby copy. */
 export interface KeepAssignment extends NamedCopy {
   readonly role: "keep";
+  readonly images?: StandbyImages | undefined;
 }
 /** The node has a copy that is no longer valid. */
 export interface OldAssignment extends NamedCopy {
@@ -111,11 +119,13 @@ export interface VolumeProbe {
   readonly standaloneUser?: string | undefined;
   /** The newest complete copy that is not in use, such as a standby copy. */
   readonly spare?: { readonly copyId: string; readonly takenAt: InstantMs } | undefined;
+  /** Those of the request's images that the node lacks. A node of an earlier release omits it. */
+  readonly missingImages?: readonly string[];
 }
 
 /** A manager's request about one of a node's volumes. The response is a `VolumeProbe`. */
 export type VolumeRequest =
-  | { readonly operation: "probe"; readonly name: string }
+  | { readonly operation: "probe"; readonly name: string; readonly images?: readonly string[] }
   /** The volume is removed only if it still has the copy ID of an earlier probe. */
   | { readonly operation: "remove"; readonly name: string; readonly copyId: string | null };
 
@@ -150,6 +160,8 @@ export type AssignmentReport = { readonly volumeId: string } & (
       readonly ageMs: number;
       readonly error: string | null;
     }
+  /** `error` is null if the node has all images for its standby copy. */
+  | { readonly kind: "images"; readonly error: string | null }
   | { readonly kind: "set-aside"; readonly copyId: string }
   | BackupReport
 );

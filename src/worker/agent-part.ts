@@ -31,6 +31,8 @@ export interface TaskHooks {
   checkTask?(task: AssignedTask): Promise<void>;
   /** Returns true if the task's stop is downtime, which its clients must not extend. */
   hurriesStop?(task: AssignedTask): boolean;
+  /** Resolves to true if the task must stop when its node is removed from the swarm. */
+  mustRunOnce?(task: AssignedTask): Promise<boolean>;
 }
 
 /** A part lives as long as the node's agent. */

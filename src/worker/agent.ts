@@ -34,6 +34,7 @@ import { blockedReason, findNodeFault } from "./condition-source.ts";
 import { HostShutdown } from "./host-shutdown.ts";
 import { TaskLeases } from "./leases.ts";
 import { concurrentStartsMax, describeMs, leaveNetworksMs, removedTasksMax } from "./limits.ts";
+import { stopSoleTasks, withoutPublishedPorts } from "./removal.ts";
 import { Session } from "./session.ts";
 import { Signal } from "./signal.ts";
 import { StatusReports } from "./status-reports.ts";
@@ -74,6 +75,11 @@ export interface Agent {
   stop(): Promise<void>;
   /** Leaves the swarm, which stops and removes every task. Resolves when nothing is left. */
   leave(): Promise<void>;
+  /**
+   * Records that the node was removed from the swarm, or is a member again. A removed node closes
+   * its published ports, and stops the tasks that must not run twice. It may be called before `start`.
+   */
+  setRemoved(isRemoved: boolean): void;
   /** Refreshes the node's description immediately. */
   describe(): void;
   /** True while a session is open and a manager has sent its welcome. */
@@ -142,6 +148,7 @@ class WorkerAgent implements Agent {
   /** The other nodes whose heartbeat is late at the leader. */
   #suspects: ReadonlySet<string> = new Set();
   #stopped = false;
+  #isRemoved = false;
   #onAllTasksRemoved: (() => void) | null = null;
   /** The tasks whose container exited while the daemon was down, until their exit is reported. */
   readonly #unreportedExits = new Set<string>();
@@ -211,7 +218,11 @@ class WorkerAgent implements Agent {
         if (connected) this.#leases.request();
         if (connected) for (const part of this.parts) part.sessionOpened?.();
       },
-      onGoodbye: (reason) => options.onGoodbye?.(reason),
+      onGoodbye: (reason) => {
+        // Managers that were restored from an older backup replace the tasks of an unknown node too.
+        if (reason === "unknown-node") this.#stopSoleTasks();
+        options.onGoodbye?.(reason);
+      },
       load: options.load ?? (() => null),
       clock: options.clock,
       random: options.random,
@@ -291,12 +302,21 @@ class WorkerAgent implements Agent {
     this.#assignNetworks(this.#assignments);
     networks.start();
     for (const task of this.#assignments.tasks.values()) this.#runTask(task);
+    if (this.#isRemoved) this.#stopSoleTasks();
     this.#session.start();
     this.#scheduleDescribe();
   }
 
   describe(): void {
     this.#describe().catch((error: unknown) => this.#logDescribeError(error));
+  }
+
+  setRemoved(isRemoved: boolean): void {
+    if (isRemoved === this.#isRemoved) return;
+    this.#isRemoved = isRemoved;
+    if (this.#description === null || this.#stopped) return;
+    this.#assignNetworks();
+    if (isRemoved) this.#stopSoleTasks();
   }
 
   announceStop(): Promise<void> {
@@ -496,6 +516,13 @@ class WorkerAgent implements Agent {
     runner.start();
   }
 
+  #stopSoleTasks(): void {
+    // The last assignments may not have their runners yet.
+    void this.#updates.then(() =>
+      stopSoleTasks(this.#runners.values(), this.parts, this.#options.log),
+    );
+  }
+
   #onRemoved(taskId: string): void {
     const lastStatus = this.#reports.get(taskId);
     if (lastStatus !== null) this.#removedTaskStatuses.set(taskId, lastStatus);
@@ -540,7 +567,7 @@ class WorkerAgent implements Agent {
     this.#networkAssignments = state;
     const [mesh = null] = this.parts.flatMap((part) => part.tunnels?.() ?? []);
     const suspects = new Set([...this.#suspects, ...(mesh?.unreachable ?? [])]);
-    const assignment: NetworkAssignment = {
+    const full: NetworkAssignment = {
       revision: state.revision,
       nodeId: this.#options.nodeId,
       localAddress: this.#requireDescription().dataPathAddress,
@@ -555,6 +582,7 @@ class WorkerAgent implements Agent {
       ...(state.isSynced && { places: heldAttachments(state.tasks.values()) }),
       ...findProxyAttachment(state.tasks.values()),
     };
+    const assignment = this.#isRemoved ? withoutPublishedPorts(full) : full;
     for (const part of this.parts) part.networksAssigned?.(assignment, state.tasks.values());
     this.#options.networks.assign(assignment);
   }

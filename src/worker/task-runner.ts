@@ -65,6 +65,7 @@ export class TaskRunner {
   #assigned = true;
   #removed = false;
   #stopped = false;
+  #isUrgent = false;
   #retryMs = retryMsMin;
   /** Aborts the current step when it is no longer needed. */
   #stepAbortController: AbortController | null = null;
@@ -94,6 +95,10 @@ export class TaskRunner {
 
   get isStopping(): boolean {
     return !this.#assigned || isTerminal(this.#task.desired);
+  }
+
+  get isUrgent(): boolean {
+    return this.#isUrgent;
   }
 
   get status(): TaskStatus {
@@ -138,8 +143,12 @@ export class TaskRunner {
     this.#notifyChange();
   }
 
-  /** Stops the task although it is still assigned, because the host is shutting down. */
-  shutDown(): void {
+  /**
+   * Stops the task although it is still assigned, because the host is shutting down or the node was
+   * removed. An urgent stop does not wait for the task's clients.
+   */
+  shutDown(isUrgent = false): void {
+    this.#isUrgent ||= isUrgent;
     if (!isTerminal(this.#task.desired)) this.update({ ...this.#task, desired: "shutdown" });
   }
 
@@ -228,7 +237,7 @@ export class TaskRunner {
       case "shutdown": {
         const graceMs = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
         const isHurried = this.#options.hooks.some((hooks) => hooks.hurriesStop?.(this.#task));
-        const drainMs = isHurried ? moveDrainMsMax : undefined;
+        const drainMs = this.#isUrgent ? 0 : isHurried ? moveDrainMsMax : undefined;
         // A move of a volume is downtime, which a long request must not extend.
         const isDrained = drainMs === undefined && isRouted(this.#task.serviceLabels);
         const routedAddress = isDrained ? this.#task.attachments.at(-1)?.address : undefined;

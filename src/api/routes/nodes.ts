@@ -128,8 +128,12 @@ export function nodeRoutes(routes: RouteTable, { closing }: ApiContext): void {
     { action: "delete", resource: "node", role: "admin" },
     async (request, reply) => {
       const backend = getBackend(request);
-      await backend.nodes.remove(pathParameter(request, "id"), getQuery(request).flag("force"));
-      return sendEmpty(reply, 200);
+      const isForced = getQuery(request).flag("force");
+      const warnings = await backend.nodes.remove(pathParameter(request, "id"), isForced);
+      // Docker's response has no body, and its clients ignore one.
+      return warnings.length === 0
+        ? sendEmpty(reply, 200)
+        : sendJson(reply, { Warnings: warnings });
     },
   );
 }

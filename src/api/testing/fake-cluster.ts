@@ -47,6 +47,7 @@ export function fakeCluster(
       },
       remove: async (reference, force) => {
         record("nodes.remove", { id: node(reference).id, force });
+        return [];
       },
     },
     services: {

@@ -12,6 +12,7 @@ export const fakeManagedVolumes: ManagedVolumeBackend = {
   get: notFound,
   move: notFound,
   promote: notFound,
+  checkPromotion: notFound,
   cancel: notFound,
   adopt: notFound,
   adoptCopy: notFound,

@@ -8,7 +8,7 @@ import { nodePaths } from "../../features/mesh/cli/paths.ts";
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
-import { type Cli, printLine } from "../cli.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import {
@@ -21,6 +21,7 @@ import {
   quietFlag,
 } from "../common-flags.ts";
 import { forEach } from "../each.ts";
+import { escapeLine } from "../output/escape.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { nodePretty } from "../output/node-pretty.ts";
@@ -236,9 +237,12 @@ const rm: CommandSpec = {
   flags: [{ name: "force", short: "f", kind: "bool", help: "Force remove a node from the swarm" }],
   run: async ({ cli, args, flags }) =>
     await forEach(cli, args, async (node) => {
-      await cli.engine().json("DELETE", `/nodes/${encodeURIComponent(node)}`, {
-        query: { force: flags.isEnabled("force") ? "1" : null },
-      });
+      const response = await cli
+        .engine()
+        .json<{ Warnings: string[] } | null>("DELETE", `/nodes/${encodeURIComponent(node)}`, {
+          query: { force: flags.isEnabled("force") ? "1" : null },
+        });
+      for (const text of response?.Warnings ?? []) warn(cli, escapeLine(`WARNING: ${text}`));
       printLine(cli, node);
     }),
 };

@@ -173,7 +173,7 @@ export function createClusterBackend(
     async remove(reference, force) {
       const { manager, view } = await linearizedState();
       await waitForDemotion(manager, lookUp(view, "nodes", reference).id, clock);
-      await change(reference, (view) => removeNode(view, reference, force));
+      return (await change(reference, (view) => removeNode(view, reference, force))).warnings;
     },
     async fence(reference) {
       const { tasks } = await change(reference, (view) => fenceNode(view, reference, clock.now()));

@@ -5,8 +5,8 @@ import type { TemplateTask } from "../../model/expand.ts";
 import type { Service } from "../../model/service.ts";
 import type { Mount, Task, VolumeBinding } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { localVolumes } from "../../model/task-volumes.ts";
-import { mountedVolumes } from "../../model/volume-declarations.ts";
+import { isPerSlot, localVolumes } from "../../model/task-volumes.ts";
+import { mountedVolumes, type VolumeDeclaration } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 
 const noVolumes: readonly ManagedVolume[] = [];
@@ -90,4 +90,33 @@ export function templateTask({ id, spec, job }: Service, slot: number): Template
     nodeId: null,
     ...(job !== undefined && { jobIteration: job.iteration }),
   };
+}
+
+/** Returns the named local volumes that the current spec of a service mounts, for all of its slots. */
+export function serviceVolumes(service: Service, view: View): readonly VolumeDeclaration[] {
+  const { container } = service.spec.task;
+  const sources = localVolumes(container);
+  if (sources.length === 0) return [];
+  const slots = new Set(sources.some(isPerSlot) ? liveSlots(service, view) : [1]);
+  const declarations = [...slots].flatMap((slot) =>
+    mountedVolumes(container, templateTask(service, slot)),
+  );
+  // If a volume is mounted twice, the mount that has labels takes precedence.
+  const byLabelCount = declarations.toSorted(
+    (a, b) => Object.keys(a.labels).length - Object.keys(b.labels).length,
+  );
+  return [...new Map(byLabelCount.map((item) => [item.name, item])).values()];
+}
+
+/** Returns the services that mount a volume of this name. */
+export function servicesUsing(name: string, view: View): readonly Service[] {
+  return [...view.table("services").by("mounts-volumes", "yes")].filter((service) =>
+    serviceVolumes(service, view).some((volume) => volume.name === name),
+  );
+}
+
+function liveSlots(service: Service, view: View): readonly number[] {
+  return [...view.table("tasks").by("service", service.id)]
+    .filter(({ slot, desired }) => slot > 0 && !isTerminal(desired))
+    .map(({ slot }) => slot);
 }

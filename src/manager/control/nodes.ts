@@ -2,13 +2,16 @@
 
 import { describedLevel } from "../../model/feature-level.ts";
 import type { Node, NodeSpec } from "../../model/node.ts";
+import { taskName } from "../../model/task.ts";
 import { validateNodeSpec } from "../../model/validate.ts";
 import type { RaftStatus } from "../../raft/types.ts";
 import { checkRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { listNodeFamilies, requireSharedFamily } from "../address-families.ts";
+import { hasLease, isExclusiveTask, mayBeRunning } from "../common/exclusive.ts";
 import { requireManagerCandidate } from "../common/feature-levels.ts";
-import { lookUp, requireCluster } from "../common/lookup.ts";
+import { lookUp, nodeName, requireCluster } from "../common/lookup.ts";
+import { hooksOf } from "../hooks.ts";
 import { quorumWithout } from "../raft-membership.ts";
 import { rpcError } from "./commit.ts";
 
@@ -83,7 +86,7 @@ export function removeNode(
   view: View,
   reference: string,
   force: boolean,
-): { readonly node: Node; readonly group: ActionGroup } {
+): { readonly node: Node; readonly group: ActionGroup; readonly warnings: readonly string[] } {
   const node = lookUp(view, "nodes", reference);
   if (node.spec.role === "manager" || node.manager !== null) {
     throw rpcError(
@@ -91,13 +94,31 @@ export function removeNode(
       `node ${node.id} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal`,
     );
   }
+  const warnings = [
+    ...hooksOf(view, "verdicts").flatMap((hooks) => hooks.warnAboutNodeRemoval?.(node, view) ?? []),
+    ...warnAboutExclusiveTasks(node, view),
+  ];
   if (!force && node.state === "ready") {
-    throw rpcError("failed-precondition", `node ${node.id} is not down and can't be removed`);
+    const refusal = `node ${node.id} is not down and can't be removed`;
+    throw rpcError("failed-precondition", [refusal, ...warnings].join("\n"));
   }
   const cluster = requireCluster(view);
   const removedNodes = [...cluster.removedNodes, node.id];
   return {
     node,
     group: [removeRow("nodes", node), updateRow("clusters", cluster, { removedNodes })],
+    warnings,
   };
+}
+
+function warnAboutExclusiveTasks({ id }: Node, view: View): readonly string[] {
+  const tasks = [...view.table("tasks").by("node", id)].filter(
+    (task) => mayBeRunning(task) && isExclusiveTask(task, view) && !hasLease(task),
+  );
+  if (tasks.length === 0) return [];
+  const node = nodeName(view, id);
+  return [
+    `Node ${node} has not confirmed that these exclusive tasks have stopped: ${tasks.map(taskName).join(", ")}. ` +
+      `Its removal lets their replacements start, and ${node} stops them only when it learns of the removal. Power it off to be sure.`,
+  ];
 }

@@ -1,6 +1,7 @@
 /** Stores registry logins, and selects the ones that a node may receive. */
 
 import { getStack } from "../../features/access/model/user.ts";
+import { isStandbyNode } from "../../features/volumes/model/managed-volume.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { listImagePulls } from "../../model/image-mounts.ts";
@@ -17,6 +18,7 @@ import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
 import { getTaskLabels } from "../common/lookup.ts";
+import { servicesUsing } from "../common/task-volumes.ts";
 
 const stackLoginsMax = 100;
 
@@ -91,7 +93,13 @@ function findImageOwners(
     const isPreparing = !isTerminal(task.desired) && isBefore(task.status.state, "starting");
     return isPreparing ? toOwners(task.spec.container, getTaskLabels(view, task)) : [];
   }
-  const transfer = view.table("volumes").get(id)?.transfer;
+  const volume = view.table("volumes").get(id);
+  if (volume !== undefined && isStandbyNode(volume, nodeId)) {
+    return servicesUsing(volume.name, view).flatMap(({ spec }) =>
+      toOwners(spec.task.container, spec.labels),
+    );
+  }
+  const transfer = volume?.transfer;
   if (transfer?.kind !== "move" || transfer.nodeId !== nodeId) return [];
   return transfer.serviceIds
     .flatMap((serviceId) => view.table("services").get(serviceId)?.spec ?? [])

@@ -5,6 +5,7 @@
 import { getZone, prefersNearest } from "../../features/distance/model/zones.ts";
 import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
 import { canaryShare } from "../../model/canary.ts";
+import { isExclusive } from "../../model/exclusive.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import { readScalePolicy } from "../../model/scale-policy.ts";
@@ -98,14 +99,21 @@ function touchedByService(before: Service | null, after: Service | null): Touche
   return { ...untouched, endpoints: touchedEndpoints("services", service.id, addresses) };
 }
 
-/** Adds the tasks of a service whose network policy or stack has changed, or that gains or loses `shoal.scale`. */
+/**
+ * Adds the tasks of a service whose network policy or stack has changed, or that gains or loses
+ * `shoal.scale` or `shoal.exclusive`.
+ */
 function withPolicyChange(
   touched: Touched,
   { before, after }: { readonly before: Service | null; readonly after: Service | null },
   view: View,
 ): Touched {
   if (before === null || after === null || before.spec.labels === after.spec.labels) return touched;
-  const readLive = ({ spec }: Service) => [readPolicyLabels(spec.labels), !readScalePolicy(spec)];
+  const readLive = ({ spec }: Service) => [
+    readPolicyLabels(spec.labels),
+    !readScalePolicy(spec),
+    isExclusive(spec.labels),
+  ];
   if (isJsonEqual(readLive(before), readLive(after))) return touched;
   const tasks = [...view.table("tasks").by("service", after.id)];
   const peers = tasks.flatMap(({ id, attachments }) => touchedEndpoints("tasks", id, attachments));

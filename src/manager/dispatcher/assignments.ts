@@ -1,6 +1,7 @@
 /** Computes a node's assignments, and the diff from what was last sent to it. */
 
 import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
+import { isExclusive } from "../../model/exclusive.ts";
 import type { Network } from "../../model/network.ts";
 import { readScalePolicy } from "../../model/scale-policy.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
@@ -138,7 +139,12 @@ function withPolicy(task: Task, view: View, sent: Assignments): AssignedTask {
     (service === undefined ? sent.tasks.get(task.id)?.policy : undefined) ??
     readPolicyLabels(service?.spec.labels ?? task.serviceLabels);
   const isEmptyPolicy = policy.stack === undefined && policy.allowFrom === undefined;
-  const assigned = isEmptyPolicy ? toAssignedTask(task) : { ...toAssignedTask(task), policy };
+  const hasBecomeExclusive =
+    service !== undefined && isExclusive(service.spec.labels) && !isExclusive(task.serviceLabels);
+  const base: AssignedTask = hasBecomeExclusive
+    ? { ...toAssignedTask(task), isExclusive: true }
+    : toAssignedTask(task);
+  const assigned = isEmptyPolicy ? base : { ...base, policy };
   const isScaled = service !== undefined && readScalePolicy(service.spec) !== null;
   return isScaled && !isTerminal(task.status.state) ? { ...assigned, isMeasured: true } : assigned;
 }
@@ -277,6 +283,7 @@ function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
     (sent.desired === current.desired &&
       sent.desiredNext === current.desiredNext &&
       sent.isMeasured === current.isMeasured &&
+      sent.isExclusive === current.isExclusive &&
       sent.hasSlept === current.hasSlept &&
       sent.policy?.stack === current.policy?.stack &&
       sent.policy?.allowFrom === current.policy?.allowFrom &&

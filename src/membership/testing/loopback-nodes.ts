@@ -90,6 +90,7 @@ export class LoopbackNodes {
           start: () => agent.start(),
           problem: () => agent.problem,
           describe: () => agent.describe(),
+          setRemoved: (isRemoved) => agent.setRemoved(isRemoved),
           announceStop: () => agent.announceStop(),
           hostShutdown: agent.hostShutdown,
           stop: () => agent.stop(),

@@ -38,6 +38,8 @@ export interface NetworkAssignment {
   readonly places?: readonly HeldAttachment[];
   /** The address of the node's HTTP proxy. Only an entry node has one. */
   readonly proxyAttachment?: Attachment;
+  /** True if the ports that tasks publish in host mode are closed, because the node was removed. */
+  readonly closesHostPorts?: true;
 }
 export interface HeldAttachment {
   readonly taskId: string;

@@ -37,6 +37,8 @@ export class TaskNetworks implements Networks {
   #assignment: NetworkAssignment | null = null;
   #listeners: ((revision: number) => void)[] = [];
   #started = false;
+  /** The host ports of running tasks while they are closed, by task ID. */
+  readonly #closedPorts = new Map<string, Networking["ports"]>();
 
   constructor(
     reconciler: NetworkReconciler,
@@ -83,6 +85,7 @@ export class TaskNetworks implements Networks {
   assign(assignment: NetworkAssignment): void {
     this.#assignment = assignment;
     if (!this.#started) return;
+    this.#setPortsClosed(assignment.closesHostPorts === true);
     this.#reconciler.assign(assignment, (revision) => {
       for (const listener of this.#listeners) listener(revision);
     });
@@ -94,6 +97,9 @@ export class TaskNetworks implements Networks {
   }
 
   async connect(task: AssignedTask): Promise<Networking> {
+    if (this.#assignment?.closesHostPorts === true && task.hostPorts.length > 0) {
+      throw failure("unavailable", "this node was removed from the swarm, and publishes no ports");
+    }
     await this.#reconciler.ensureGateway();
     this.#ensureRegistered(task);
     if (!this.#connectedTaskIds.has(task.id)) this.#register(task, this.#withEgress(task));
@@ -121,6 +127,7 @@ export class TaskNetworks implements Networks {
 
   release(taskId: string): void {
     this.#taskIds.delete(taskId);
+    this.#closedPorts.delete(taskId);
     this.#connectedTaskIds.delete(taskId);
     if (this.#users.remove(taskId)) this.#reconciler.requestPass();
   }
@@ -132,6 +139,20 @@ export class TaskNetworks implements Networks {
 
   onApplied(listener: (revision: number) => void): void {
     this.#listeners.push(listener);
+  }
+
+  #setPortsClosed(areClosed: boolean): void {
+    if (!areClosed) {
+      for (const [id, hostPorts] of this.#closedPorts) this.#users.change(id, { hostPorts });
+      this.#closedPorts.clear();
+      return;
+    }
+    for (const id of this.#taskIds) {
+      const { hostPorts = [] } = this.#users.get(id) ?? {};
+      if (hostPorts.length === 0) continue;
+      this.#closedPorts.set(id, hostPorts);
+      this.#users.change(id, { hostPorts: [] });
+    }
   }
 
   /**

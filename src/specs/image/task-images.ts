@@ -1,7 +1,7 @@
 /** The interface that fetches the images of a node's tasks. */
 import type { ContainerSpec } from "../../model/task.ts";
 
-/** The task or moving volume for which a node pulls an image. It selects the stored registry logins. */
+/** The task or managed volume for which a node pulls an image. It selects the stored registry logins. */
 export interface PullOwner {
   readonly kind: "task" | "volume";
   readonly id: string;

@@ -52,7 +52,7 @@ export function hideVolumeErrors(
   volumes: readonly ManagedVolume[],
   view: View,
 ): string {
-  const errors = volumes.flatMap(({ backup, failures, labels }) => {
+  const errors = volumes.flatMap(({ backup, failures, labels, imageFailure }) => {
     const policy = readBackupPolicy(labels);
     return [
       policy && findSecretProblem(view, policy.secretName),
@@ -60,6 +60,7 @@ export function hideVolumeErrors(
       backup?.maintenance.error,
       backup?.last?.warning,
       backup?.verification?.error,
+      imageFailure?.error,
       ...failures.map(({ reason }) => reason),
     ];
   });

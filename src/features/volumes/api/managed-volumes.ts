@@ -37,6 +37,14 @@ export function managedVolumeRoutes(routes: RouteTable): void {
       return sendJson(reply, writeStartedTransfer(started));
     },
   );
+  routes.get(
+    "/shoal/v1/volumes/:name/promote",
+    { action: "inspect", resource: "volume", role: "admin" },
+    async (request, reply) =>
+      sendJson(reply, {
+        Warnings: await getVolumes(request).checkPromotion(pathParameter(request, "name")),
+      }),
+  );
   routes.post(
     "/shoal/v1/volumes/:name/promote",
     { ...administer, role: "admin" },

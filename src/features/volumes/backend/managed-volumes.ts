@@ -27,7 +27,7 @@ export function createManagedVolumeBackend({
   read,
 }: Pick<SwarmAccess, "clock" | "random" | "change"> & Pick<StoreAccess, "read">): Omit<
   ManagedVolumeBackend,
-  "adopt" | "adoptCopy" | "findElsewhere" | "remove"
+  "adopt" | "adoptCopy" | "checkPromotion" | "findElsewhere" | "remove"
 > {
   return {
     list: () => read((view) => describeVolumes([...view.table("volumes").all()], view)),

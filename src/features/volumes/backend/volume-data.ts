@@ -3,7 +3,7 @@
 import type { ManagedVolumeBackend } from "../../../backend/managed-volumes.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
 import { requestVolume } from "../../../io/cluster/client.ts";
-import { ShoalError } from "../../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { lookUp, nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -17,7 +17,9 @@ import { getVolumeStack, hostnameOf, requireVolume } from "../control/lookup.ts"
 import { findListedCopies } from "../control/node-lists.ts";
 import { checkLoss, notFound, planRemoval } from "../control/removal.ts";
 import { storeRemovedVolume } from "../control/removed-row.ts";
+import { createImageLookup, describeMissingImage } from "../control/standby-images.ts";
 import { adoptKeptCopy, adoptVolume, refusal } from "../control/volumes.ts";
+import { findSpareCopy } from "../model/managed-volume.ts";
 
 /** Sends a request about a volume to a node. `operation` begins the message of an error. */
 export type VolumeRequester = (
@@ -41,7 +43,7 @@ export function createVolumeDataBackend({
   askNode,
 }: VolumeDataOptions): Pick<
   ManagedVolumeBackend,
-  "adopt" | "adoptCopy" | "findElsewhere" | "remove"
+  "adopt" | "adoptCopy" | "checkPromotion" | "findElsewhere" | "remove"
 > {
   const { change, restrictedUser: user } = store;
   const isVisible = (stack: string | undefined) => user === null || ownsStack(user, stack);
@@ -83,6 +85,22 @@ export function createVolumeDataBackend({
         throw refusal("adopt", name, `${reason}; stop that container`);
       }
       await change(name, (current) => adoptKeptCopy(current, name, keptName));
+    },
+    async checkPromotion(name) {
+      const { view } = await store.linearizedState();
+      const volume = requireVolume(view, name);
+      const node = view.table("nodes").get(findSpareCopy(volume)?.nodeId ?? "");
+      const images = [...new Set(createImageLookup(view)(name).pulls.map(({ image }) => image))];
+      if (node?.state !== "ready" || images.length === 0) return [];
+      const unknown = (reason: string) => [
+        `it is unknown whether ${hostnameOf(node)} has the images of the tasks: ${reason}`,
+      ];
+      return await ask(node, { operation: "probe", name, images }).then(
+        ({ missingImages }) =>
+          missingImages?.map((image) => describeMissingImage(volume, node.id, image, view)) ??
+          unknown("the node runs an earlier release"),
+        (error: unknown) => unknown(errorMessage(error)),
+      );
     },
     findElsewhere(name) {
       // The local rows are enough for advice, and a local removal must not wait for a quorum.

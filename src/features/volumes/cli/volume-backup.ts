@@ -14,7 +14,13 @@ import type {
   SnapshotJson,
   StartedTransferJson,
 } from "../model/volume-types.ts";
-import { getVolume, volumePath, waitForTransfer, watchVolume } from "./volume-transfer.ts";
+import {
+  getVolume,
+  volumePath,
+  waitForTransfer,
+  warnAboutOldWriter,
+  watchVolume,
+} from "./volume-transfer.ts";
 
 /** The number of digits with which restic abbreviates the ID of a snapshot. */
 const shortIdDigits = 8;
@@ -112,6 +118,7 @@ export const restore: CommandSpec = {
     const replaced = await getVolume(cli, name).catch(() => null);
     const started = await startJob<StartedTransferJson>(cli, source, "restore", query);
     printLine(cli, `restoring ${describeSnapshot(started.Snapshot)}`);
+    warnAboutOldWriter(cli, replaced);
     if (replaced?.State === "ready") {
       const effect = `its tasks restart, and its current data becomes a kept copy on ${replaced.Node}`;
       warn(cli, escapeLine(`this replaces volume ${name}: ${effect}`));

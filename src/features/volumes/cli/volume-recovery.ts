@@ -6,7 +6,14 @@ import { forEach } from "../../../cli/each.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ManagedVolumeJson } from "../model/volume-types.ts";
-import { postVolume, printLocation, volumePath, watchVolume } from "./volume-transfer.ts";
+import {
+  getVolume,
+  postVolume,
+  printLocation,
+  volumePath,
+  warnAboutOldWriter,
+  watchVolume,
+} from "./volume-transfer.ts";
 
 /** How long `adopt` waits for the node, which may first have to stop the volume's tasks. */
 const adoptionMsMax = 10 * 60_000;
@@ -28,7 +35,9 @@ export const adopt: CommandSpec = {
   run: async ({ cli, args: [name = "", node], flags }) => {
     const copy = flags.text("copy") ?? undefined;
     if (!node === !copy) throw failure("invalid", "volume adopt: specify either a node or --copy");
+    const replaced = await getVolume(cli, name).catch(() => null);
     await postVolume(cli, name, "adopt", { node, copy, force: String(flags.isEnabled("force")) });
+    warnAboutOldWriter(cli, replaced);
     const deadline = cli.now() + adoptionMsMax;
     const isDone = ({ State }: ManagedVolumeJson) =>
       (State !== "adopting" && State !== "activating") || cli.now() > deadline;
@@ -57,7 +66,9 @@ export const forget: CommandSpec = {
   ],
   run: ({ cli, args, flags }) =>
     forEach(cli, args, async (name) => {
+      const replaced = await getVolume(cli, name).catch(() => null);
       await postVolume(cli, name, "forget", { force: String(flags.isEnabled("force")) });
+      warnAboutOldWriter(cli, replaced);
       printLine(cli, name);
     }),
 };

@@ -91,3 +91,14 @@ export function postVolume<T>(
 export function printLocation(cli: Cli, { Name, Node }: ManagedVolumeJson): void {
   printLine(cli, escapeLine(`volume ${Name} is on ${Node}`));
 }
+
+/** Warns if a command replaces a copy whose node has not confirmed that its tasks have stopped. */
+export function warnAboutOldWriter(cli: Cli, replaced: ManagedVolumeJson | null): void {
+  if (replaced?.State !== "unreachable" && replaced?.State !== "lost") return;
+  const { State, Node } = replaced;
+  const risk =
+    State === "lost"
+      ? `${Node} was removed from the swarm, but until it learns of that, its tasks go on writing to the old copy`
+      : `if ${Node} is only cut off, its tasks go on writing to the old copy, unless their service has the label shoal.exclusive`;
+  warn(cli, escapeLine(`WARNING: ${risk}; power it off to be sure`));
+}

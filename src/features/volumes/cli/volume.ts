@@ -1,6 +1,7 @@
 /** `shoal volume` lists, moves and recovers the volumes that the managers track. */
 
-import { printLine, warn } from "../../../cli/cli.ts";
+import { type Cli, printLine, warn } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { inspectFormatFlag, listFormatFlag, quietFlag } from "../../../cli/common-flags.ts";
 import type { FlagSpec } from "../../../cli/flag.ts";
@@ -12,7 +13,14 @@ import { failure } from "../../../lib/errors.ts";
 import type { ManagedVolumeJson, StartedTransferJson } from "../model/volume-types.ts";
 import { backup, describeLastBackup, restore, snapshots } from "./volume-backup.ts";
 import { adopt, forget, rm } from "./volume-recovery.ts";
-import { getVolume, postVolume, printLocation, waitForTransfer } from "./volume-transfer.ts";
+import {
+  getVolume,
+  postVolume,
+  printLocation,
+  volumePath,
+  waitForTransfer,
+  warnAboutOldWriter,
+} from "./volume-transfer.ts";
 
 const detachFlag: FlagSpec = {
   name: "detach",
@@ -70,9 +78,13 @@ const promote: CommandSpec = {
   usage: "[OPTIONS] VOLUME",
   summary: "Switch a volume whose node is lost to its standby copy",
   arguments: [1, 1],
-  flags: [detachFlag, { name: "dry-run", kind: "bool", help: "Only show the age of the copy" }],
+  flags: [
+    detachFlag,
+    { name: "dry-run", kind: "bool", help: "Only show the age of the copy, and any warnings" },
+  ],
   run: async ({ cli, args: [name = ""], flags }) => {
-    const { Standby, Fallback, State, Node } = await getVolume(cli, name);
+    const volume = await getVolume(cli, name);
+    const { Standby, Fallback } = volume;
     const isFallback =
       Date.parse(Fallback?.TakenAt ?? "") > (Date.parse(Standby?.TakenAt ?? "") || 0);
     const standby = isFallback ? Fallback : Standby;
@@ -80,6 +92,7 @@ const promote: CommandSpec = {
     if (standby === null && isDryRun) {
       throw failure("failed-precondition", `volume ${name} has no complete standby copy`);
     }
+    const warnings = standby === null ? [] : await checkPromotion(cli, name);
     const started = isDryRun ? null : await postVolume<StartedTransferJson>(cli, name, "promote");
     if (standby !== null) {
       const age = humanDuration(cli.now() - Date.parse(standby.TakenAt)).toLowerCase();
@@ -87,10 +100,8 @@ const promote: CommandSpec = {
       const copy = `The ${kind} on ${escapeLine(standby.Node)} is ${age} old`;
       printLine(cli, `${copy} (${standby.TakenAt}). It does not contain later writes.`);
     }
-    if (State === "unreachable") {
-      const risk = `if ${Node} is only cut off, its tasks go on writing to the old copy, unless their service has the label shoal.exclusive`;
-      warn(cli, escapeLine(`WARNING: ${risk}; power it off to be sure`));
-    }
+    warnAboutOldWriter(cli, volume);
+    for (const text of warnings) warn(cli, escapeLine(`WARNING: ${text}`));
     if (started === null || flags.isEnabled("detach")) return 0;
     printLocation(cli, await waitForTransfer(cli, name, started));
     return 0;
@@ -123,6 +134,17 @@ export const volumeCommands: readonly CommandSpec[] = [
   rm,
   snapshots,
 ];
+
+/** Returns the warnings about a promotion. A manager of an earlier release has none. */
+async function checkPromotion(cli: Cli, name: string): Promise<readonly string[]> {
+  try {
+    const path = volumePath(name, "promote");
+    return (await cli.engine().unversionedJson<{ Warnings: string[] }>("GET", path)).Warnings;
+  } catch (error) {
+    if (error instanceof DaemonError && error.status === 404) return [];
+    throw error;
+  }
+}
 
 function layout(nowMs: number): ListLayout<ManagedVolumeJson> {
   return {

@@ -10,6 +10,7 @@ import type { CopySource, OldAssignment, VolumeAssignment } from "../../../wire/
 import { reachableAt } from "../../mesh/model/addresses.ts";
 import {
   isInDoubt,
+  isStandbyNode,
   lineageOf,
   type ManagedVolume,
   type OldCopy,
@@ -17,6 +18,7 @@ import {
 } from "../model/managed-volume.ts";
 import { assignBackup, assignRestore } from "./backups/jobs.ts";
 import { isFallbackReused } from "./fallback.ts";
+import { createImageLookup } from "./standby-images.ts";
 
 export function volumeAssignments(view: View, nodeId: string): readonly VolumeAssignment[] {
   const volumes = view.table("volumes");
@@ -24,8 +26,15 @@ export function volumeAssignments(view: View, nodeId: string): readonly VolumeAs
   const probes = [...volumes.by("state", "locating"), ...volumes.by("state", "ambiguous")].map(
     ({ id: volumeId, name }): VolumeAssignment => ({ role: "probe", volumeId, name }),
   );
-  const own = [...volumes.by("node", nodeId)];
-  return [...probes, ...own.flatMap((volume) => ownAssignments(volume, nodeId, view))];
+  const findImages = createImageLookup(view);
+  const own = [...volumes.by("node", nodeId)].flatMap((volume) =>
+    ownAssignments(volume, nodeId, view).map((item) =>
+      (item.role === "standby" || item.role === "keep") && isStandbyNode(volume, nodeId)
+        ? { ...item, images: findImages(volume.name) }
+        : item,
+    ),
+  );
+  return [...probes, ...own];
 }
 
 /** Returns what a node must do for the copies that it has or gets of one volume. */

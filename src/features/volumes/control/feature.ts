@@ -1,4 +1,5 @@
 /** Joins managed volumes and their backups to the control plane. */
+
 import type { ControlFeature } from "../../../manager/hooks.ts";
 import { adviseDrain, explainVolumeWait, listVolumeNotices } from "./advice.ts";
 import {
@@ -14,6 +15,7 @@ import { IdealVolumes } from "./ideal-volumes.ts";
 import { doubtLocations } from "./locate.ts";
 import { awaitsVolumeMove } from "./lookup.ts";
 import { nodeListController } from "./node-lists.ts";
+import { warnAboutNodeRemoval } from "./node-removal.ts";
 import { createVolumePass } from "./placement.ts";
 import { missingSecretWarnings } from "./protection-warnings.ts";
 import { VolumeSessions } from "./sessions.ts";
@@ -47,6 +49,7 @@ export const volumesFeature: ControlFeature = {
     warnAboutSpec: retentionWarnings,
     refineVerdict: (verdict, { blocked, view, now }) =>
       blocked === null ? verdict : { ...verdict, ...explainVolumeWait(blocked, view, now) },
+    warnAboutNodeRemoval,
     adviseOnBlockedNode: adviseDrain,
     explainTask: (task, view) => [
       ...listVolumeNotices(task, view),

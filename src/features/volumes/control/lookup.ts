@@ -2,25 +2,15 @@
 
 import { failure } from "../../../lib/errors.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
-import {
-  findVolume,
-  isOnNode,
-  taskVolumes,
-  templateTask,
-} from "../../../manager/common/task-volumes.ts";
+import { findVolume, isOnNode, taskVolumes } from "../../../manager/common/task-volumes.ts";
 import type { Node } from "../../../model/node.ts";
-import type { Service } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
-import { isTerminal } from "../../../model/task-state.ts";
-import { isPerSlot, localVolumes } from "../../../model/task-volumes.ts";
-import {
-  followsTasks,
-  mountedVolumes,
-  type VolumeDeclaration,
-} from "../../../model/volume-declarations.ts";
+import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import type { ActivatingVolume, ManagedVolume } from "../model/managed-volume.ts";
+
+export { servicesUsing, serviceVolumes } from "../../../manager/common/task-volumes.ts";
 
 export function requireVolume(view: View, name: string): ManagedVolume {
   const volume = findVolume(view, name);
@@ -57,29 +47,6 @@ export function tasksOnVolume(volume: ManagedVolume, view: View): readonly Task[
   );
 }
 
-/** Returns the named local volumes that the current spec of a service mounts, for all of its slots. */
-export function serviceVolumes(service: Service, view: View): readonly VolumeDeclaration[] {
-  const { container } = service.spec.task;
-  const sources = localVolumes(container);
-  if (sources.length === 0) return [];
-  const slots = new Set(sources.some(isPerSlot) ? liveSlots(service, view) : [1]);
-  const declarations = [...slots].flatMap((slot) =>
-    mountedVolumes(container, templateTask(service, slot)),
-  );
-  // If a volume is mounted twice, the mount that has labels takes precedence.
-  const byLabelCount = declarations.toSorted(
-    (a, b) => Object.keys(a.labels).length - Object.keys(b.labels).length,
-  );
-  return [...new Map(byLabelCount.map((item) => [item.name, item])).values()];
-}
-
-/** Returns the services that mount a volume of this name. */
-export function servicesUsing(name: string, view: View): readonly Service[] {
-  return [...view.table("services").by("mounts-volumes", "yes")].filter((service) =>
-    serviceVolumes(service, view).some((volume) => volume.name === name),
-  );
-}
-
 /** Returns true if the copy that a transfer has replaced could become the valid one again. */
 export function canGoBack({ activation, oldCopies }: ActivatingVolume, view: View): boolean {
   const { previous } = activation;
@@ -90,12 +57,6 @@ export function canGoBack({ activation, oldCopies }: ActivatingVolume, view: Vie
 
 export function hostnameOf({ id, description }: Node): string {
   return description?.hostname ?? id;
-}
-
-function liveSlots(service: Service, view: View): readonly number[] {
-  return [...view.table("tasks").by("service", service.id)]
-    .filter(({ slot, desired }) => slot > 0 && !isTerminal(desired))
-    .map(({ slot }) => slot);
 }
 
 /** Returns the stack that owns a volume. A row of an earlier release does not record it. */

@@ -1,6 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { present } from "../../../lib/assert.ts";
 import { after, type InstantMs } from "../../../lib/clock.ts";
+import { lookUp } from "../../../manager/common/lookup.ts";
+import { removeNode } from "../../../manager/control/nodes.ts";
+import { requireImageOwners } from "../../../manager/control/registry-logins.ts";
 import type { ClusterFixture } from "../../../manager/testing/cluster-fixture.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { removeRow } from "../../../store/actions.ts";
@@ -12,6 +15,7 @@ import { volumeAssignments } from "./assignments.ts";
 import { fallbackRetentionMs } from "./fallback.ts";
 import { doubtLocations, storeLocation } from "./locate.ts";
 import { storeVolumeList } from "./node-lists.ts";
+import { warnAboutNodeRemoval } from "./node-removal.ts";
 import { planRemoval } from "./removal.ts";
 import { storeReport } from "./reports.ts";
 import { unavailableReason, volumeNotice } from "./status.ts";
@@ -434,3 +438,30 @@ test.for([
     ]).toEqual([stack, stack !== "", stack !== ""]);
   },
 );
+
+test("the removal of a node names the volumes whose valid copy it has", async () => {
+  const { view } = await startAndMove();
+  expect(() => removeNode(view(), "n2", false)).toThrow(/can't be removed\n.*these volumes: db\./);
+  expect(warnAboutNodeRemoval(lookUp(view(), "nodes", "n1"), view())).toEqual([]);
+});
+
+test("a standby node is sent the images of the volume's services, may pull them, and reports a failure", async () => {
+  const { fixture, view, volume, setVolume } = await start();
+  const spare = { nodeId: "n2", copyId: otherCopyId };
+  setVolume("db", {
+    standby: { spare, complete: null, runId: null, startedAt: null, error: null },
+  });
+  const { id } = volume("db");
+  const { image } = db.task.container;
+  expect(volumeAssignments(view(), "n2")).toMatchObject([{ images: { pulls: [{ image }] } }]);
+  const request = { kind: "volume", id, image } as const;
+  expect(requireImageOwners(view(), "n2", request)).toHaveLength(1);
+  expect(() => requireImageOwners(view(), "n3", request)).toThrow("has no volume");
+  const report = (nodeId: string, error: string | null) =>
+    storeReport({ kind: "images", volumeId: id, error }, nodeId, view(), fixture.clock.now());
+  expect([report("n3", "no"), report("n2", null)]).toEqual([null, null]);
+  fixture.proposer.commit([present(report("n2", "No such image"), "a write")]);
+  expect(volumeNotice(volume("db"), view())).toContain("n2 lacks an image: No such image");
+  fixture.proposer.commit([present(report("n2", null), "a write")]);
+  expect(volumeNotice(volume("db"), view())).toBeNull();
+});

@@ -6,8 +6,10 @@ import type { Action, View } from "../../../store/types.ts";
 import type { AssignmentReport } from "../../../wire/volumes.ts";
 import {
   type ActivatingVolume,
+  findImageError,
   isActivating,
   isInDoubt,
+  isStandbyNode,
   type ManagedVolume,
   type Transfer,
   withCopiesBefore,
@@ -46,6 +48,8 @@ export function storeReport(
       return storeTarget(volume, report, nodeId, now);
     case "standby":
       return storeStandby(volume, report, nodeId, now);
+    case "images":
+      return storeImages(volume, nodeId, toError(report.error));
     case "backup":
       return storeBackupReport(volume, report, nodeId, now);
     case "set-aside":
@@ -69,6 +73,16 @@ function storeSetAside(
   const isFallback = copy.isMoved && copy.isExpired !== true && isNewest;
   const fallback = isFallback ? { nodeId, copyId, takenAt } : volume.fallback;
   return updateRow("volumes", volume, { oldCopies, fallback });
+}
+
+function storeImages(volume: ManagedVolume, nodeId: string, error: string | null): Action | null {
+  const stored = volume.imageFailure?.nodeId === nodeId ? volume.imageFailure.error : null;
+  if (!isStandbyNode(volume, nodeId) || error === stored) return null;
+  // While the copy changes its node, two nodes report. They must not keep replacing each other's error.
+  if (stored === null && findImageError(volume) !== undefined) return null;
+  return updateRow("volumes", volume, {
+    imageFailure: error === null ? undefined : { nodeId, error },
+  });
 }
 
 function isHolder(volume: ManagedVolume, nodeId: string, copyId: string): boolean {

@@ -27,6 +27,7 @@ const reportKinds: readonly unknown[] = [
   "progress",
   "target",
   "standby",
+  "images",
   "set-aside",
   "backup",
 ];
@@ -101,12 +102,18 @@ export class VolumeSessions implements SessionPart {
     this.#cancelFlush?.();
   }
 
-  /** The holder of a volume knows whether a service still mounts it. */
+  /** The holder of a volume knows whether a service still mounts it, and a standby node its images. */
   #observeService(before: Service | null, after: Service | null): void {
-    if (before === null || before.specVersion === after?.specVersion) return;
+    if (before?.specVersion === after?.specVersion) return;
     if ([before, after].every((service) => !service?.spec.task.container.mounts.length)) return;
-    for (const { labelSource, nodeId } of this.#options.store.view().table("volumes").all()) {
-      if (labelSource?.serviceId === before.id && nodeId !== null) this.#markStale(nodeId);
+    for (const { labelSource, nodeId, standby } of this.#options.store
+      .view()
+      .table("volumes")
+      .all()) {
+      if (before !== null && labelSource?.serviceId === before.id && nodeId !== null)
+        this.#markStale(nodeId);
+      for (const copy of [standby?.complete, standby?.spare])
+        if (copy) this.#markStale(copy.nodeId);
     }
   }
 

@@ -21,6 +21,7 @@ import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
 import { awaitsVolumeMove, canGoBack, servicesUsing, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
 import { findSilentNodes } from "./node-lists.ts";
+import { imageNotice } from "./standby-images.ts";
 import { sourceProblem } from "./targets.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
@@ -109,7 +110,11 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (standby?.error != null) {
     notices.push(`the standby copy of volume ${name} was not updated: ${standby.error}`);
   }
-  notices.push(...backupNotices(volume, view), keptCopyNotice(volume, view));
+  notices.push(
+    imageNotice(volume, view),
+    ...backupNotices(volume, view),
+    keptCopyNotice(volume, view),
+  );
   if (unavailableReason(volume, view) === null) notices.push(namesakeNotice(volume, view));
   return notices.filter((text) => text !== null).join("; ") || null;
 }

@@ -186,6 +186,8 @@ export interface ManagedVolume extends Stored {
   readonly standby: Standby | null;
   /** The copy that the last move has left on its source. It can be promoted like a standby copy. */
   readonly fallback?: DatedCopy | undefined;
+  /** Why a node could not fetch the images for its standby copy. It can be outdated: use `findImageError`. */
+  readonly imageFailure?: { readonly nodeId: string; readonly error: string } | undefined;
   /** Set if the volume is a kept copy (kept-copy.ts). */
   readonly keptFrom?: KeptFrom | undefined;
   /** Absent unless the volume has the label `shoal.backup`. */
@@ -274,4 +276,14 @@ export function involvedNodeIds(volume: ManagedVolume): readonly string[] {
   const { transfer, oldCopies, standby, fallback } = volume;
   const copies = [volume, transfer, standby?.complete, standby?.spare, fallback, ...oldCopies];
   return [...new Set(copies.flatMap((copy) => copy?.nodeId ?? []))];
+}
+
+/** Returns true if the node has or receives a standby copy, and therefore keeps the services' images. */
+export function isStandbyNode({ standby }: ManagedVolume, nodeId: string): boolean {
+  return standby?.complete?.nodeId === nodeId || standby?.spare?.nodeId === nodeId;
+}
+
+export function findImageError(volume: ManagedVolume): ManagedVolume["imageFailure"] {
+  const { imageFailure } = volume;
+  return imageFailure && isStandbyNode(volume, imageFailure.nodeId) ? imageFailure : undefined;
 }

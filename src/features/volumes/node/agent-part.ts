@@ -1,5 +1,6 @@
 /** Joins managed volumes to a node's agent. */
 
+import { writtenVolumeNames } from "../../../model/volume-writers.ts";
 import type { AssignedTask, FeatureToAgent } from "../../../wire/session.ts";
 import type { HolderAssignment } from "../../../wire/volumes.ts";
 import type { AgentContext, AgentPart } from "../../../worker/agent-part.ts";
@@ -8,9 +9,11 @@ import type { VolumeHost } from "./volume-host.ts";
 
 export class VolumesPart implements AgentPart {
   readonly reconciler: VolumeReconciler;
+  readonly #host: VolumeHost;
   readonly #retryTasks: () => void;
 
   constructor(host: VolumeHost, { clock, log, send, retryTasks }: AgentContext) {
+    this.#host = host;
     this.#retryTasks = () => retryTasks(hasVolumes);
     this.reconciler = new VolumeReconciler({
       host,
@@ -49,6 +52,15 @@ export class VolumesPart implements AgentPart {
     return this.reconciler.isMoving(task);
   }
 
+  /** A task that started before its volume was managed has no binding, so the disk is read too. */
+  async mustRunOnce(task: AssignedTask): Promise<boolean> {
+    for (const name of writtenVolumeNames(task)) {
+      if (task.volumes?.some((binding) => binding.name === name)) return true;
+      if ((await this.#host.probe(name)).copyId !== undefined) return true;
+    }
+    return false;
+  }
+
   taskEnded(task: AssignedTask): void {
     if (hasVolumes(task)) this.#retryTasks();
   }
@@ -64,4 +76,9 @@ export function findHolder(
 
 function hasVolumes({ volumes }: AssignedTask): boolean {
   return volumes !== undefined;
+}
+
+/** Returns the images that the node keeps for its standby copies. */
+export function listStandbyImages(parts: readonly AgentPart[]): readonly string[] {
+  return parts.find((part) => part instanceof VolumesPart)?.reconciler.images.list() ?? [];
 }

@@ -16,6 +16,7 @@ import type {
 } from "../../../wire/volumes.ts";
 import { BackupJobs } from "../backup/backup-jobs.ts";
 import { type TransferProgress, volumeCheckIntervalMs } from "../model/managed-volume.ts";
+import { ImageKeeper } from "./image-keeper.ts";
 import type { VolumeHost } from "./volume-host.ts";
 
 /** The delay before a failed operation on the local disk is repeated. */
@@ -49,6 +50,7 @@ interface Job {
 }
 
 export class VolumeReconciler {
+  readonly images: ImageKeeper;
   readonly #options: VolumeReconcilerOptions;
   /** The jobs by copy, or by volume for a probe. The jobs of one key run one after another. */
   readonly #jobs = new Map<string, Job>();
@@ -69,6 +71,7 @@ export class VolumeReconciler {
   constructor(options: VolumeReconcilerOptions) {
     const { host, clock, log, send } = options;
     this.#options = options;
+    this.images = new ImageKeeper(host.images, clock, send);
     this.#backups =
       host.backups &&
       new BackupJobs({
@@ -108,6 +111,7 @@ export class VolumeReconciler {
       send(report.kind === "standby" ? { ...report, ageMs: report.ageMs + waitedMs } : report);
     }
     this.#backups?.sessionStarted();
+    this.images.sessionStarted();
     this.#announce();
   }
 
@@ -117,10 +121,8 @@ export class VolumeReconciler {
     const holders = received.filter((item) => item.role === "holder");
     this.#backups?.apply(holders);
     this.#options.host.protect?.(holders);
-    // A change of the backup job or the service must not restart the job that holds the volume.
-    const assignments = received.map((item) =>
-      item.role === "holder" ? { ...item, backup: undefined, serviceName: undefined } : item,
-    );
+    this.images.assign(received);
+    const assignments = received.map(withoutSideJobs);
     const wanted = new Map(assignments.map((assignment) => [jobKey(assignment), assignment]));
     this.#holders = new Map(
       assignments.flatMap((item) => (item.role === "holder" ? [[item.name, item]] : [])),
@@ -179,6 +181,7 @@ export class VolumeReconciler {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#options.host.protect?.([]);
+    this.images.assign([]);
     this.#unsubscribe();
     this.#cancelAnnounceDelay?.();
     this.#unsubscribePauses?.();
@@ -412,6 +415,12 @@ export class VolumeReconciler {
       signal.addEventListener("abort", finish);
     });
   }
+}
+
+/** A change of the backup job, the service or its images must not restart the job of a copy. */
+function withoutSideJobs(item: VolumeAssignment): VolumeAssignment {
+  if (item.role === "holder") return { ...item, backup: undefined, serviceName: undefined };
+  return item.role === "standby" || item.role === "keep" ? { ...item, images: undefined } : item;
 }
 
 function jobKey(assignment: VolumeAssignment): string {

@@ -26,7 +26,19 @@ export interface VolumeInventory {
 
 export type PauseListener = (name: string, cause: "standby" | "backup", durationMs: number) => void;
 
+export interface ImageHost {
+  has(image: string): boolean;
+  /** Fetches an image with the registry logins of the volume's services. */
+  fetch(
+    pull: TargetAssignment["images"][number],
+    volumeId: string,
+    signal: AbortSignal,
+  ): Promise<void>;
+}
+
 export interface VolumeHost {
+  /** Absent in a simulated node. */
+  readonly images?: ImageHost;
   /** Absent in a simulated node. */
   readonly backups?: BackupHost;
   inventory(): Promise<VolumeInventory>;

@@ -20,7 +20,7 @@ import type {
 import { restoreInto } from "../../backup/adapters/restore.ts";
 import type { BackupHost } from "../../backup/backup-jobs.ts";
 import type { TransferProgress } from "../../model/managed-volume.ts";
-import type { PauseListener, VolumeHost, VolumeInventory } from "../volume-host.ts";
+import type { ImageHost, PauseListener, VolumeHost, VolumeInventory } from "../volume-host.ts";
 import { copyVolume, measureSource } from "./copy-client.ts";
 import { type CopyServerOptions, serveCopy } from "./copy-server.ts";
 import type { CopySession } from "./copy-session.ts";
@@ -38,6 +38,7 @@ const liveAttemptsMax = 3;
 export interface DiskVolumeHostOptions {
   readonly engine: Pick<Engine, "volumes" | "freezer" | "events" | "list">;
   readonly images: TaskImages;
+  readonly hasImage: ImageHost["has"];
   readonly dataRoot: string;
   readonly execRoot: string;
   readonly backupStore: BackupHost["store"];
@@ -49,6 +50,7 @@ export interface DiskVolumeHostOptions {
 
 export class DiskVolumeHost implements VolumeHost {
   readonly backups: BackupHost;
+  readonly images: ImageHost;
   readonly #options: DiskVolumeHostOptions;
   readonly #copies: CopyStore;
   readonly #local: LocalVolumes;
@@ -64,6 +66,11 @@ export class DiskVolumeHost implements VolumeHost {
     this.#room = DiskRoom.of(dataRoot, options.corePath);
     const disk = { store: createVolumeStore(dataRoot), copies: this.#copies };
     this.#local = new LocalVolumes({ volumes: engine.volumes, ...disk, clock, log });
+    this.images = {
+      has: options.hasImage,
+      fetch: (pull, id, signal) =>
+        options.images.fetch(pull, () => {}, signal, { kind: "volume", id, scope: id }),
+    };
     this.backups = {
       store: options.backupStore,
       freezer: this.#timedFreezer("backup"),

@@ -11,11 +11,14 @@ const taskPollMs = 100;
 
 export async function handleVolumeRequest(
   request: VolumeRequest,
-  host: Pick<VolumeHost, "probe">,
+  host: Pick<VolumeHost, "probe" | "images">,
   engine: Pick<Engine, "volumes" | "list">,
 ): Promise<VolumeProbe> {
   const { name } = request;
-  if (request.operation !== "remove") return await host.probe(name);
+  if (request.operation !== "remove") {
+    const missingImages = request.images?.filter((image) => host.images?.has(image) !== true);
+    return { ...(await host.probe(name)), ...(missingImages && { missingImages }) };
+  }
   const isMountedByTask = async () =>
     (await engine.list()).some(
       ({ host: hostConfig, mounts }) =>
