@@ -43,6 +43,16 @@ test("restores services, secrets, networks, labels and the unlock key, and the o
     ...["--network", "back", "--constraint", "node.labels.rack==a", "busybox", "sleep", "1d"],
   );
   await lost.converged("web", 1);
+  await lost.loadBusybox();
+  const mounts = { plain: "source=plain", db: "source=db,volume-label=shoal.volume=follow" };
+  for (const [name, mount] of Object.entries(mounts)) {
+    await lost.docker(
+      ...["service", "create", "-d", "--no-resolve-image", "--name", name, "--stop-signal", "KILL"],
+      ...["--constraint", "node.role==manager", "--mount", `${mount},target=/data`],
+      ...["busybox", "sleep", "1d"],
+    );
+    await lost.converged(name, 1);
+  }
   await lost.docker("swarm", "update", "--autolock");
   const unlockKey = await shoal(lost, "unlock-key", "-q");
   const file = join(spare.folder, "swarm.shoal");
@@ -50,7 +60,12 @@ test("restores services, secrets, networks, labels and the unlock key, and the o
   await lost.stop("KILL");
   expect(await shoal(lost, "backup", "unlock-key", file)).toBe(unlockKey);
 
-  await shoal(spare, "restore", "--advertise-addr", spare.address, file);
+  await spare.loadBusybox();
+  const output = await shoal(spare, "restore", "--advertise-addr", spare.address, file);
+  expect(output).toMatch(/^db +lost +.*shoal volume ls/m);
+  expect(output).toMatch(/^plain +lost +.*"docker service update --force plain"/m);
+  const counts = await spare.docker("service", "ls", "--format", "{{.Name}} {{.Replicas}}");
+  expect(counts.split("\n")).toEqual(expect.arrayContaining(["db 0/1", "plain 0/1"]));
   expect(await shoal(spare, "unlock-key", "-q")).toBe(unlockKey);
   await until("the worker to take the new address", () => joinAt(spare));
   await spare.nodesReady(2);
@@ -65,6 +80,13 @@ test("restores services, secrets, networks, labels and the unlock key, and the o
     "cat /run/secrets/word; hostname -i",
   );
   expect(seen).toMatch(/^Linux\n10\.44\.0\./);
+
+  expect(await spare.docker("service", "ps", "--no-trunc", "plain")).toContain(
+    "restored without volume plain",
+  );
+  expect(await spare.docker("volume", "ls", "-q")).not.toContain("plain");
+  await spare.docker("service", "update", "-d", "--force", "plain");
+  await spare.converged("plain", 1);
 });
 
 test.runIf(isLong)("a new swarm finds the data of a swarm whose unlock key is lost", async () => {

@@ -27,6 +27,13 @@ export interface JoinSwarmRequest {
   readonly joinToken: string;
   readonly availability: Availability;
 }
+export interface AwaitedVolume {
+  readonly name: string;
+  /** The node that had it. */
+  readonly nodeName: string;
+  /** The service of an ordinary volume, or null for a managed one. */
+  readonly serviceName: string | null;
+}
 /**
  * A preview of `--force-new-cluster` on this manager: the objects that would be kept and the
  * managers that would be demoted.
@@ -41,6 +48,8 @@ export interface RecoveryPreview {
   readonly counts: Readonly<
     Record<"nodes" | "services" | "networks" | "secrets" | "configs", number>
   >;
+  /** The volumes that tasks wait for after a restore or a recovery. */
+  readonly awaitedVolumes: readonly AwaitedVolume[];
   readonly otherManagers: readonly {
     readonly nodeId: string;
     readonly hostname: string;

@@ -304,6 +304,7 @@ async function openNode(
     disk: (body) => housekeeping.handleRequest(body),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
     volumes: (body) => worker.handleVolumeRequest(body as VolumeRequest),
+    hasVolume: (name) => engine.volumes.list().some((volume) => volume.name === name),
     beforeLeave: () => networks.leaveCluster(),
     onFatal,
   });

@@ -97,7 +97,7 @@ function hasOneTask({ mode }: ServiceSpec): boolean {
   return mode.kind === "replicated-job" && mode.totalCompletions === 1;
 }
 
-function swarmLabels(view: View): Labels {
+export function swarmLabels(view: View): Labels {
   const [cluster] = view.table("clusters").all();
   return cluster?.spec.labels ?? {};
 }

@@ -60,6 +60,7 @@ function open(dataRoot: string): SwarmNode {
   const node = createSwarmNode({
     features: controlFeatures,
     beforeLeave: async () => {},
+    hasVolume: () => false,
     files: swarmFiles(dataRoot),
     clock: systemClock,
     random: systemRandom,

@@ -73,6 +73,8 @@ export interface SwarmNodeOptions
   readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
   readonly volumes: ClusterHandlers["volumes"];
+  /** Returns true if this host has a local volume of that name. */
+  readonly hasVolume: (name: string) => boolean;
   /**
    * Releases the swarm resources of standalone containers while the managers are still reachable.
    */
@@ -129,6 +131,7 @@ export function createSwarmNode(options: SwarmNodeOptions): SwarmNode {
 
 class DefaultSwarmNode implements SwarmNode {
   readonly #options: MembershipOptions;
+  readonly #hasVolume: SwarmNodeOptions["hasVolume"];
   readonly #beforeLeave: SwarmNodeOptions["beforeLeave"];
   /** Serializes init, join, leave, promotion and demotion. */
   readonly #changes = new SerialQueue();
@@ -139,6 +142,7 @@ class DefaultSwarmNode implements SwarmNode {
   #unwatchEventLoop: () => void = () => {};
 
   constructor(options: SwarmNodeOptions) {
+    this.#hasVolume = options.hasVolume;
     this.#beforeLeave = options.beforeLeave;
     this.#options = {
       ...options,
@@ -273,7 +277,11 @@ class DefaultSwarmNode implements SwarmNode {
       const state = { ...initialState, nodeId: backup.nodeId, clusterId };
       await files.erase();
       try {
-        await initializeAsOnlyManager(backup, state, {}, this.#options);
+        const hosts = {
+          isReplaced: (nodeId: string) => nodeId === backup.nodeId,
+          hasVolume: (_nodeId: string, name: string) => this.#hasVolume(name),
+        };
+        await initializeAsOnlyManager({ ...backup, hosts }, state, {}, this.#options);
         const membership = await this.#resumeSaved();
         await membership?.untilReady();
       } catch (error) {

@@ -2,6 +2,7 @@
 
 import { madeRoomFor } from "./mentions.ts";
 import { displaySlot, isSuspended, type Task } from "./task.ts";
+import { isBefore } from "./task-state.ts";
 import { describeVolumes, isSeparatedFromData } from "./task-volumes.ts";
 
 /**
@@ -21,6 +22,10 @@ export function errorWithNotice(error: string | null, task: Task): string | null
 
 /** Returns the warning for a task that runs without the data of its slot, or null. */
 export function dataNotice(task: Task): string | null {
+  if (task.data?.lost !== undefined && !isBefore(task.status.state, "assigned")) {
+    const lost = describeVolumes(task.data.lost.volumes, displaySlot(task));
+    return `the swarm was restored without ${lost}: this task uses an empty copy, unless the data was put back`;
+  }
   if (task.data === undefined || !isSeparatedFromData(task)) return null;
   const { nodeName, volumes } = task.data;
   // The node comes first, because `docker service ps` truncates the text.

@@ -270,6 +270,11 @@ export interface DataLocation {
   readonly volumes: readonly string[];
   /** The task that ran on that node. The location recorded by a newer task takes precedence. */
   readonly writer: Stored;
+  /**
+   * The volumes that were missing when the swarm was restored, and the service's `forceUpdate` at
+   * that time. See manager/common/lost-data.ts.
+   */
+  readonly lost?: { readonly volumes: readonly string[]; readonly forceUpdate: number };
 }
 /**
  * The state of a suspended task. It is treated as stopped, but its silent node is not instructed to
@@ -334,6 +339,8 @@ export interface Task extends Stored {
    * marked as rejected instead, before their containers have stopped.
    */
   readonly isEvicted?: true;
+  /** Set if the task was running according to a restored backup. Its node may have removed it since. */
+  readonly isRestored?: true;
   /** Use `isSuspended` to read this field, because it can remain set on a task that has ended. */
   readonly suspension?: Suspension | null;
   /**

@@ -344,6 +344,12 @@ export interface RecoveryJson {
   readonly Networks: number;
   readonly Secrets: number;
   readonly Configs: number;
+  /** Absent in earlier releases. `Service` is null for a managed volume. */
+  readonly AwaitedVolumes?: readonly {
+    readonly Name: string;
+    readonly Node: string;
+    readonly Service: string | null;
+  }[];
   readonly OtherManagers: readonly {
     readonly NodeID: string;
     readonly Hostname: string;

@@ -326,6 +326,8 @@ export interface AssignedTask {
   readonly isExclusive?: true;
   /** True if the task was stopped because its service went to sleep. */
   readonly hasSlept?: true;
+  /** True if the task has run before, so a node that does not know it must not start it again. */
+  readonly isRestored?: true;
 }
 /**
  * An endpoint on a network. It is a task's address or, if `taskId` is empty, a node's address on

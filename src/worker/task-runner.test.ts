@@ -279,6 +279,14 @@ describe("task runner", () => {
     });
   });
 
+  test("does not start a restored task that the node has removed since the backup", async () => {
+    const { clock, executor, reports, runner } = createFixture();
+    runner({ ...anAssignedTask("t1"), isRestored: true });
+    await clock.advance(0);
+    expect(executor.calls).toEqual(["wait t1"]);
+    expect(reports).toMatchObject([{ state: "failed", reason: { kind: "ended-with-node" } }]);
+  });
+
   test("never reports an earlier state after a later one", async () => {
     const { clock, executor, runner, states } = createFixture();
     executor.failures.set("prepare", [failure("unavailable", "a"), failure("unavailable", "b")]);

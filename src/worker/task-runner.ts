@@ -78,7 +78,8 @@ export class TaskRunner {
     this.#options = options;
     this.#task = task;
     this.#status = status ?? {
-      state: "assigned",
+      // The step after `running` finds out whether the container still exists.
+      state: task.isRestored === true ? "running" : "assigned",
       message: "scheduler assigned task to node",
       error: null,
       exitCode: null,
@@ -386,12 +387,17 @@ export class TaskRunner {
     }
     const isContainerMissing =
       step === "wait" && error instanceof ShoalError && error.code === "not-found";
-    this.#report("failed", this.#status.message, {
-      error: isContainerMissing
-        ? "the container no longer exists: the host or the process that supervised the container was restarted"
-        : errorText,
-      pid: 0,
-    });
+    const failed = isContainerMissing ? this.#describeMissingContainer() : { error: errorText };
+    this.#report("failed", this.#status.message, { ...failed, pid: 0 });
+  }
+
+  #describeMissingContainer(): TaskError {
+    const subject = "the container no longer exists";
+    return this.#task.isRestored === true
+      ? taskError(`${subject}: the swarm was restored from a backup`, { kind: "ended-with-node" })
+      : taskError(
+          `${subject}: the host or the process that supervised the container was restarted`,
+        );
   }
 
   /**

@@ -59,6 +59,11 @@ function writeRecovery(preview: RecoveryPreview): object {
     Networks: counts.networks,
     Secrets: counts.secrets,
     Configs: counts.configs,
+    AwaitedVolumes: preview.awaitedVolumes.map(({ name, nodeName, serviceName }) => ({
+      Name: name,
+      Node: nodeName,
+      Service: serviceName,
+    })),
     OtherManagers: otherManagers.map(({ nodeId, hostname, address, answers: isReachable }) => ({
       NodeID: nodeId,
       Hostname: hostname,

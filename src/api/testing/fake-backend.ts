@@ -134,6 +134,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
         changedAtMs: now,
         hasLeader: false,
         counts: { nodes: 3, services: 1, networks: 1, secrets: 0, configs: 0 },
+        awaitedVolumes: [],
         otherManagers: [],
       }),
       joinTokens: async () => state.cluster.madeTokens ?? [],

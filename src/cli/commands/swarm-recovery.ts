@@ -13,7 +13,7 @@ import { type Cli, printLine, printLines, warn } from "../cli.ts";
 import { type CommandContext, CommandError, type CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
 import { escapeValues } from "../output/escape.ts";
-import { backupText, recoveryText } from "../output/recovery.ts";
+import { awaitedVolumesText, backupText, recoveryText } from "../output/recovery.ts";
 
 /** The exit code if nothing was changed because --yes was not specified. */
 const unconfirmedExitCode = 1;
@@ -185,6 +185,10 @@ export const restore: CommandSpec = {
       cli,
       "Nodes that can reach it at the old address reconnect automatically. On all other nodes, run the command that `docker swarm join-token` prints.",
     );
+    const state = await cli
+      .engine()
+      .unversionedJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery");
+    cli.out.write(awaitedVolumesText(escapeValues(state)));
     return 0;
   },
 };

@@ -70,3 +70,19 @@ function countsText(counts: {
   const { Nodes, Services, Networks, Secrets, Configs } = counts;
   return `nodes ${Nodes}, services ${Services}, networks ${Networks}, secrets ${Secrets}, configs ${Configs}`;
 }
+
+/** Lists the volumes that a restored swarm does not have yet, or returns an empty string. */
+export function awaitedVolumesText({ AwaitedVolumes: volumes = [] }: RecoveryJson): string {
+  if (volumes.length === 0) return "";
+  const table = renderTable(
+    ["VOLUME", "WAS ON", "NEXT STEP"],
+    volumes.map(({ Name, Node, Service }) => [
+      Name,
+      Node,
+      Service === null
+        ? 'if no node has it, run a command that "shoal volume ls" offers'
+        : `copy its data to this host if you have it, and then run "docker service update --force ${Service}"`,
+    ]),
+  );
+  return `\nThe backup contains no volumes. The tasks of these volumes wait:\n${table}`;
+}

@@ -1,12 +1,14 @@
 /** Disaster recovery: previews a swarm with only this manager, and creates and reads backups. */
 
-import type { RecoveryPreview } from "../../backend/swarm.ts";
+import type { AwaitedVolume, RecoveryPreview } from "../../backend/swarm.ts";
 import { controlFeatures } from "../../features/control-features.ts";
+import { isInDoubt } from "../../features/volumes/model/managed-volume.ts";
 import { acceptsTls } from "../../io/cluster/client.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { shoalVersion } from "../../lib/version.ts";
+import { findLostData } from "../../manager/common/lost-data.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
 import type { Manager } from "../../manager/manager.ts";
 import {
@@ -15,6 +17,7 @@ import {
   decodeBackup,
   encodeBackup,
 } from "../../membership/recovery/backup-content.ts";
+import type { View } from "../../store/types.ts";
 
 /**
  * Builds the preview from this manager's local store, which is the best information available
@@ -36,6 +39,7 @@ export async function recoveryPreview(
     lastIndex,
     changedAtMs: times.reduce((newest, time) => Math.max(newest, time), 0),
     hasLeader: leader !== null,
+    awaitedVolumes: listAwaitedVolumes(view),
     counts: {
       nodes: size("nodes"),
       services: size("services"),
@@ -50,6 +54,20 @@ export async function recoveryPreview(
     return { nodeId: node.id, hostname, address, answers: await acceptsTls(dial(address)) };
   });
   return { ...preview, otherManagers: await Promise.all(others) };
+}
+
+function listAwaitedVolumes(view: View): readonly AwaitedVolume[] {
+  const managed = [...view.table("volumes").all()]
+    .filter((volume) => volume.keptFrom === undefined && volume.nodeId !== null)
+    .filter((volume) => isInDoubt(volume) || volume.state === "missing")
+    .map(({ name, nodeName }) => ({ name, nodeName, serviceName: null }));
+  const ordinary = [...view.table("services").all()].flatMap((service) =>
+    Object.keys(service.dataLocations ?? {}).flatMap((slot) => {
+      const { volumes = [], nodeName = "" } = findLostData(service, Number(slot), view) ?? {};
+      return volumes.map((name) => ({ name, nodeName, serviceName: service.spec.name }));
+    }),
+  );
+  return [...managed, ...ordinary];
 }
 
 /**

@@ -38,6 +38,31 @@ export function dataLocation(service: Service, slot: number, view: View): DataLo
 }
 
 /**
+ * Returns the slots whose data is on a selected node. The tasks of a global service all have the
+ * slot 0, so it has one location at most.
+ */
+export function listDataLocations(
+  service: Service,
+  isSelected: (nodeId: string) => boolean,
+  view: View,
+): readonly (readonly [number, DataLocation])[] {
+  if (localVolumes(service.spec.task.container).length === 0) return [];
+  const tasks = [...view.table("tasks").by("service", service.id)];
+  const saved = Object.keys(service.dataLocations ?? {}).map(Number);
+  const findGlobal = () =>
+    newestLocation(
+      [
+        service.dataLocations?.[0],
+        ...tasks.filter(hasRun).map((task) => taskDataLocation(task, view)),
+      ].filter((location) => location !== undefined && isSelected(location.nodeId)),
+    );
+  return [...new Set([...tasks.map(({ slot }) => slot), ...saved])].flatMap((slot) => {
+    const location = slot === 0 ? findGlobal() : dataLocation(service, slot, view);
+    return location != null && isSelected(location.nodeId) ? [[slot, location] as const] : [];
+  });
+}
+
+/**
  * Returns the action that saves the data locations of slots whose task rows are about to be
  * removed, or null if they are already saved.
  */
@@ -71,7 +96,7 @@ function newestLocation(
   );
 }
 
-function hasRun({ runningAt, status: { state } }: Task): boolean {
+export function hasRun({ runningAt, status: { state } }: Task): boolean {
   return runningAt != null || state === "running" || state === "complete";
 }
 

@@ -262,6 +262,7 @@ function toAssignedTask(task: Task): AssignedTask {
     ...(task.volumes === undefined ? {} : { volumes: task.volumes }),
     ...(task.withdrawnFrom === undefined ? {} : { withdrawnFrom: task.withdrawnFrom }),
     ...(task.stopReason === "sleep" && { hasSlept: true }),
+    ...(task.isRestored === true && { isRestored: true }),
   };
 }
 

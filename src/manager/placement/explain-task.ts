@@ -58,7 +58,7 @@ function describeChoice(
   if (task.status.state !== "running" || isTerminal(task.desired) || task.slot === 0) return [];
   const [volume] = volumes;
   if (volume !== undefined) return [`this node has volume ${volume.name}`];
-  if (task.data?.nodeId === task.nodeId) return ["this node has its volumes"];
+  if (task.data?.nodeId === task.nodeId) return task.data.lost ? [] : ["this node has its volumes"];
   const suitable = nodes.filter(({ fits }) => fits);
   const rank = suitable.findIndex(({ nodeId }) => nodeId === task.nodeId) + 1;
   if (rank === 0) return [];

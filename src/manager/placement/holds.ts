@@ -5,7 +5,7 @@ import { formatGoDuration } from "../../lib/format-duration.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import { describeBlocked, isBlocked } from "../../model/node-conditions.ts";
-import type { ServiceSpec } from "../../model/service.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
 import { displaySlot, isSuspended, type Task } from "../../model/task.ts";
 import { nodeBlockedError, type TaskError, taskError } from "../../model/task-reason.ts";
 import { describeVolumes } from "../../model/task-volumes.ts";
@@ -13,6 +13,7 @@ import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
+import { describeLostData, findLostData } from "../common/lost-data.ts";
 import { isLive } from "../common/slots.ts";
 import { writerWaitReason } from "../common/writers.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
@@ -28,8 +29,11 @@ export type Hold =
 export function findHold(task: Task, view: View): Hold | null {
   const exclusiveReason = exclusiveWaitReason(task, view) ?? writerWaitReason(task, view);
   if (exclusiveReason !== null) return waitHold(exclusiveReason);
-  const spec = task.slot > 0 ? view.table("services").get(task.serviceId)?.spec : undefined;
-  if (spec === undefined) return null;
+  const service = view.table("services").get(task.serviceId);
+  if (service === undefined) return null;
+  const lostHold = holdForLostData(task, service, view);
+  if (lostHold !== null || task.slot === 0) return lostHold;
+  const { spec } = service;
   const mount = singleWriterMount(spec);
   // A task that was created by scaling has no relevant predecessor. This is the common case.
   if (task.startNotBefore === null && task.data === undefined && mount === null) return null;
@@ -51,6 +55,16 @@ export function findHold(task: Task, view: View): Hold | null {
     }
   }
   return null;
+}
+
+/** As for a silent node, a drain or a constraint lets the task start elsewhere. */
+function holdForLostData(task: Task, service: Service, view: View): Hold | null {
+  const lost = findLostData(service, task.slot, view);
+  if (lost === null) return null;
+  const node = view.table("nodes").get(lost.nodeId);
+  const isElsewhere = task.slot === 0 && task.nodeId !== lost.nodeId;
+  if (node !== undefined && (isElsewhere || !isEligible(task, node, true))) return null;
+  return waitHold(describeLostData(lost, service, view));
 }
 
 /**

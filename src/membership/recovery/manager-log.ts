@@ -17,6 +17,7 @@ import type { Random } from "../../lib/random.ts";
 import { issueNodeCertificate } from "../../manager/admission.ts";
 import { requireCluster } from "../../manager/common/lookup.ts";
 import { makeSoleManager } from "../../manager/control/one-manager.ts";
+import { correctRestoredRows, type RestoredHosts } from "../../manager/control/restored-rows.ts";
 import { updateCluster } from "../../manager/control/swarm.ts";
 import type { ControlFeature } from "../../manager/hooks.ts";
 import { hooksOf } from "../../manager/hooks.ts";
@@ -32,6 +33,8 @@ import type { SwarmFiles, SwarmState } from "../swarm-state.ts";
 export interface SavedCluster {
   readonly store: Store;
   readonly term: number;
+  /** Set if the rows come from a backup, and not from this manager's own log. */
+  readonly hosts?: RestoredHosts;
 }
 interface Dependencies {
   readonly features: readonly ControlFeature[];
@@ -77,12 +80,14 @@ export async function initializeAsOnlyManager(
   spec: Partial<ClusterSpec>,
   { files, clock, random, log }: Dependencies,
 ): Promise<void> {
-  const { store, term } = savedCluster;
+  const { store, term, hosts } = savedCluster;
   const write = (group: ActionGroup): void => {
+    if (group.length === 0) return;
     const body = { proposalId: random.id(), at: clock.now(), groups: [group] };
     const [result] = store.apply(store.view().index + 1, body).results;
     assert(result?.ok === true, "rows that were just read have not changed");
   };
+  if (hosts !== undefined) write(correctRestoredRows(store.view(), hosts, clock.now()));
   const recovered = store.view();
   write([
     ...makeSoleManager(recovered, state),

@@ -56,6 +56,7 @@ export class LoopbackNodes {
     const node = createSwarmNode({
       features: controlFeatures,
       beforeLeave: async () => {},
+      hasVolume: () => false,
       files: swarmFiles(dataRoot),
       clock: systemClock,
       random: systemRandom,
