@@ -130,6 +130,47 @@ scenario("a dead node with 50 services gives one message, and one to each stack"
   expect(new Set(down.map(({ Subject }) => Subject.Name)).size).toBe(50);
 });
 
+const managedVolume = (name: string) =>
+  `--mount source=${name},target=/data,volume-label=shoal.volume=pinned`;
+
+scenario("a blocked node names the services that are down, and each new one", async (scene) => {
+  const [node = ""] = scene.site.workers;
+  const pin = `--constraint node.hostname==${node}`;
+  await scene.create("db", `${pin} ${managedVolume("rows")} --label shoal.http=db.test/admin:80`);
+  await scene.create("plain", `${pin} --mount source=files,target=/data`);
+  await scene.create("bound", pin);
+  await scene.create("free");
+  await scene.wait(1);
+  await scene.kill(node, "no-pids");
+  await scene.wait(2);
+  expect(scene.entries()).toMatchObject([{ Rule: "SwarmNodeBlocked", Down: [] }]);
+  const restart = async (name: string) => {
+    for (const count of [0, 1]) {
+      await scene.run(`shoal service scale -d ${name}=${count}`);
+      await scene.wait(0.5);
+    }
+  };
+  await restart("db");
+  await scene.wait(0.5);
+  const db = { Service: "db", Volumes: ["rows"], Sites: ["db.test/admin"], IsAsleep: false };
+  expect(scene.entries().slice(1)).toMatchObject([{ Down: [db], Services: ["db"] }]);
+  expect(JSON.stringify(scene.entries())).not.toContain("running tasks stay");
+  for (const name of ["db", "rows", "db.test"]) {
+    expect(await scene.run(`shoal alert explain ${name}`)).toContain(
+      "db (volume rows, site db.test/admin)",
+    );
+  }
+  expect(await scene.run("shoal alert ls")).toMatch(/cannot start tasks +db\n/);
+  await scene.followAdvice(/shoal service explain \S+(?=")/);
+  for (const name of ["plain", "bound"]) await restart(name);
+  await scene.wait(1);
+  expect(scene.entries().at(-1)?.Services).toEqual(["bound", "db", "plain"]);
+  const count = scene.entries().length;
+  await scene.start(node);
+  await scene.wait(6);
+  expect(scene.entries().slice(count)).toMatchObject([{ State: "resolved", Down: [] }]);
+});
+
 scenario("a node that comes and goes is one alert, and a short absence is none", async (scene) => {
   const [node = "", other = ""] = scene.site.workers;
   await scene.kill(other);

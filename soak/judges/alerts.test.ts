@@ -25,11 +25,20 @@ test("the alert of a flawed service passes, and is open until its recovery arriv
   expect(judge(flawed, {}, { State: "resolved" }).listUnresolved()).toEqual([]);
 });
 
+const withDown = (...names: string[]) => ({
+  Down: names.map((Service) => ({ Service, Volumes: [], Sites: [], IsAsleep: false })),
+});
+
+test("an alert may be sent again if it names another service as down", () => {
+  expect(judge(flawed, withDown("a"), withDown("a", "b")).judgedCount).toBe(2);
+});
+
 test.for<[string[], Partial<ReceivedEntry>[], RegExp]>([
   [[], [{}], /without trouble/],
   [flawed, [{ Rule: "SwarmNodeDown" }], /without trouble/],
   [flawed, [{ receivedAt: 600_000 }], /without trouble/],
   [flawed, [{}, {}], /sent twice/],
+  [flawed, [withDown("a", "b"), withDown("a")], /sent twice/],
   [flawed, [{ State: "resolved" }, {}], /sent twice/],
   [flawed, [{ receiver: "shop" }], /something else/],
 ])("with the variables %j, the messages %j break the promise", ([env, entries, reason]) => {

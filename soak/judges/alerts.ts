@@ -44,6 +44,8 @@ export class AlertJudge {
   #faultAt = Number.NEGATIVE_INFINITY;
   /** The rules that each receiver was told of, and "resolved", by receiver and alert ID. */
   readonly #told = new Map<string, Set<string>>();
+  /** The services that the last message named as down, by receiver and alert ID. */
+  readonly #down = new Map<string, readonly string[]>();
 
   readonly #hasIssuer: boolean;
 
@@ -86,12 +88,16 @@ export class AlertJudge {
   }
 
   #judge(entry: ReceivedEntry): void {
-    const { receiver, ID, Rule, State, Subject, receivedAt } = entry;
+    const { receiver, ID, Rule, State, Subject, Down = [], receivedAt } = entry;
     const broken = (summary: string) => new BrokenPromise("alerts", summary, JSON.stringify(entry));
     const told = this.#told.get(`${receiver} ${ID}`) ?? new Set();
     this.#told.set(`${receiver} ${ID}`, told);
     const news = State === "resolved" ? State : Rule;
-    if (told.has(news) || told.has("resolved")) throw broken(`${Rule} is sent twice`);
+    const down = Down.map(({ Service, IsAsleep }) => `${Service} ${IsAsleep}`);
+    const hasGrown = down.some((key) => !this.#down.get(`${receiver} ${ID}`)?.includes(key));
+    this.#down.set(`${receiver} ${ID}`, down);
+    if ((told.has(news) && !hasGrown) || told.has("resolved"))
+      throw broken(`${Rule} is sent twice`);
     const isKnown = told.size > 0;
     told.add(news);
     if (receiver !== "all" && Subject.Stack !== receiver) {

@@ -83,10 +83,14 @@ export function describeCondition({ kind, message, cause }: NodeCondition): stri
   return `${kind}: ${message}; ${kind === "dead-mount" ? "it" : "the largest use"} is ${cause}`;
 }
 
+/** Returns an empty string for a condition of a later release. */
+export function findRemedy({ kind }: NodeCondition): string {
+  return Object.hasOwn(remedies, kind) ? remedies[kind as ConditionKind] : "";
+}
+
 /** Returns the condition's effect and its remedy. */
-export function adviseOnNodeCondition({ kind, effect }: NodeCondition): string {
-  const remedy = Object.hasOwn(remedies, kind) ? remedies[kind as ConditionKind] : "";
-  return `${effectTexts[effect]} ${remedy}`.trim();
+export function adviseOnNodeCondition(condition: NodeCondition): string {
+  return `${effectTexts[condition.effect]} ${findRemedy(condition)}`.trim();
 }
 
 /** Returns the `docker info` warning for a condition. `subject` is "This node" or "Node NAME". */

@@ -1,5 +1,6 @@
 /** The page with the open and recent alerts, the silences and the receivers. */
 import { type ComponentChild, h } from "preact";
+import { formatDown } from "../../features/alerts/model/down.ts";
 import type { AlertJson, AlertList, ReceiverJson } from "../../features/alerts/model/status.ts";
 import { adviceText } from "./advice.ts";
 import { silenceForm, silencesSection } from "./alert-silences.ts";
@@ -68,12 +69,14 @@ function alertCard(alert: AlertJson, overview: Overview, propose: Propose): Comp
     alert;
   const line = (label: string, content: ComponentChild) =>
     h("p", null, [h("b", null, `${label}: `), content]);
+  const down = formatDown(alert.Down, listedServicesMax);
   const omitted = Services.length - listedServicesMax;
   // A user's silences are limited to the user's stacks.
   const maySilence = hasRole("admin") || (hasRole("operator") && Subject.Stack !== "");
   return h("section", { key: ID, class: `verdict alert ${getAlertColor(alert)}` }, [
     h("h2", null, [subjectLink(alert, overview), " ", alertBadge(alert)]),
     h("p", null, `${Summary}.`),
+    down !== "" && line("Down", down),
     Cause !== "" && line("Cause", h("code", null, Cause)),
     Services.length > 0 &&
       line(

@@ -23,6 +23,9 @@ function raise(kind: Subject["kind"], name: string, stack: string, services: str
     rule: "SwarmServiceDown",
     subject: { kind, id: name, name, stack },
     describe,
+    down: services.map((Service) => {
+      return { Service, Volumes: [`${Service}_data`], Sites: [], IsAsleep: false };
+    }),
   } as const;
   const { proposer, clock } = swarm.access;
   proposer.commit([insertRow("alerts", createAlert(`id${name}`, trouble, clock.now()))]);
@@ -106,7 +109,8 @@ test("a user sees the alerts of its stack, and those of nodes without other stac
     "shop_web is sick",
     "w1 is sick",
   ]);
-  expect(seen.match(/cause of \w+|blog|Services: .*/g)?.sort()).toEqual([
+  expect(seen.match(/cause of \w+|blog|(Services|Down): .*/g)?.sort()).toEqual([
+    "Down:     shop_api (volume shop_api_data)",
     "Services: shop_api",
     "cause of shop_web",
   ]);

@@ -5,9 +5,12 @@ import { listFormatFlag, quietFlag } from "../../../cli/common-flags.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { shortId, timeAgo } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
+import { formatDown } from "../model/down.ts";
 import { type AlertJson, type AlertList, alertsApiPath } from "../model/status.ts";
 import { receiverCommands } from "./receivers.ts";
 import { silenceCommands } from "./silences.ts";
+
+const shownServicesMax = 3;
 
 async function fetchAlerts(cli: Cli, includesResolved: boolean): Promise<readonly AlertJson[]> {
   const query = { all: includesResolved ? "1" : null };
@@ -19,7 +22,18 @@ async function fetchAlerts(cli: Cli, includesResolved: boolean): Promise<readonl
 const describeState = ({ State, SilencedUntil }: AlertJson) =>
   SilencedUntil === "" ? State : `${State} (silenced)`;
 
-const createLayout = (nowMs: number, isHistory: boolean): ListLayout<AlertJson> => ({
+/** Lists the first few services that are down, unless the summary already names the only one. */
+function summarizeDown({ Down = [], Subject }: AlertJson): string {
+  const names = Subject.Kind === "service" ? [] : Down.map(({ Service }) => Service);
+  const omitted = names.length - shownServicesMax;
+  return names.slice(0, shownServicesMax).join(",") + (omitted > 0 ? ` and ${omitted} more` : "");
+}
+
+const createLayout = (
+  nowMs: number,
+  isHistory: boolean,
+  hasDown: boolean,
+): ListLayout<AlertJson> => ({
   columns: {
     ID: { header: "ID", value: ({ ID }) => shortId(ID) },
     Rule: { header: "RULE", value: ({ Rule }) => Rule },
@@ -28,11 +42,20 @@ const createLayout = (nowMs: number, isHistory: boolean): ListLayout<AlertJson> 
     Started: { header: "STARTED", value: ({ StartedAt }) => timeAgo(StartedAt, nowMs) },
     Subject: { header: "SUBJECT", value: ({ Subject }) => Subject.Name || Subject.Kind },
     Summary: { header: "SUMMARY", value: ({ Summary }) => Summary },
+    Down: { header: "DOWN", value: summarizeDown },
     Cause: { header: "CAUSE", value: ({ Cause }) => Cause },
     Advice: { header: "ADVICE", value: ({ Advice }) => Advice },
   },
   // The summary of a resolved alert describes its end, so only the rule says what happened.
-  table: ["ID", "Severity", "State", "Started", ...(isHistory ? ["Rule"] : []), "Summary"],
+  table: [
+    "ID",
+    "Severity",
+    "State",
+    "Started",
+    ...(isHistory ? ["Rule"] : []),
+    "Summary",
+    ...(hasDown ? ["Down"] : []),
+  ],
   quiet: "ID",
 });
 
@@ -50,7 +73,9 @@ const ls: CommandSpec = {
   run: async ({ cli, flags }) => {
     const alerts = await fetchAlerts(cli, flags.isEnabled("all"));
     const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
-    cli.out.write(renderList(createLayout(cli.now(), flags.isEnabled("all")), alerts, format));
+    const hasDown = alerts.some((alert) => summarizeDown(alert) !== "");
+    const layout = createLayout(cli.now(), flags.isEnabled("all"), hasDown);
+    cli.out.write(renderList(layout, alerts, format));
     return 0;
   },
 };
@@ -62,9 +87,7 @@ const explain: CommandSpec = {
   arguments: [0, 1],
   run: async ({ cli, args: [reference] }) => {
     const all = await fetchAlerts(cli, reference !== undefined);
-    const named = all.filter(({ Subject, Services }) =>
-      [Subject.Name, Subject.Stack, ...Services].includes(reference ?? ""),
-    );
+    const named = all.filter((alert) => listNames(alert).includes(reference ?? ""));
     const matches =
       named.length > 0 ? named : all.filter(({ ID }) => ID.startsWith(reference ?? ""));
     const alerts = reference ? matches : all;
@@ -81,6 +104,15 @@ const explain: CommandSpec = {
   },
 };
 
+function listNames({ Subject, Services, Down = [] }: AlertJson): readonly string[] {
+  const down = Down.flatMap(({ Service, Volumes, Sites }) => [
+    Service,
+    ...Volumes,
+    ...Sites.flatMap((site) => [site, site.replace(/\/.*/, "")]),
+  ]);
+  return [Subject.Name, Subject.Stack, ...Services, ...down];
+}
+
 function describeAlert(alert: AlertJson): readonly string[] {
   const fields = {
     ID: shortId(alert.ID),
@@ -88,6 +120,7 @@ function describeAlert(alert: AlertJson): readonly string[] {
     Started: alert.StartedAt,
     Ended: alert.EndedAt,
     Silenced: alert.SilencedUntil && `until ${alert.SilencedUntil}`,
+    Down: formatDown(alert.Down),
     Cause: alert.Cause,
     Services: alert.Services.join(", "),
     Next: alert.Advice,

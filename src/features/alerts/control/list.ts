@@ -45,7 +45,8 @@ function restrict(alert: Row, view: View, user: UserSpec): Row | null {
       [...view.table("services").by("name", name.toLowerCase())].some(({ spec }) =>
         ownsStack(user, getStack(spec.labels)),
       );
-    return { ...alert, cause: "", advice: "", services: alert.services.filter(isOwn) };
+    const down = alert.down?.filter(({ Service }) => isOwn(Service)) ?? [];
+    return { ...alert, cause: "", advice: "", services: alert.services.filter(isOwn), down };
   }
   // An admin may have moved the service to another stack.
   const labels = kind === "service" ? view.table("services").get(id)?.spec.labels : undefined;

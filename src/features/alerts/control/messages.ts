@@ -11,6 +11,7 @@ import {
   type Receiver,
   toAlertJson,
 } from "../model/alert.ts";
+import { listAdded, toDownKey } from "../model/down.ts";
 import { alertsPerMessageMax, reminderMs } from "../model/limits.ts";
 import { rankOf } from "../model/rules.ts";
 import type { AlertSeverity } from "../model/status.ts";
@@ -54,7 +55,9 @@ function findNews(receiver: Receiver, alert: Alert, view: View, now: InstantMs):
   const isCalm = alert.calmSince !== null;
   if ((isCalm && alert.wasSilenced) || findSilenceEnd(view, alert, now) !== null) return null;
   if (notice === undefined || rankOf(alert.rule) > rankOf(notice.rule)) return news;
-  return !isCalm && now - notice.at >= reminderMs ? { alert, isReminder: true } : null;
+  if (isCalm) return null;
+  if (listAdded(alert.down, notice.down).length > 0) return news;
+  return now - notice.at >= reminderMs ? { alert, isReminder: true } : null;
 }
 
 /** Returns true if a receiver has yet to be told of the alert. */
@@ -106,7 +109,8 @@ export function queueMessage(
     const earlier = alert.notices[receiver.id]?.rule ?? alert.rule;
     const rule = rankOf(earlier) > rankOf(alert.rule) ? earlier : alert.rule;
     const others = Object.entries(alert.notices).filter(([other]) => receivers.get(other));
-    const notice = { at: now, rule, isResolved: alert.endedAt !== null };
+    const down = toAlertJson(alert, null).Down?.map(toDownKey) ?? [];
+    const notice = { at: now, rule, isResolved: alert.endedAt !== null, down };
     const notices = { ...Object.fromEntries(others), [receiver.id]: notice };
     return updateRow("alerts", alert, { notices });
   });

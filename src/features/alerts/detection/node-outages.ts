@@ -1,41 +1,84 @@
-/** Makes the alert of a dead worker as severe as the troubles that it stands for. */
+/** Adds to the alert of a dead or blocked node what it stands for, and makes it as severe. */
 import type { Steps } from "../../../lib/steps.ts";
-import { alertRules } from "../model/rules.ts";
-import { describeTrouble, type Findings, type Trouble } from "./trouble.ts";
+import { listedServicesMax } from "../model/limits.ts";
+import { alertRules, type RuleName } from "../model/rules.ts";
+import type { DownService } from "../model/status.ts";
+import { listDown } from "./down-services.ts";
+import { describeTrouble, type Findings, type Outage, type Trouble } from "./trouble.ts";
 
 const namedSubjectsMax = 5;
+const causingRules: readonly RuleName[] = ["SwarmNodeDown", "SwarmManagerLost", "SwarmNodeBlocked"];
 
-export function* escalateNodeOutages({ troubles }: Findings): Steps {
-  const explained = new Map<string, Trouble[]>();
-  for (const trouble of troubles) {
-    const { origin, rule } = trouble;
-    if (origin?.severity !== "warning" || alertRules[rule].severity !== "critical") continue;
-    const list = explained.get(origin.nodeName) ?? [];
-    explained.set(origin.nodeName, list);
-    list.push(trouble);
+export function* escalateNodeOutages({ troubles, outages }: Findings): Steps {
+  const explained = yield* groupBy(troubles, ({ origin }) => (origin ? [origin.nodeName] : []));
+  const caused = yield* groupBy<Outage>(outages, ({ nodeIds }) => nodeIds);
+  const escalated = new Set<string>();
+  for (const [index, trouble] of [...troubles].entries()) {
+    const { rule, subject } = trouble;
+    if (!causingRules.includes(rule)) continue;
+    const effects = explained.get(subject.name) ?? [];
+    const down = listDown(caused.get(subject.id) ?? []);
+    const describe = () => describeOutage(trouble, effects, down);
+    if (rule !== "SwarmNodeDown") {
+      troubles[index] = { ...trouble, down, describe };
+    } else if (down.length > 0 || effects.some(isCritical)) {
+      troubles.push({ ...trouble, rule: "SwarmNodeOutage", down, describe });
+      escalated.add(subject.name);
+    }
     yield;
   }
-  for (const [index, trouble] of [...troubles].entries()) {
-    const { rule, subject, origin } = trouble;
-    const critical = rule === "SwarmNodeDown" ? explained.get(subject.name) : undefined;
-    if (critical !== undefined) {
-      const describe = () => describeOutage(trouble, critical);
-      troubles.push({ ...trouble, rule: "SwarmNodeOutage", describe });
-    } else if (origin !== undefined && explained.has(origin.nodeName)) {
-      troubles[index] = { ...trouble, origin: { ...origin, severity: "critical" } };
-    }
+  for (const [index, trouble] of troubles.entries()) {
+    const { origin } = trouble;
+    if (origin === undefined || !escalated.has(origin.nodeName)) continue;
+    troubles[index] = { ...trouble, origin: { ...origin, severity: "critical" } };
     yield;
   }
 }
 
-function describeOutage(node: Trouble, critical: readonly Trouble[]) {
-  const { cause, advice, services } = describeTrouble(node);
-  const names = [...new Set(critical.map(({ subject }) => `${subject.kind} ${subject.name}`))];
+const isCritical = ({ rule }: Trouble) => alertRules[rule].severity === "critical";
+
+function* groupBy<T>(
+  items: readonly T[],
+  listKeys: (item: T) => Iterable<string>,
+): Steps<ReadonlyMap<string, readonly T[]>> {
+  const groups = new Map<string, T[]>();
+  for (const item of items) {
+    for (const key of listKeys(item)) {
+      const group = groups.get(key) ?? [];
+      groups.set(key, group);
+      group.push(item);
+    }
+    yield;
+  }
+  return groups;
+}
+
+function describeOutage(node: Trouble, effects: readonly Trouble[], down: readonly DownService[]) {
+  const text = describeTrouble(node);
+  const listServices = (list: readonly Trouble[]) => [
+    ...new Set([
+      ...down.map(({ Service }) => Service),
+      ...list.flatMap(({ subject }) => (subject.kind === "service" ? subject.name : [])),
+    ]),
+  ];
+  const all = new Set([...listServices(effects), ...text.services]);
+  const services = [...all].slice(0, listedServicesMax).sort();
+  const critical = effects.filter(isCritical);
+  const interrupted = listServices(critical);
+  const volumes = critical.flatMap(({ subject }) =>
+    subject.kind === "volume" ? subject.name : [],
+  );
+  const names = [
+    ...interrupted.map((name) => `service ${name}`),
+    ...new Set(volumes.map((name) => `volume ${name}`)),
+  ];
+  if (names.length === 0) return { ...text, services };
   const omitted = names.length - namedSubjectsMax;
   const list = `${names.slice(0, namedSubjectsMax).join(", ")}${omitted > 0 ? ` and ${omitted} more` : ""}`;
-  const service = critical.find(({ subject }) => subject.kind === "service")?.subject.name;
+  const [service] = interrupted;
   const remedy = service
     ? ` "shoal service explain ${service}" shows what that service needs.`
     : "";
-  return { cause: `${cause}; this interrupts ${list}`, advice: advice + remedy, services };
+  const cause = `${text.cause}; this interrupts ${list}`;
+  return { ...text, cause, advice: text.advice + remedy, services };
 }

@@ -5,6 +5,7 @@ import {
   adviseOnNodeCondition,
   conditionsOf,
   describeCondition,
+  findRemedy,
   isBlocked,
 } from "../../../model/node-conditions.ts";
 import { isTerminal } from "../../../model/task-state.ts";
@@ -24,6 +25,8 @@ export interface RaftFacts {
 }
 
 type Absence = { readonly rule: RuleName; readonly graceMs: number | undefined } | "planned" | null;
+
+const blockedEffect = "Until the condition ends, a task that needs this node cannot start.";
 
 const toSubject = (node: Node): Subject => ({
   kind: "node",
@@ -138,7 +141,9 @@ function findConditions(findings: Findings, node: Node, view: View): void {
     const describe = () => ({
       summary: isBlocking ? null : `Node ${name} has the condition ${condition.kind}`,
       cause: describeCondition(condition),
-      advice: adviseOnNodeCondition(condition) || null,
+      advice: isBlocking
+        ? `${findRemedy(condition)} ${blockedEffect}`
+        : adviseOnNodeCondition(condition) || null,
     });
     const rule = isBlocking ? "SwarmNodeBlocked" : "SwarmNodeCondition";
     findings.add(key, [{ rule, subject: toSubject(node), describe }]);

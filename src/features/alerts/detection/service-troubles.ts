@@ -9,7 +9,6 @@ import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { isBlocked, waitsForBlockedNode } from "../../../model/node-conditions.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import type { HealthState, ServiceHealth } from "../../../model/service-health.ts";
-import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { upgradeJobLabel } from "../../maintenance/model/upgrade.ts";
@@ -18,6 +17,7 @@ import { serviceVolumes } from "../../volumes/control/lookup.ts";
 import { isClosed } from "../../volumes/model/managed-volume.ts";
 import type { Subject } from "../model/alert.ts";
 import type { RuleName } from "../model/rules.ts";
+import { findLastNodeId, findOutage } from "./down-services.ts";
 import { findNodeCause } from "./node-troubles.ts";
 import { listTaskValues, scrub } from "./scrub.ts";
 import type { Findings, NodeCause } from "./trouble.ts";
@@ -62,6 +62,8 @@ export function* findServiceTroubles(
   const { id, spec, specVersion } = service;
   const key = `service/${id}`;
   const health = yield* assessService(service, view, now);
+  const outage = yield* findOutage(service, health, view);
+  if (outage !== null) findings.outages.push(outage);
   const failure = findRollbackCause(service, now);
   const rules = selectRules(service, health);
   // Only its end shows whether a run or an update has corrected the trouble.
@@ -135,18 +137,13 @@ function isLacking({ live, newest, number }: Slot, service: Service, view: View)
   );
 }
 
-function findSlotCause({ tasks, live, suspended }: Slot, view: View): NodeCause {
+function findSlotCause(slot: Slot, view: View): NodeCause {
+  const { live } = slot;
   const volumes = live.flatMap((task) => taskVolumes(task, view));
   // A transfer or a backup has its own time limit and its own alerts.
   if (volumes.some(isClosed)) return "planned";
   const isWaitingForCondition = live.some(waitsForBlockedNode);
-  const last = suspended.at(-1) ?? tasks.findLast(({ nodeId }) => nodeId != null);
-  // A task that failed while its node was up is the service's own trouble.
-  const hasFailed = last !== undefined && isTerminal(last.status.state) && !!last.status.error;
-  for (const nodeId of [
-    ...volumes.map((volume) => volume.nodeId),
-    hasFailed ? null : last?.nodeId,
-  ]) {
+  for (const nodeId of [...volumes.map((volume) => volume.nodeId), findLastNodeId(slot)]) {
     const node = view.table("nodes").get(nodeId ?? "");
     if (node?.state === "ready" && isBlocked(node) && !isWaitingForCondition) continue;
     const cause = findNodeCause(node, view);

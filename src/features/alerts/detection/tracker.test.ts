@@ -4,9 +4,11 @@ import { runToCompletion } from "../../../lib/steps.ts";
 import { createTestRandom } from "../../../manager/testing/random.ts";
 import { currentLevel } from "../../../model/feature-level.ts";
 import type { Node, NodeCondition } from "../../../model/node.ts";
+import { nodeBlockedError } from "../../../model/task-reason.ts";
 import {
   aCluster,
   aDescription,
+  aMount,
   aNode,
   aService,
   aServiceSpec,
@@ -123,6 +125,44 @@ test("a disk that fills up is sent again when it blocks the node, and is not res
     Advice: expect.stringContaining("shoal node df"),
   });
 });
+
+test.for<[string, Partial<Node>]>([
+  ["SwarmNodeBlocked", withConditions({ kind: "inodes", effect: "block", message: "none free" })],
+  ["SwarmNodeOutage", { state: "down" }],
+])(
+  "%s names a sleeping service that cannot wake, and again when it is asked to",
+  ([Rule, node]) => {
+    const swarm = new Swarm();
+    const labels = { "shoal.volume": "follow" };
+    const mount = aMount({ kind: "volume", source: "notes" });
+    const task = aTaskSpec({ container: { ...aTaskSpec().container, mounts: [mount] } });
+    const sleep = { id: "z", phase: "asleep", since: swarm.now, specVersion: 1 } as const;
+    const slot = { serviceId: "s", slot: 1, spec: task };
+    const stopped = { desired: "shutdown", status: aStatus({ state: "shutdown" }) } as const;
+    const volume = { id: "v", name: "notes", copyId: "c", state: "ready", nodeId: "w1" } as const;
+    swarm.commit(
+      insertRow("volumes", newManagedVolume({ ...volume, labels })),
+      insertRow(
+        "services",
+        aService("s", { spec: aServiceSpec("nap", { task }), specVersion: 1, sleep }),
+      ),
+      insertRow("tasks", aTask("t1", { ...slot, ...stopped, nodeId: "w1", stopReason: "sleep" })),
+    );
+    swarm.set("nodes", "w1", node);
+    swarm.pass(3);
+    swarm.set("services", "s", { sleep: null });
+    const status = aStatus({ state: "pending", ...nodeBlockedError("w1 cannot start tasks") });
+    swarm.commit(insertRow("tasks", aTask("t2", { ...slot, nodeId: null, status })));
+    swarm.pass(10);
+    expect(swarm.sent).toMatchObject(
+      [true, false].map((IsAsleep) => ({
+        Rule,
+        Severity: "critical",
+        Down: [{ Service: "nap", Volumes: ["notes"], IsAsleep }],
+      })),
+    );
+  },
+);
 
 test("an open alert is repeated once a day, and writes nothing in between", () => {
   const swarm = new Swarm();

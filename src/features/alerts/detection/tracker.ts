@@ -10,6 +10,7 @@ import type { Action, View } from "../../../store/types.ts";
 import { isAwaited } from "../control/messages.ts";
 import { findSilenceEnd } from "../control/silences.ts";
 import type { Alert } from "../model/alert.ts";
+import { listAdded, toDownKey } from "../model/down.ts";
 import {
   correctedCalmMs,
   deliveryMsMax,
@@ -111,9 +112,9 @@ export class AlertTracker {
 }
 
 function readTrouble(trouble: Trouble) {
-  const { rule, subject, origin = null, specVersion = 0 } = trouble;
+  const { rule, subject, origin = null, specVersion = 0, down = [] } = trouble;
   const { severity } = alertRules[rule];
-  return { rule, severity, subject, origin, specVersion, ...describeTrouble(trouble) };
+  return { rule, severity, subject, origin, specVersion, down, ...describeTrouble(trouble) };
 }
 
 export function createAlert(id: string, trouble: Trouble, now: InstantMs): Omit<Alert, "meta"> {
@@ -125,8 +126,11 @@ export function createAlert(id: string, trouble: Trouble, now: InstantMs): Omit<
 function continueAlert(alert: Alert, trouble: Trouble | undefined, now: InstantMs): Changes | null {
   const resumed = alert.calmSince === null ? null : { calmSince: null };
   if (trouble === undefined) return resumed;
-  const isUrgent = rankOf(trouble.rule) > rankOf(alert.rule) || resumed !== null;
-  if (!isUrgent && Math.abs(now - alert.meta.updatedAt) < refreshMs) return null;
+  const known = alert.down?.map(toDownKey) ?? [];
+  const isWorse =
+    rankOf(trouble.rule) > rankOf(alert.rule) || listAdded(trouble.down, known).length > 0;
+  const pauseMs = (trouble.down?.length ?? 0) < known.length ? quietMs : refreshMs;
+  if (!isWorse && resumed === null && Math.abs(now - alert.meta.updatedAt) < pauseMs) return null;
   const next = readTrouble(trouble);
   const isChanged = (Object.keys(next) as (keyof typeof next)[]).some(
     (field) => JSON.stringify(next[field]) !== JSON.stringify(alert[field]),

@@ -1,6 +1,7 @@
 /** A trouble is what a rule finds in the rows at one moment. It becomes an alert if it lasts. */
 import type { AlertOrigin, AlertText, Subject } from "../model/alert.ts";
 import { alertRules, fillName, type RuleName } from "../model/rules.ts";
+import type { DownService } from "../model/status.ts";
 import { toLine } from "../model/text.ts";
 
 export interface Trouble {
@@ -11,11 +12,19 @@ export interface Trouble {
   readonly graceMs?: number | undefined;
   readonly origin?: AlertOrigin;
   readonly specVersion?: number;
+  readonly down?: readonly DownService[];
   /** Returns what the rule's own texts do not say. It is only called for a write. */
   describe(): { readonly [K in keyof AlertText]?: AlertText[K] | null };
 }
 
+/** A service that is down, with the IDs of the nodes whose trouble keeps it from running. */
+export interface Outage {
+  readonly service: DownService;
+  readonly nodeIds: ReadonlySet<string>;
+}
+
 export class Findings {
+  readonly outages: Outage[] = [];
   readonly troubles: Trouble[] = [];
   /** The keys whose state is unknown. Their alerts neither begin nor start to recover. */
   readonly undecided: Set<string> = new Set();

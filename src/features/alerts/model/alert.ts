@@ -1,7 +1,13 @@
 /** The rows of alerts, receivers and silences. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Stored } from "../../../model/stored.ts";
-import type { AlertJson, AlertSeverity, ReceiverFormat, SubjectKind } from "./status.ts";
+import type {
+  AlertJson,
+  AlertSeverity,
+  DownService,
+  ReceiverFormat,
+  SubjectKind,
+} from "./status.ts";
 
 export interface Subject {
   readonly kind: SubjectKind;
@@ -30,6 +36,8 @@ export interface Notice {
   /** The highest rule that the receiver has heard of. */
   readonly rule: string;
   readonly isResolved: boolean;
+  /** The services that the message named as down, as `toDownKey` returns them. */
+  readonly down?: readonly string[];
 }
 
 export interface Alert extends Stored, AlertText {
@@ -39,6 +47,8 @@ export interface Alert extends Stored, AlertText {
   readonly severity: AlertSeverity;
   readonly subject: Subject;
   readonly origin: AlertOrigin | null;
+  /** Absent in the rows of an earlier release. */
+  readonly down?: readonly DownService[];
   /** The spec version of a service when it last had the trouble, or 0 for another subject. */
   readonly specVersion: number;
   readonly startedAt: InstantMs;
@@ -118,6 +128,7 @@ export function toAlertJson(
     // The advice could undo the repair that has ended the trouble.
     Advice: calmSince === null ? alert.advice : "",
     Services: alert.services,
+    Down: calmSince === null && endedAt === null ? (alert.down ?? []) : [],
     StartedAt: formatTime(alert.startedAt),
     EndedAt: formatTime(endedAt),
     SilencedUntil: formatTime(silencedUntil),

@@ -1,5 +1,6 @@
 /** Renders a message for each kind of receiver. Names and errors stay text in all of them. */
 import type { AlertMessage, MessageEntry } from "./alert.ts";
+import { formatDown } from "./down.ts";
 
 export interface HttpContent {
   readonly headers: Readonly<Record<string, string>>;
@@ -31,19 +32,30 @@ export function formatSubject({ kind, entries }: AlertMessage, title: string): s
 }
 
 function formatEntry(entry: MessageEntry): string {
-  const { Cause, Advice, Services, StartedAt } = entry;
-  const omitted = Services.length - shownServicesMax;
-  const names = Services.slice(0, shownServicesMax).join(", ");
+  const { Cause, Advice, Services, Down = [], StartedAt } = entry;
+  const others = Services.filter((name) => !Down.some(({ Service }) => Service === name));
+  const omitted = others.length - shownServicesMax;
+  const names = others.slice(0, shownServicesMax).join(", ");
+  const [down, label] = [
+    formatDown(Down, shownServicesMax),
+    Down.length > 0 ? "Other services" : "Services",
+  ];
   const since = `${StartedAt.slice(0, 16).replace("T", " ")} UTC`;
   const lines = isResolved(entry)
     ? [`It began at ${since}.`, Cause && `The cause was: ${Cause}`]
     : [
+        down && `Down: ${down}`,
         Cause && `Cause: ${Cause}`,
-        names && `Services: ${names}${omitted > 0 ? ` and ${omitted} more` : ""}`,
+        names && `${label}: ${names}${omitted > 0 ? ` and ${omitted} more` : ""}`,
         `Since: ${since}`,
         Advice && `Next: ${Advice}`,
       ];
   return [formatHeadline(entry), ...lines.filter((line) => line !== "")].join("\n");
+}
+
+function formatBrief(entry: MessageEntry): string {
+  const down = formatDown(entry.Down, 3);
+  return formatHeadline(entry) + (down && `\nDown: ${down}`);
 }
 
 /** Describes as many alerts as fit, first in full and then by their headlines. */
@@ -52,7 +64,7 @@ function formatText(message: AlertMessage, bytesMax: number, encode = (text: str
   const parts: string[] = [];
   let room = bytesMax - footerBytes;
   for (const entry of message.entries) {
-    const part = [formatEntry(entry), formatHeadline(entry)]
+    const part = [formatEntry(entry), formatBrief(entry), formatHeadline(entry)]
       .map(encode)
       .find((text) => Buffer.byteLength(text) + 2 <= room);
     if (part === undefined) break;

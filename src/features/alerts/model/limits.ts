@@ -26,8 +26,12 @@ export const resolvedAlertMsMax: number = 7 * 24 * 3_600_000;
  * the list.
  */
 export const alertsPerMessageMax = 100;
-/** The number of services that a node's alert lists. */
+/** The number of services that an alert lists. */
 export const listedServicesMax = 200;
+/** The number of volumes, and of sites, that an alert lists for one service. */
+export const serviceDetailsMax = 5;
+/** The total length of the names of the volumes and sites in one alert. */
+export const detailsLengthMax = 4_000;
 export const textLengthMax = 600;
 
 /** @limit Alerts: Receivers of alerts. */

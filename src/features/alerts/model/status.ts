@@ -5,6 +5,17 @@ export const alertsApiPath = "/shoal/v1/alerts";
 export type AlertSeverity = "warning" | "critical";
 export type SubjectKind = "swarm" | "node" | "service" | "volume" | "host" | "receiver";
 
+/** A service that has no running task, or is asleep and cannot wake. */
+export interface DownService {
+  readonly Service: string;
+  /** The first of its named volumes. */
+  readonly Volumes: readonly string[];
+  /** The first of its HTTP routes, such as "example.com/api". */
+  readonly Sites: readonly string[];
+  /** True until a client asks for the service. */
+  readonly IsAsleep: boolean;
+}
+
 export interface AlertJson {
   /** Identifies one occurrence, from its start to its end. */
   readonly ID: string;
@@ -26,8 +37,10 @@ export interface AlertJson {
   readonly Cause: string;
   /** The next step, which contains its commands in double quotes. */
   readonly Advice: string;
-  /** The names of the services that a failed node ran. */
+  /** The names of the services that a failed node ran, or that wait for it. */
   readonly Services: readonly string[];
+  /** The services that are down because of the trouble. An earlier release does not send it. */
+  readonly Down?: readonly DownService[];
   readonly StartedAt: string;
   /** Empty unless the alert is resolved. */
   readonly EndedAt: string;
