@@ -47,11 +47,16 @@ test.runIf(isLong)(
       };
       await until("the site", visitAll, 60_000);
 
+      await swarm.shoal(other, "swarm", "join-token", "create", "--expires", "1h", "-q", "worker");
       await swarm.machine("fault", leader, "clock", "+2400h");
+      expect(await swarm.shoal(leader, "swarm", "join-token", "ls")).not.toMatch(/expired/i);
+      await swarm.createService("--name", "late", "busybox", "sleep", "1d");
+      const { CreatedAt } = await swarm.api<{ CreatedAt: string }>(other, "/services/late");
+      expect(Math.abs(Date.parse(CreatedAt) - Date.now())).toBeLessThan(60_000);
       const refusal = /not renewed: the leader's clock is 100 days ahead of the other nodes/;
       await expect(swarm.shoal(other, "http", "renew", "web.test")).rejects.toThrow(refusal);
       await swarm.warning(other, `Node ${leader} has the condition clock-offset`, /100 days/);
-      await swarm.warning(leader, "No logs expire", /100 days/);
+      await swarm.warning(leader, "No logs, backups or images expire", /100 days/);
       await visitAll();
       await swarm.machine("heal");
       await swarm.allWell(other);

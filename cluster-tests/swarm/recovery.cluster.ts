@@ -96,6 +96,8 @@ describe.runIf(isLong)("clocks", () => {
     onSwarm(1, 1, async () => {
       const [container, certificate] = [await containerOf(w1), await certificateOf(m1)];
       await setClocks([m1], offset);
+      // A manager that is in contact with its worker would ignore the jump.
+      await swarm.machine("upgrade", m1);
       const isRenewed = async () => ((await certificateOf(m1)) === certificate ? null : true);
       await until("a certificate from the wrong clock", isRenewed, renewalMsMax);
       await swarm.machine("heal");

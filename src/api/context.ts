@@ -9,7 +9,7 @@ import type { AcceptWebSocket } from "./upgrades.ts";
 
 export interface ApiContext {
   readonly log: Log;
-  readonly clock: Pick<Clock, "now">;
+  readonly clock: Pick<Clock, "now" | "corrected">;
   /** Aborted when the server closes, which ends streaming responses. */
   readonly closing: AbortSignal;
   readonly acceptWebSocket: AcceptWebSocket;

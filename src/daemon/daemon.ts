@@ -35,7 +35,7 @@ import { type HostInfo, hostInfo } from "../io/host/info.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import { createCopyOffload } from "../io/native/splice.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, corrected } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { getHost } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
@@ -61,6 +61,7 @@ import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
 import { BuiltInRoutes } from "./built-in-routes.ts";
 import { createLocalNetworks } from "./common/local-networks.ts";
+import type { NodeClock } from "./conditions/node-clock.ts";
 import { openConditions, openNodeClock } from "./conditions/open-conditions.ts";
 import type { Config } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
@@ -89,6 +90,7 @@ interface Environment {
   readonly config: Config;
   readonly log: Log;
   readonly clock: Clock;
+  readonly nodeClock: NodeClock;
   readonly random: Random;
   readonly engineId: string;
   readonly host: HostInfo;
@@ -102,16 +104,26 @@ export async function startDaemon(
   onFatal: (error: Error) => void,
 ): Promise<Daemon> {
   const { dataRoot, execRoot } = config;
-  const clock = systemClock;
-  const startedAtMs = clock.now();
+  const startedAtMs = systemClock.now();
   for (const root of [dataRoot, execRoot]) await makeDirectories(root, 0o711);
   const unlock = await lockDirectory(dataRoot);
-  const [stopRefills, engineId, host] = await Promise.all([
-    keepSpareFiles(dataRoot, clock),
+  const [nodeClock, stopRefills, engineId, host] = await Promise.all([
+    openNodeClock(dataRoot, systemClock, log),
+    keepSpareFiles(dataRoot, systemClock),
     loadEngineId(dataRoot),
     hostInfo(dataRoot, config.coreBinary),
   ]);
-  const environment = { config, log, clock, random: systemRandom, engineId, host, startedAtMs };
+  const { clock } = nodeClock;
+  const environment = {
+    config,
+    log,
+    clock,
+    nodeClock,
+    random: systemRandom,
+    engineId,
+    host,
+    startedAtMs,
+  };
 
   const node = await openNode(
     environment,
@@ -192,7 +204,7 @@ export async function startDaemon(
 
 /** Opens the engine and connects it to the swarm node, without listening or joining yet. */
 async function openNode(
-  { config, log: plainLog, clock, random, engineId, host }: Environment,
+  { config, log: plainLog, clock, nodeClock, random, engineId, host }: Environment,
   serveApi: ApiServer["serveConnection"],
   onFatal: (error: Error) => void,
 ) {
@@ -220,9 +232,7 @@ async function openNode(
     () => worker.meshAddress(),
     log,
   );
-  const nodeClock = await openNodeClock(config.dataRoot, clock, log);
   const logs = await openLogs({
-    findClockDoubt: () => nodeClock.findDoubt(),
     dataRoot: config.dataRoot,
     engine,
     swarm: () => swarm,
@@ -277,7 +287,7 @@ async function openNode(
     features: controlFeatures,
     files: swarmFiles(dataRoot),
     slowdown: config.slowdown,
-    clock,
+    clock: corrected(clock),
     random,
     log,
     describe: async (place) => ({
@@ -325,7 +335,7 @@ async function openNode(
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
-    alerts: openAlerts({ swarm, config, clock, random, log }),
+    alerts: openAlerts({ swarm, config, clock: corrected(clock), random, log }),
     builtInRoutes,
     conditions,
     housekeeping,
@@ -396,7 +406,7 @@ async function createBackend(
     swarm,
     userListener,
     alerts: node.alerts,
-    clock,
+    clock: corrected(clock),
     random,
     logs,
     shownTasks: logs.shownTasks,
@@ -428,7 +438,7 @@ async function createBackend(
     taskContainers: createTaskContainerLocator(swarm, engine),
     access: new AccessControl({
       swarm,
-      clock,
+      clock: corrected(clock),
       createBackend: (hooks) => ({
         ...backend,
         ...createClusterBackend({ ...clusterOptions, hooks }),

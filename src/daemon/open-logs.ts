@@ -8,7 +8,6 @@ import { openEngineConnection } from "../io/cluster/client.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
-import type { FindClockDoubt } from "../model/clock-doubt.ts";
 import { type AssignedTask, clusterPaths } from "../wire/session.ts";
 import { readScarcerSpace } from "./adapters/disk-usage/measure.ts";
 
@@ -17,11 +16,10 @@ export async function openLogs(options: {
   readonly engine: Engine;
   readonly swarm: () => SwarmNode;
   readonly findTask: (taskId: string) => AssignedTask | undefined;
-  readonly findClockDoubt: FindClockDoubt;
   readonly clock: Clock;
   readonly log: Log;
 }): Promise<NodeLogs> {
-  const { dataRoot, engine, swarm, findTask, findClockDoubt, clock, log } = options;
+  const { dataRoot, engine, swarm, findTask, clock, log } = options;
   const logs = new NodeLogs({
     root: join(dataRoot, "logs"),
     containers: () => engine.list(),
@@ -31,7 +29,6 @@ export async function openLogs(options: {
     readSpace: () => readScarcerSpace(dataRoot),
     connect: ({ address, nodeId }) =>
       openEngineConnection(address, swarm().identity(), nodeId, clusterPaths.logCopy),
-    findClockDoubt,
     clock,
     log: log.child({ part: "logs" }),
   });

@@ -102,6 +102,7 @@ export function createWorkerOpener(dependencies: {
       workDirectory: join(dependencies.roots.dataRoot, "restic"),
       corePath: dependencies.corePath,
       proxies: dependencies.proxies,
+      clock,
     }),
     corePath: dependencies.corePath,
     connect: ({ address, nodeId }) =>

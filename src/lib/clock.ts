@@ -23,6 +23,25 @@ export interface Clock {
   wakeAt(at: InstantMs, callback: () => void): () => void;
   /** A monotonic clock, because timeouts must not change when the wall clock is set. Absent if `now` never jumps. */
   readonly monotonic?: Clock;
+  /** Returns why the time may be wrong, or null. Absent if the clock is always trusted. */
+  readonly findDoubt?: () => ClockDoubt | null;
+  /** The same clock without a jump that the other nodes dispute. */
+  readonly corrected?: Clock;
+  /** On a corrected clock, the clock as the host has it. */
+  readonly uncorrected?: Clock;
+}
+
+export type ClockDoubt =
+  /** The clock is `offsetMs` ahead of the other nodes, or behind them if that is negative. */
+  | { readonly kind: "offset"; readonly offsetMs: number }
+  /** The clock has jumped by `offsetMs`, and the new time is not confirmed. */
+  | { readonly kind: "jump"; readonly offsetMs: number }
+  /** A new leader has not heard the time of enough nodes. It lasts for seconds. */
+  | { readonly kind: "unmeasured" };
+
+/** Returns false while nothing may be deleted by its age on this clock. */
+export function isTrusted(clock: Pick<Clock, "findDoubt">): boolean {
+  return (clock.findDoubt?.() ?? null) === null;
 }
 
 /**
@@ -31,6 +50,11 @@ export interface Clock {
  */
 export function monotonic(clock: Clock): Clock {
   return clock.monotonic ?? clock;
+}
+
+/** Returns the clock for decisions and timestamps that concern the whole swarm. */
+export function corrected<C extends Pick<Clock, "corrected">>(clock: C): C | Clock {
+  return clock.corrected ?? clock;
 }
 
 /** Returns the later of two instants. */

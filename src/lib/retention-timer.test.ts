@@ -21,3 +21,16 @@ test.each([
   time.monotonic += 100;
   expect(timer.remainingMs("copy", since)).toBe(0);
 });
+
+test("the age of an item is not read from a doubted clock", () => {
+  let [nowMs, isDoubted] = [150, true];
+  const clock: Clock = {
+    now: () => nowMs as InstantMs,
+    wakeAt: () => () => {},
+    findDoubt: () => (isDoubted ? { kind: "jump", offsetMs: 120 } : null),
+  };
+  const timer = new RetentionTimer(clock, 100);
+  expect(timer.remainingMs("copy", 0 as InstantMs)).toBe(100);
+  [nowMs, isDoubted] = [30, false];
+  expect(timer.remainingMs("copy", 0 as InstantMs)).toBe(70);
+});

@@ -1,5 +1,8 @@
 /** Measures retention periods, so that setting the wall clock does not delete data early. */
-import { type Clock, type InstantMs, monotonic } from "./clock.ts";
+import { type Clock, type InstantMs, isTrusted, monotonic } from "./clock.ts";
+
+/** An item that is first seen on a doubted clock is kept, and looked at again after this time. */
+const recheckMs = 60_000;
 
 /**
  * The wall clock is read only when an item is first seen, and the monotonic clock counts from there.
@@ -21,6 +24,7 @@ export class RetentionTimer {
     const now = monotonic(this.#clock).now();
     let item = this.#items.get(key);
     if (item?.since !== since) {
+      if (!isTrusted(this.#clock)) return Math.min(recheckMs, this.#retentionMs);
       const ageMs = this.#clock.now() - since;
       const isPlausible = ageMs >= 0 && ageMs <= 2 * this.#retentionMs;
       item = { since, endsAt: now + this.#retentionMs - (isPlausible ? ageMs : 0) };

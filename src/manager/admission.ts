@@ -12,6 +12,7 @@ import {
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
+import { requireSigningTime } from "../model/clock-doubt.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { featureLevels } from "../model/feature-level.ts";
 import type { Node, NodeRole } from "../model/node.ts";
@@ -82,6 +83,7 @@ export async function admitNode(
   for (const hooks of hooksOf(store.view(), "admission")) {
     hooks.checkJoin?.(store.view(), request.featureLevel);
   }
+  requireSigningTime(clock);
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;
   const certificatePem = await issueNodeCertificate(
@@ -145,6 +147,7 @@ export async function renewCertificate(
   if (node === undefined) {
     throw failure("forbidden", `node ${peer.nodeId} is not in the cluster`);
   }
+  requireSigningTime(clock);
   const role = effectiveRole(node);
   const certificatePem = await issueNodeCertificate(
     cluster,

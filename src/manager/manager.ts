@@ -4,9 +4,8 @@
  */
 
 import { assert } from "../lib/assert.ts";
-import { after, wakeAligned } from "../lib/clock.ts";
+import { after, type ClockDoubt, wakeAligned } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
-import type { ClockDoubt } from "../model/clock-doubt.ts";
 import type { Proposer, Store } from "../store/types.ts";
 import type { CertificateAuthority, Identity } from "../wire/authority.ts";
 import type { Channel } from "../wire/channel.ts";

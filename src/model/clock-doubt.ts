@@ -3,26 +3,38 @@
  * `manager/dispatcher/clock-offsets.ts` judges the leader's clock, and `daemon/conditions/node-clock.ts`
  * that of a node.
  */
+import type { Clock, ClockDoubt, InstantMs } from "../lib/clock.ts";
+import { failure } from "../lib/errors.ts";
 
 /**
  * @limit Services and the swarm: Error of a trusted clock, in milliseconds. Beyond it, no site's
- * certificate is replaced, and no log expires.
+ * certificate is replaced, and nothing is removed by age.
  *
  * It is larger than the limit of the condition `clock-offset`, so that a clock that merely drifts
  * is reported long before it stops anything.
  */
 export const clockErrorMsMax = 60_000;
 
-export type ClockDoubt =
-  /** The clock is `offsetMs` ahead of the other nodes, or behind them if that is negative. */
-  | { readonly kind: "offset"; readonly offsetMs: number }
-  /** The clock has jumped by `offsetMs`, and the new time is not confirmed. */
-  | { readonly kind: "jump"; readonly offsetMs: number }
-  /** A new leader has not heard the time of enough nodes. It lasts for seconds. */
-  | { readonly kind: "unmeasured" };
+/**
+ * @limit Services and the swarm: Error of a manager's clock for the certificates of nodes and users,
+ * in milliseconds. Beyond it, that manager signs none.
+ *
+ * These certificates are backdated by an hour, so a smaller error does no harm.
+ */
+const signingErrorMsMax = 1_800_000;
 
 /** Returns null while the clock is trusted. Ask again before each step, because a clock can jump. */
 export type FindClockDoubt = () => ClockDoubt | null;
+
+/** Returns the time for a certificate of a node, a user or an authority. Throws if it is known to be wrong. */
+export function requireSigningTime(clock: Clock): InstantMs {
+  const doubt = clock.findDoubt?.();
+  if (doubt?.kind !== "offset" || Math.abs(doubt.offsetMs) <= signingErrorMsMax) return clock.now();
+  throw failure(
+    "unavailable",
+    `signing a certificate: this manager's clock ${describeClockDoubt(doubt)}; synchronize the clocks with NTP, or use another manager`,
+  );
+}
 
 /** Returns the words that follow "the clock", such as "is 2 hours ahead of the other nodes". */
 export function describeClockDoubt(doubt: ClockDoubt): string {

@@ -1,6 +1,6 @@
 /** Routes for user-created join tokens. These are Shoal extensions to the Docker API. */
 
-import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
+import { after, corrected, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { type JoinToken, tokenInvalidReason } from "../../model/join-token.ts";
 import type { ApiContext } from "../context.ts";
@@ -13,7 +13,7 @@ import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function joinTokenRoutes(routes: RouteTable, { clock }: ApiContext): void {
-  const now = () => clock.now();
+  const now = () => corrected(clock).now();
   routes.get(
     "/shoal/v1/swarm/join-tokens",
     { action: "list", resource: "join-token", role: "admin" },

@@ -37,6 +37,7 @@ import { updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import { requireSigningTime } from "../../model/clock-doubt.ts";
 import { taskName } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
 import type { LocalNetworks } from "../common/local-networks.ts";
@@ -121,6 +122,7 @@ export function createClusterBackend(
         manager.authority,
         clock.now(),
       );
+      if (next !== null) requireSigningTime(clock);
       await change("default", (view) => ({
         // The update fails if the version has changed, so the planned root always matches the
         // current one.

@@ -5,6 +5,7 @@ import { hungFileSystems } from "../../io/user-paths/file-helpers.ts";
 import { after, type Clock, monotonic, wakeAligned } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { describeClockDoubt } from "../../model/clock-doubt.ts";
 import { diskLevel } from "../../model/disk-level.ts";
 import type { NodeCondition } from "../../model/node.ts";
 import { conditionWarning, describeCondition } from "../../model/node-conditions.ts";
@@ -75,7 +76,14 @@ export class ConditionMonitor implements ConditionSource {
 
   /** Returns the warnings for this node's own `docker info`. */
   warnings(): readonly string[] {
-    return this.current().map((condition) => conditionWarning("This node", condition));
+    const warnings = this.current().map((condition) => conditionWarning("This node", condition));
+    const doubt = this.#options.nodeClock.findDoubt();
+    if (doubt === null) return warnings;
+    const downtime = doubt.kind === "jump" && doubt.offsetMs > 0 ? ", or the host was off" : "";
+    return [
+      ...warnings,
+      `WARNING: This node's clock ${describeClockDoubt(doubt)}${downtime}.\n         No logs, backups or images expire on it until the time is confirmed.`,
+    ];
   }
 
   async examine(didNotFit: boolean): Promise<void> {

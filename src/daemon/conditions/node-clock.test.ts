@@ -2,8 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { InstantMs } from "../../lib/clock.ts";
+import { corrected, type InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
+import { requireSigningTime } from "../../model/clock-doubt.ts";
 import { NodeClock } from "./node-clock.ts";
 
 const [minuteMs, hourMs, monthMs] = [60_000, 3_600_000, 720 * 3_600_000];
@@ -17,13 +18,18 @@ async function createHost() {
       path: join(folder, "clock.json"),
       bootId: time.bootId,
       readUptimeMs: () => time.uptimeMs,
-      clock: { now: () => time.wallMs as InstantMs },
+      clock: {
+        now: () => time.wallMs as InstantMs,
+        wakeAt: () => () => {},
+        monotonic: { now: () => time.uptimeMs as InstantMs, wakeAt: () => () => {} },
+      },
       log: silentLog,
     });
   let clock = await open();
   onTestFinished(() => clock.flush().then(() => rmSync(folder, { recursive: true })));
   return {
     time,
+    corrected: () => corrected(clock.clock),
     hear: (offsetMs: number, confirmedTimeMs?: number) =>
       clock.noteSwarmTime(offsetMs, confirmedTimeMs),
     /** Lets time pass, and returns the kind of the doubt. */
@@ -70,10 +76,10 @@ test("a corrected clock is trusted a minute after the other nodes agree", async 
   host.time.wallMs += monthMs;
   // This confirmation was on its way during the jump.
   host.hear(0, before);
-  expect(host.judgeAfter(30_000)).toBe("jump");
-  expect(host.judgeAfter(minuteMs)).toBe("jump");
+  expect(host.judgeAfter(30_000)).toBe("offset");
   host.hear(0, host.time.wallMs);
-  expect(host.judgeAfter(0)).toBe("trusted");
+  expect(host.judgeAfter(30_000)).toBe("jump");
+  expect(host.judgeAfter(30_000)).toBe("trusted");
 });
 
 test("a node alone trusts a new time after a day, also across reboots", async () => {
@@ -87,10 +93,31 @@ test("a node alone trusts a new time after a day, also across reboots", async ()
 
 test("a clock that differs from the other nodes is doubted for as long as it does", async () => {
   const host = await createHost();
-  host.hear(2 * hourMs);
-  expect(host.judgeAfter(monthMs)).toBe("offset");
+  for (let round = 0; round < 10; round++) {
+    host.hear(2 * hourMs);
+    expect(host.judgeAfter(15_000)).toBe("offset");
+  }
+  // Other nodes cannot set this node's time.
+  expect(host.corrected().now()).toBe(host.time.wallMs);
+  expect(() => requireSigningTime(host.corrected())).toThrow("clock is 2 hours ahead of the other");
   await host.restart();
   expect(host.judgeAfter(minuteMs)).toBe("jump");
   host.time.wallMs -= 2 * hourMs;
   expect(host.judgeAfter(0)).toBe("trusted");
 });
+
+test.for([monthMs, -monthMs])(
+  "the corrected clock leaves out a jump of %d ms while the other nodes dispute it",
+  async (jumpMs) => {
+    const host = await createHost();
+    const before = host.time.wallMs;
+    host.hear(0, before);
+    host.time.wallMs += jumpMs;
+    expect(requireSigningTime(host.corrected())).toBe(before);
+    host.hear(jumpMs);
+    expect(host.corrected().now()).toBe(before);
+    // The node has lost its leader, so it may be the first whose clock was corrected.
+    expect(host.judgeAfter(minuteMs)).toBe("jump");
+    expect(requireSigningTime(host.corrected())).toBe(host.time.wallMs);
+  },
+);

@@ -6,7 +6,7 @@ import {
   isRemovable,
   planImageRemovals,
 } from "../../image/collection/removal-plan.ts";
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, isTrusted } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { CollectableImages, StoredImage } from "../../specs/image/collectable-images.ts";
 import { digestHex } from "../../specs/image/content-store.ts";
@@ -33,6 +33,7 @@ export interface ImageGarbageOptions {
 export function imageGarbage(options: ImageGarbageOptions): GarbageSource {
   const { images, clock } = options;
   return async function* (scope, reportProblem) {
+    if (scope === "expired" && !isTrusted(clock)) return;
     const round = images.beginRound();
     try {
       const removable = round.images.filter(

@@ -1,6 +1,6 @@
 /** The operations behind the HTTP API of this node's registry: pushes, pulls and deletions. */
 
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, isTrusted } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Digest } from "../../specs/image/content-store.ts";
 import type { SharedBlobs } from "../../specs/image/image-store.ts";
@@ -214,6 +214,7 @@ export class HostedRegistry {
   /** Deletes expired uploads and unreferenced blobs. */
   async removeExpired(): Promise<void> {
     const { uploads, repositories, blobs, clock } = this.#dependencies;
+    if (!isTrusted(clock)) return;
     const beforeMs = clock.now() - retentionMs;
     await uploads.removeIdle(beforeMs);
     await repositories.removeExpired(blobs, beforeMs, clock.now());

@@ -4,7 +4,7 @@
  */
 import { join } from "node:path";
 import { systemRandom } from "../../io/host/system-random.ts";
-import { after, type Clock } from "../../lib/clock.ts";
+import { after, type Clock, isTrusted } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { followLinks } from "../../lib/follow-links.ts";
 import type { Log } from "../../lib/log.ts";
@@ -150,7 +150,7 @@ export class ImageCatalog {
 
   /** Removes the expired blobs of interrupted pulls. */
   async #removeExpired(): Promise<void> {
-    const beforeMs = this.#clock.now() - partialRetentionMs;
+    const beforeMs = isTrusted(this.#clock) ? this.#clock.now() - partialRetentionMs : 0;
     await this.fetcher.removeExpired(beforeMs);
     await this.content.removeUnused(this.usedBlobs(), beforeMs);
     await this.removeUnused([]);

@@ -3,8 +3,9 @@
  * decides whether the leader's clock is trusted. The swarm's time is the median of all nodes, so
  * that a leader with a wrong clock blames itself and not the others.
  */
-import { type Clock, monotonic } from "../../lib/clock.ts";
-import { type ClockDoubt, clockErrorMsMax } from "../../model/clock-doubt.ts";
+import { type Clock, type ClockDoubt, monotonic } from "../../lib/clock.ts";
+
+import { clockErrorMsMax } from "../../model/clock-doubt.ts";
 import type { Session } from "./session.ts";
 
 /** A delayed message makes a clock look late, so the largest of this many samples is used. */
@@ -15,6 +16,8 @@ const sampleAgeMsMax = 60_000;
 const medianMs = 3_000;
 /** A node is told of its offset again when that, or its clock, has changed by this much. */
 const changeMsMin = 2_000;
+/** A wrong clock is told so this often, because a node forgets an old measurement. */
+const reminderMs = 15_000;
 /** How long a new leader waits for the time of a majority, before it goes by those that it has. */
 const majorityWaitMs = 10_000;
 
@@ -22,7 +25,13 @@ interface Samples {
   /** The node's wall clock minus the leader's monotonic clock, newest last. */
   readonly values: number[];
   takenAt: number;
-  told: { readonly offsetMs: number; readonly value: number; readonly isConfirmed: boolean } | null;
+  told: Told | null;
+}
+interface Told {
+  readonly offsetMs: number;
+  readonly value: number;
+  readonly isConfirmed: boolean;
+  readonly at: number;
 }
 interface SwarmTime {
   /** In the unit of the samples. */
@@ -61,6 +70,9 @@ export class ClockOffsets {
     if (samples.values.length === 0) this.#swarmTime = null;
     this.#samples.set(session, samples);
     samples.takenAt = now;
+    // No message is delayed for this long, so the clock was set back.
+    const isSetBack = Math.max(...samples.values) - (wallClockMs - now) > clockErrorMsMax;
+    if (isSetBack) samples.values.fill(wallClockMs - now);
     if (samples.values.push(wallClockMs - now) > samplesKept) samples.values.shift();
     if (samples.values.length < samplesKept) return;
     const { median, nodeCount, hasMajority } = this.#getSwarmTime(now);
@@ -72,9 +84,10 @@ export class ClockOffsets {
     const isKnown =
       told?.isConfirmed === isConfirmed &&
       Math.abs(offsetMs - told.offsetMs) < changeMsMin &&
-      Math.abs(value - told.value) < changeMsMin;
+      Math.abs(value - told.value) < changeMsMin &&
+      (Math.abs(offsetMs) <= clockErrorMsMax || now - told.at < reminderMs);
     if (isKnown) return;
-    samples.told = { offsetMs, value, isConfirmed };
+    samples.told = { offsetMs, value, isConfirmed, at: now };
     const confirmation = isConfirmed && { confirmedTimeMs: median + now };
     session.channel.send({ kind: "clock-offset", offsetMs, ...confirmation });
   }

@@ -4,11 +4,10 @@
  */
 
 import { assert } from "../../lib/assert.ts";
-import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
+import { after, type Clock, type ClockDoubt, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { Timeouts } from "../../lib/timeouts.ts";
-import type { ClockDoubt } from "../../model/clock-doubt.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
@@ -128,7 +127,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#wallClock = input.clock;
     this.#writer = createRowWriter(options);
     this.#clockOffsets = new ClockOffsets({
-      clock: input.clock,
+      clock: input.clock.uncorrected ?? input.clock,
       sessions: () => this.#sessions.values(),
       countLiveNodes: () =>
         [...input.store.view().table("nodes").all()].filter(({ state }) => state !== "down").length,

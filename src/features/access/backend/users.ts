@@ -3,8 +3,10 @@
 import { isIP } from "node:net";
 import type { QuotaBackend, UserBackend } from "../../../backend/access.ts";
 import type { SwarmAccess } from "../../../daemon/common/store-access.ts";
+import { type InstantMs, isTrusted } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { joinAddress } from "../../../lib/host-port.ts";
+import { requireSigningTime } from "../../../model/clock-doubt.ts";
 import { hasDelegation, listDelegates } from "../control/delegation.ts";
 import { computeStackUsage, listQuotaWarnings, removeQuota, setQuota } from "../control/quotas.ts";
 import {
@@ -32,11 +34,13 @@ export function createUserBackend(
   { clock, random, view, change }: SwarmAccess,
   listener: Pick<UserListener, "requireAddress">,
 ): UserBackend {
+  /** While the clock is in doubt, no certificate is discarded as expired. */
+  const getExpiryTime = () => (isTrusted(clock) ? clock.now() : (0 as InstantMs));
   return {
     list: async () => [...(await view()).table("users").all()],
     get: async (name) => findUser(await view(), name),
     async create(spec) {
-      const authority = { ...(await createUserAuthority(clock.now())), hosts: [] };
+      const authority = { ...(await createUserAuthority(requireSigningTime(clock))), hosts: [] };
       return (await change(spec.name, (rows) => createUser(rows, spec, authority, random))).id;
     },
     async update(name, version, spec) {
@@ -63,7 +67,7 @@ export function createUserBackend(
       const user = findUser(current, name);
       const authority = requireUserAuthority(current);
       const own = await listener.requireAddress();
-      const now = clock.now();
+      const now = requireSigningTime(clock);
       const issued = await issueClientCertificate(
         authority.next ?? authority,
         user.spec.name,
@@ -74,7 +78,7 @@ export function createUserBackend(
       const { certificatePem, keyPem, ...certificate } = issued;
       const { serial, expiresAt } = certificate;
       await change(name, (rows) => ({
-        group: addCertificate(rows, user.id, certificate, host, now),
+        group: addCertificate(rows, user.id, certificate, host, getExpiryTime()),
       }));
       // Wait until the server certificate contains the new host.
       if (host !== null) await listener.requireAddress();
@@ -101,11 +105,11 @@ export function createUserBackend(
     inspectAuthority: async () => describeAuthority(await view(), clock.now()),
     async startRotation() {
       const { generation = 0 } = requireUserAuthority(await view());
-      const next = await createUserAuthority(clock.now(), generation + 1);
+      const next = await createUserAuthority(requireSigningTime(clock), generation + 1);
       await change("default", (rows) => ({ group: startRotation(rows, next) }));
     },
     finishRotation: async (isForced) =>
-      (await change("default", (rows) => finishRotation(rows, isForced, clock.now()))).revoked,
+      (await change("default", (rows) => finishRotation(rows, isForced, getExpiryTime()))).revoked,
   };
 }
 

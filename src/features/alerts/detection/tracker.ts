@@ -34,6 +34,8 @@ export interface Moment {
   readonly now: InstantMs;
   /** The reading of a monotonic clock. */
   readonly elapsedMs: number;
+  /** If true, no alert and no silence is removed by age. */
+  readonly isClockDoubted?: boolean;
 }
 
 type Changes = Partial<Omit<Alert, "id" | "meta">>;
@@ -83,6 +85,7 @@ export class AlertTracker {
       actions.push(insertRow("alerts", createAlert(this.#random.id(), trouble, moment.now)));
       yield;
     }
+    if (moment.isClockDoubted === true) return actions;
     return [...actions, ...(yield* removeOldRows(view, moment.now))];
   }
 

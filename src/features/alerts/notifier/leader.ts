@@ -1,5 +1,5 @@
 /** The leader's part, for one term: it keeps the alert rows, queues messages and delivers them. */
-import { monotonic } from "../../../lib/clock.ts";
+import { isTrusted, monotonic } from "../../../lib/clock.ts";
 import { errorMessage } from "../../../lib/errors.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
@@ -71,7 +71,11 @@ export class LeaderNotifier {
       readPinned(store, function* (view) {
         const now = clock.now();
         const findings = yield* findTroubles(view, facts, now);
-        const actions = yield* tracker.reconcile(view, findings, { now, elapsedMs });
+        const actions = yield* tracker.reconcile(view, findings, {
+          now,
+          elapsedMs,
+          isClockDoubted: !isTrusted(clock),
+        });
         const hasOpen = view.table("alerts").by("state", "open").next().done !== true;
         return { actions, isIdle: findings.troubles.length === 0 && !hasOpen };
       }),

@@ -133,7 +133,6 @@ test("no file expires while the clock is doubted, unless nothing is to be archiv
   a.assign({ retentionMs: 1_000 });
   await a.logs.sweeper.sweep();
   expect(await swarm.search()).toEqual(all);
-  expect(a.logs.warnings()).toEqual([expect.stringMatching(/No logs expire.*jumped forward/)]);
   a.assign({ retentionMs: 0 });
   await a.logs.sweeper.sweep();
   expect(await swarm.search()).toEqual(all.slice(200));

@@ -3,10 +3,9 @@
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { readChecked, writeChecked } from "../../../io/files/checked-json.ts";
-import { after, monotonic, wakeAligned } from "../../../lib/clock.ts";
+import { after, isTrusted, monotonic, wakeAligned } from "../../../lib/clock.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { SerialQueue } from "../../../lib/serial-queue.ts";
-import { describeClockDoubt, type FindClockDoubt } from "../../../model/clock-doubt.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
 import {
   type ArchiveRequest,
@@ -28,7 +27,6 @@ const sweepIntervalMs = 5_000;
 
 export interface NodeLogsOptions extends ArchiveOptions, Pick<SenderOptions, "connect"> {
   readonly readSpace: () => Promise<DiskSpace>;
-  readonly findClockDoubt: FindClockDoubt;
   readonly scanner?: Scanner;
 }
 
@@ -102,12 +100,7 @@ export class NodeLogs {
   /** Returns the warnings for `docker info`. */
   warnings(): readonly string[] {
     const [copyProblem, sweepProblem] = [this.sender.findProblem(), this.#sweepProblem];
-    const doubt = this.#options.findClockDoubt();
-    const pause = doubt && this.#assignment.retentionMs > 0 && describeClockDoubt(doubt);
     return [
-      ...(pause
-        ? [`WARNING: No logs expire until the time is confirmed: this node's clock ${pause}.`]
-        : []),
       ...(copyProblem ? [`WARNING: The logs of this node have no copy: ${copyProblem}.`] : []),
       ...(sweepProblem ? [`WARNING: Maintaining the log archive fails: ${sweepProblem}.`] : []),
     ];
@@ -141,11 +134,11 @@ export class NodeLogs {
 
   /** Returns the time before which archived files have expired. */
   #getExpiryMs(): number {
-    const { clock, findClockDoubt } = this.#options;
+    const { clock } = this.#options;
     const { retentionMs } = this.#assignment;
     if (retentionMs === 0) return Number.POSITIVE_INFINITY;
     const expiryMs = clock.now() - retentionMs;
-    return findClockDoubt() === null ? expiryMs : Number.NEGATIVE_INFINITY;
+    return isTrusted(clock) ? expiryMs : Number.NEGATIVE_INFINITY;
   }
 
   async #sweep(): Promise<number> {

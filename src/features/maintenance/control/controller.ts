@@ -1,5 +1,6 @@
 /** Follows the reboot in progress, and begins the next one while the window is open. */
-import { after, type InstantMs } from "../../../lib/clock.ts";
+
+import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Steps } from "../../../lib/steps.ts";
@@ -9,6 +10,7 @@ import {
   inSteps,
   noChange,
 } from "../../../manager/common/controller.ts";
+import { describeClockDoubt } from "../../../model/clock-doubt.ts";
 import type { Node } from "../../../model/node.ts";
 import type { View } from "../../../store/types.ts";
 import { pendingRebootsMax, rebootIntervalMsMin, rebootOverdueMs } from "../model/limits.ts";
@@ -25,7 +27,10 @@ const rebootPollMs = 2_000;
 const candidatePollMs = 15_000;
 const windowPollMs = 30_000;
 
-export function createRebootController(probes: SwarmProbes): Controller {
+export function createRebootController(
+  probes: SwarmProbes,
+  clock: Pick<Clock, "findDoubt"> = {},
+): Controller {
   /** The waiting nodes take turns, so that one that cannot be rebooted holds up no other. */
   let last: { readonly nodeId: string; readonly at: InstantMs } | null = null;
 
@@ -60,9 +65,12 @@ export function createRebootController(probes: SwarmProbes): Controller {
     const node = takeTurn(nodes, now);
     if (node === undefined) return write({ pending }, candidatePollMs);
     const recent = state.recent.filter(({ at }) => now < after(at, rebootIntervalMsMin));
+    const doubt = clock.findDoubt?.();
     const obstacle = recent.some(({ nodeId }) => nodeId === node.id)
       ? "it still requires a reboot after one in this window"
-      : (findRefusal(view, node) ?? (yield* findRisk(view, node, probes)));
+      : doubt?.kind === "offset"
+        ? `the leader's clock ${describeClockDoubt(doubt)}`
+        : (findRefusal(view, node) ?? (yield* findRisk(view, node, probes)));
     const updated = pending.map((one) => (one.nodeId === node.id ? { ...one, obstacle } : one));
     if (obstacle !== null) return write({ pending: updated }, candidatePollMs);
     const request = { id: random.id(), isForced: false, startedAt: now };

@@ -9,7 +9,7 @@ export const maintenanceFeature: ControlFeature = {
   name: "maintenance",
   controllers: {
     onLeaderOnly: ({ raft, clock, random }) => [
-      createRebootController(createSwarmProbes(raft, clock, random)),
+      createRebootController(createSwarmProbes(raft, clock, random), clock),
       abandonedUpgradeController,
     ],
   },

@@ -6,11 +6,10 @@ import {
   type HttpResponse,
   Transport,
 } from "../../../../io/http-client/transport.ts";
-import { after, type Clock, type InstantMs } from "../../../../lib/clock.ts";
+import { after, type Clock, type ClockDoubt, type InstantMs } from "../../../../lib/clock.ts";
 import { silentLog } from "../../../../lib/log.ts";
 import { createTestProposer, type TestProposer } from "../../../../manager/testing/proposer.ts";
 import * as rows from "../../../../manager/testing/rows.ts";
-import type { ClockDoubt } from "../../../../model/clock-doubt.ts";
 import { proxyContainerId } from "../../../../model/http-routes.ts";
 import type { Task } from "../../../../model/task.ts";
 import { insertRow, updateRow } from "../../../../store/actions.ts";

@@ -8,10 +8,9 @@ import { onTestFinished } from "vitest";
 import type { LogBackend, LogSearchQuery } from "../../../../backend/logs.ts";
 import { taskContainerId } from "../../../../engine/containers/task-container-id.ts";
 import { systemClock } from "../../../../io/host/system-clock.ts";
-import type { InstantMs } from "../../../../lib/clock.ts";
+import type { ClockDoubt, InstantMs } from "../../../../lib/clock.ts";
 import { silentLog } from "../../../../lib/log.ts";
 import type { Manager } from "../../../../manager/manager.ts";
-import type { ClockDoubt } from "../../../../model/clock-doubt.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
 import type { Node } from "../../../../model/node.ts";
 import type { View } from "../../../../store/types.ts";
@@ -81,8 +80,7 @@ export class TestNode {
         return partner.connect((socket) => partner.logs.acceptCopies(socket, id));
       },
       scanner: new Scanner((onStep) => ({ post: createScanServer(onStep, scanMsMax), stop() {} })),
-      findClockDoubt: () => this.clockDoubt,
-      clock: systemClock,
+      clock: { ...systemClock, findDoubt: () => this.clockDoubt },
       log: silentLog,
     });
   }

@@ -1,10 +1,12 @@
 /** Backs up and restores with the real restic. */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { VolumeFreeze } from "../../../../engine/volumes/freeze.ts";
+import { systemClock } from "../../../../io/host/system-clock.ts";
 import { findProgramPaths } from "../../../../io/programs/program-paths.ts";
 import { hasRootAndCore } from "../../../../io/testing/host.ts";
 import { instant } from "../../../../model/testing/rows.ts";
@@ -269,5 +271,19 @@ test.runIf(hasRootAndCore && hasXfs)(
       signal,
     );
     expect(shell(`restic dump ${snapshot.id} /data/file; ls xfs/work/clones`)).toBe("paused");
+  },
+);
+
+test.runIf(hasRootAndCore)(
+  "a node with a wrong clock dates a snapshot by the other nodes, and removes none",
+  async () => {
+    const { store, request, createStore, listTags } = setUpStore();
+    await store.backup({ ...request, ...live }, signal);
+    const offsetMs = -7_200_000;
+    const clock = { ...systemClock, findDoubt: () => ({ kind: "offset", offsetMs }) as const };
+    const backup = { ...request, ...live, retention: { last: 1 } };
+    const { snapshot } = await createStore({ clock }).backup(backup, signal);
+    expect(Math.abs(snapshot.time - (Date.now() - offsetMs))).toBeLessThan(60_000);
+    expect(listTags()).toEqual(["shoal", "shoal"]);
   },
 );

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { makeDirectories } from "../../../../io/files/make-directories.ts";
 import { removeTree } from "../../../../io/files/remove-tree.ts";
+import { type Clock, isTrusted } from "../../../../lib/clock.ts";
 import { errorMessage, failure } from "../../../../lib/errors.ts";
 import { Semaphore } from "../../../../lib/semaphore.ts";
 import type { Proxies } from "../../../../model/proxies.ts";
@@ -30,6 +31,8 @@ export interface ResticStoreOptions {
   readonly workDirectory: string;
   readonly corePath: string;
   readonly proxies: Proxies;
+  /** If absent, the host's time is trusted. */
+  readonly clock?: Clock;
   readonly program?: string;
   readonly timeouts?: BackupTimeouts;
 }
@@ -39,11 +42,21 @@ export function createResticStore(options: ResticStoreOptions): BackupStore {
     workDirectory,
     corePath,
     proxies,
+    clock,
     program = "restic",
     timeouts = backupTimeouts,
   } = options;
   const open = (repository: BackupRepository, onActivity: OnActivity = () => {}) =>
-    new Restic({ repository, workDirectory, program, corePath, proxies, timeouts, onActivity });
+    new Restic({
+      repository,
+      workDirectory,
+      program,
+      corePath,
+      proxies,
+      timeouts,
+      onActivity,
+      clock,
+    });
   const openFiles = (onActivity: OnActivity = () => {}) =>
     new BackupFiles(corePath, {
       stallMs: timeouts.stallMs,
@@ -66,8 +79,15 @@ export function createResticStore(options: ResticStoreOptions): BackupStore {
       await leftoversRemoved;
       const { repository, volumeName, onActivity } = request;
       const [restic, files] = [open(repository, onActivity), openFiles(onActivity)];
+      // A snapshot with a wrong time would take the place of one that the retention keeps.
+      const retention = clock === undefined || isTrusted(clock) ? request.retention : null;
       return await backUp(
-        { restic, files, request, cloneDirectory: join(clones, volumeName) },
+        {
+          restic,
+          files,
+          request: { ...request, retention },
+          cloneDirectory: join(clones, volumeName),
+        },
         signal,
       );
     },

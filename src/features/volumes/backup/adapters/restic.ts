@@ -8,6 +8,7 @@ import {
   readdir,
   requireResponsive,
 } from "../../../../io/user-paths/user-paths.ts";
+import type { Clock } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
 import type { Proxies } from "../../../../model/proxies.ts";
 import type { BackupRepository } from "../../model/backup-repository.ts";
@@ -39,6 +40,8 @@ export interface ResticOptions {
   readonly proxies: Proxies;
   readonly timeouts: BackupTimeouts;
   readonly onActivity: OnActivity;
+  /** If absent, the host's time is trusted. */
+  readonly clock?: Clock | undefined;
 }
 
 export interface ResticSnapshot {
@@ -138,6 +141,7 @@ export class Restic {
       `--host=${host}`,
       `--tag=${tags.join(",")}`,
       parent,
+      ...this.#getTimeOptions(),
       dataName,
     ];
     const summary = { id: "", sizeBytes: 0 };
@@ -255,9 +259,19 @@ export class Restic {
         this.#options.onActivity("locked");
         await delay(Math.min(lockRetryMs * retries, lockRetryMsMax), undefined, { signal });
       }
-      // Without --remove-all, restic removes only stale locks.
-      await this.#run(["unlock"], { signal });
+      // Without --remove-all, restic removes only stale locks, which it recognizes by their age.
+      if (this.#options.clock?.findDoubt?.()?.kind !== "offset")
+        await this.#run(["unlock"], { signal });
     }
+  }
+
+  /** Gives a snapshot the time of the other nodes, if this node's clock differs from theirs. */
+  #getTimeOptions(): readonly string[] {
+    const { clock } = this.#options;
+    const doubt = clock?.findDoubt?.();
+    if (clock === undefined || doubt?.kind !== "offset") return [];
+    const time = new Date(clock.now() - doubt.offsetMs).toISOString();
+    return [`--time=${time.slice(0, 19).replace("T", " ")}`];
   }
 
   /** Returns the error output of a command that has succeeded. */
@@ -271,6 +285,7 @@ export class Restic {
       argv: [program, ...args, "--cleanup-cache", ...repositoryOptions(repository)],
       env: {
         ...repositoryEnvironment(repository, proxies),
+        ...(args.some((arg) => arg.startsWith("--time=")) && { TZ: "UTC" }),
         TMPDIR: workDirectory,
         RESTIC_CACHE_DIR: cache,
         RESTIC_PROGRESS_FPS: String(1_000 / progressIntervalMs),
