@@ -146,8 +146,8 @@ function summarizeChange(change: Change): string {
     return `${id} version ${specVersion} ${JSON.stringify(spec.mode)} ${updateStatus?.state ?? ""}`;
   }
   if (change.table === "volumes") {
-    const { id, name, state, nodeId, copyId, transfer, standby, fallback } = change.after;
-    const details = JSON.stringify({ transfer: transfer ?? undefined, standby, fallback });
+    const { id, name, state, nodeId, copyId, transfer, copies } = change.after;
+    const details = JSON.stringify({ transfer: transfer ?? undefined, copies });
     return `${id} ${name} ${state} on ${nodeId} as ${copyId} ${details}`;
   }
   if (change.table !== "tasks") return change.after.id;

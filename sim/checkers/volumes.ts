@@ -4,6 +4,7 @@
  */
 
 import { volumeNotice } from "../../src/features/volumes/control/status.ts";
+import { listOldCopies } from "../../src/features/volumes/model/copies.ts";
 import type { ManagedVolume } from "../../src/features/volumes/model/managed-volume.ts";
 import { findVolume } from "../../src/manager/common/task-volumes.ts";
 import { mountedVolumes } from "../../src/model/volume-declarations.ts";
@@ -48,7 +49,11 @@ export class VolumeChecker {
     for (const name of this.#histories.keys()) {
       const volume = findVolume(view, name);
       if (volume === undefined || volume.nodeId === null) continue;
-      if (volume.state === "ready" && volume.transfer === null && volume.oldCopies.length === 0) {
+      if (
+        volume.state === "ready" &&
+        volume.transfer === null &&
+        listOldCopies(volume).length === 0
+      ) {
         continue;
       }
       return `volume ${name} is ${volume.state}: ${volumeNotice(volume, view)}`;

@@ -9,6 +9,7 @@ import {
   moveVolume,
   promoteStandby,
 } from "../../src/features/volumes/control/volumes.ts";
+import { findCopy } from "../../src/features/volumes/model/copies.ts";
 import { findHolder } from "../../src/features/volumes/node/agent-part.ts";
 import { nsPerMs } from "../../src/lib/clock.ts";
 import { errorMessage, ShoalError } from "../../src/lib/errors.ts";
@@ -84,7 +85,10 @@ export class VolumeWorkload {
     const volumes = this.#cluster.leader()?.store.view().table("volumes");
     const hasStandby = (name: string) =>
       promotableVolumes.includes(name) &&
-      volumes?.by("name", name).next().value?.standby?.complete != null;
+      volumes
+        ?.by("name", name)
+        .next()
+        .value?.copies.some(({ role }) => role === "standby") === true;
     const later = (delayMs: number, work: () => void) => {
       if (world.after(delayMs) < until) world.schedule(world.after(delayMs), "volume fault", work);
     };

@@ -1,6 +1,8 @@
 /** Gives a simulated node's agent its volumes. Every operation takes time, and copies need the network. */
+
 import type { SimRandom } from "../../sim/random.ts";
 import type { BackupHost } from "../../src/features/volumes/backup/backup-jobs.ts";
+import { readStoredOrder } from "../../src/features/volumes/model/spare-copies.ts";
 import { describeVolumes } from "../../src/features/volumes/node/adapters/inventory.ts";
 import type { VolumeHost } from "../../src/features/volumes/node/volume-host.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -38,8 +40,17 @@ export function openVolumeHost(options: VolumeHostOptions): VolumeHost {
     signal?.throwIfAborted();
     return work();
   };
-  const store = ({ name, copyId, labels }: TargetAssignment | StandbyAssignment, files: Files) =>
-    void volumes.spares.set(copyId, { name, labels, files, takenAt: clock.now() });
+  const store = (
+    { name, copyId, labels, history }: TargetAssignment | StandbyAssignment,
+    files: Files,
+  ) =>
+    void volumes.spares.set(copyId, {
+      name,
+      labels,
+      files,
+      takenAt: clock.now(),
+      order: readStoredOrder({ history }, false),
+    });
   const read = async (
     { source, name }: TargetAssignment | StandbyAssignment,
     jobId: string,

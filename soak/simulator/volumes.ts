@@ -5,6 +5,11 @@
 
 import { asKeptCopy, keptCopyName } from "../../src/features/volumes/model/kept-copy.ts";
 import {
+  describeSpares,
+  readStoredOrder,
+  type StoredOrder,
+} from "../../src/features/volumes/model/spare-copies.ts";
+import {
   findOwnerConflict,
   getVolumeOwner,
 } from "../../src/features/volumes/model/volume-owner.ts";
@@ -24,6 +29,7 @@ export interface SpareCopy {
   readonly labels: Volume["labels"];
   readonly files: Files;
   readonly takenAt: InstantMs;
+  readonly order: StoredOrder | undefined;
 }
 
 /** How long a node keeps a complete copy that no assignment names. */
@@ -44,19 +50,20 @@ export class SimVolumes {
   }
 
   probe(name: string): VolumeProbe {
-    const [newest] = [...this.spares]
-      .filter(([, copy]) => copy.name === name)
-      .sort(([, a], [, b]) => b.takenAt - a.takenAt);
-    const spare = newest && { copyId: newest[0], takenAt: newest[1].takenAt };
+    const spares = describeSpares(
+      [...this.spares]
+        .filter(([, copy]) => copy.name === name)
+        .map(([copyId, { takenAt, order }]) => ({ copyId, takenAt, order })),
+    );
     const { record, files } = this.volumes.get(name) ?? {};
-    if (!record || !files) return { result: "none", spare };
+    if (!record || !files) return { result: "none", ...spares };
     const result = this.#isUsed(name) ? "in-use" : measureFiles(files) === 0 ? "empty" : "data";
     return {
       result,
       copyId: record.copyId ?? undefined,
       history: record.history,
       stack: getVolumeOwner(record),
-      spare,
+      ...spares,
     };
   }
 
@@ -113,7 +120,13 @@ export class SimVolumes {
     this.volumes.delete(name);
     const { files, record } = volume;
     if (files !== null)
-      this.spares.set(copyId, { name, labels: record.labels, files, takenAt: this.#now() });
+      this.spares.set(copyId, {
+        name,
+        labels: record.labels,
+        files,
+        takenAt: this.#now(),
+        order: readStoredOrder(record, true),
+      });
     this.onChange("change", name);
   }
 

@@ -1,5 +1,6 @@
 /** A manager's metrics for the transfers and standby copies of volumes. */
 
+import { findCopy } from "../features/volumes/model/copies.ts";
 import { activationOf, type ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
@@ -27,7 +28,7 @@ export function volumeFamilies(view: View, now: InstantMs): readonly Family[] {
       "Age of the volume's standby copy, or of the volume if it has no complete one.",
       (volume) =>
         standbySeconds(volume) &&
-        secondsSince(volume.standby?.complete?.takenAt ?? volume.meta.createdAt),
+        secondsSince(findCopy(volume, "standby")?.takenAt ?? volume.meta.createdAt),
     ),
     gauge(
       "shoal_volume_standby_interval_seconds",

@@ -47,6 +47,20 @@ export interface CopyHistory {
   readonly volumeId: string;
   readonly generation: number;
   readonly lineage: string;
+  /** See `CopyOrder`. Both are absent if an earlier release assigned the copy. */
+  readonly epoch?: number | undefined;
+  /** Set only for a copy that is not the valid one, because that one is still being written. */
+  readonly index?: number | undefined;
+}
+
+/** The position of a copy's data in the history of its volume. The fields are compared in this order. */
+export interface CopyOrder {
+  /** It grows with each recovery of the swarm, after which Raft indexes and generations can repeat. */
+  readonly epoch: number;
+  /** The generation of the valid copy from which the data came. */
+  readonly generation: number;
+  /** The Raft index of the volume's row when the data was taken. */
+  readonly index: number;
 }
 
 /** The label that identifies anonymous volumes for `docker volume ls` and `docker volume prune`. */

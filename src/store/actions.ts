@@ -2,11 +2,12 @@
  * Builds actions on rows. Except for insertRow(), each action fails its group if the row has
  * changed since it was read.
  */
+import { tableDefinitions } from "./definitions.ts";
 import type { Action, TableName, Tables } from "./types.ts";
 
 /** Writes a row that must not exist yet. */
 export function insertRow<T extends TableName>(table: T, row: Omit<Tables[T], "meta">): Action {
-  return { table, kind: "put", row, expect: null } as unknown as Action;
+  return { table, kind: "put", row: toProposed(table, row), expect: null } as unknown as Action;
 }
 
 /** Writes `row` with some fields changed. */
@@ -18,7 +19,7 @@ export function updateRow<T extends TableName>(
   return {
     table,
     kind: "put",
-    row: { ...row, ...changed },
+    row: toProposed(table, { ...row, ...changed }),
     expect: meta.version,
   } as unknown as Action;
 }
@@ -33,4 +34,8 @@ export function removeRow<T extends TableName>(table: T, { id, meta }: Tables[T]
  */
 export function checkRow<T extends TableName>(table: T, { id, meta }: Tables[T]): Action {
   return { table, kind: "check", id, expect: meta.version } as unknown as Action;
+}
+
+function toProposed<T extends TableName>(table: T, row: Omit<Tables[T], "meta">): object {
+  return tableDefinitions[table].addEarlierFields?.(row) ?? row;
 }

@@ -5,6 +5,7 @@
  */
 
 import { completeVolume } from "../features/volumes/model/complete.ts";
+import { withEarlierFields } from "../features/volumes/model/earlier-copies.ts";
 import {
   completeNetwork,
   completeNode,
@@ -28,6 +29,8 @@ interface TableDefinition<T extends TableName> {
   readonly name: (row: Tables[T]) => string;
   /** Adds the fields that a row of an earlier release lacks. */
   readonly complete?: (row: Tables[T]) => Tables[T];
+  /** Adds the fields that only the managers of an earlier release read, before a row is proposed. */
+  readonly addEarlierFields?: (row: Omit<Tables[T], "meta">) => object;
 }
 
 const specName = ({ spec }: { readonly spec: { readonly name: string } }): string => spec.name;
@@ -101,6 +104,7 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.volumes,
     name: (row) => row.name,
     complete: completeVolume,
+    addEarlierFields: withEarlierFields,
   },
   users: {
     noun: "user",

@@ -9,7 +9,7 @@ import type {
   TransferProgress,
 } from "../features/volumes/model/managed-volume.ts";
 import type { VolumeList } from "../features/volumes/model/node-volumes.ts";
-import type { InstantMs } from "../lib/clock.ts";
+import type { FoundSpare } from "../features/volumes/model/spare-copies.ts";
 import type { Labels } from "../model/stored.ts";
 import type { ContainerSpec } from "../model/task.ts";
 import type { CopyHistory, KeptFrom } from "../model/volume.ts";
@@ -64,6 +64,8 @@ export interface TargetAssignment extends NamedCopy {
   /** True for the last pass of a move. */
   readonly isFinal: boolean;
   readonly source: CopySource | null;
+  /** The node stores it with the copy. It is absent if the leader runs an earlier release. */
+  readonly history?: CopyHistory | undefined;
   /** The copy that the volume left on this node. If it still exists, the move updates it. */
   readonly baseCopyId?: string | undefined;
   /** The source of a restore. It is absent if its secret has been removed. */
@@ -82,6 +84,8 @@ export interface StandbyAssignment extends NamedCopy {
   readonly runId: string;
   readonly labels: Labels;
   readonly source: CopySource;
+  /** The node stores it with the copy. It is absent if the leader runs an earlier release. */
+  readonly history?: CopyHistory | undefined;
   readonly images?: StandbyImages | undefined;
 }
 /** The node keeps a copy that is not in use, such as a standby copy. */
@@ -117,8 +121,10 @@ export interface VolumeProbe {
   readonly stack?: string | undefined;
   /** The name of a running container that uses the volume and is not a task. */
   readonly standaloneUser?: string | undefined;
-  /** The newest complete copy that is not in use, such as a standby copy. */
-  readonly spare?: { readonly copyId: string; readonly takenAt: InstantMs } | undefined;
+  /** The complete copies that are not in use, such as standby copies. An earlier release omits them. */
+  readonly spares?: readonly FoundSpare[] | undefined;
+  /** The newest of those copies, which is all that an earlier release sends and reads. */
+  readonly spare?: FoundSpare | undefined;
   /** Those of the request's images that the node lacks. A node of an earlier release omits it. */
   readonly missingImages?: readonly string[];
 }

@@ -1,5 +1,6 @@
 /** Finds the managed volumes of a task, and whether they hold it on its node or make it stop. */
 
+import { listOldCopies } from "../../features/volumes/model/copies.ts";
 import { isClosed, type ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
 import type { TemplateTask } from "../../model/expand.ts";
 import type { Service } from "../../model/service.ts";
@@ -48,7 +49,7 @@ export function mustReleaseVolume(task: Task, view: View): boolean {
     volume.nodeId === task.nodeId
       ? isClosed(volume)
       : // A task that started before the volume was managed has no binding.
-        volume.oldCopies.some(({ nodeId }) => nodeId === task.nodeId),
+        listOldCopies(volume).some(({ nodeId }) => nodeId === task.nodeId),
   );
 }
 

@@ -1,7 +1,7 @@
 /** Stores registry logins, and selects the ones that a node may receive. */
 
 import { getStack } from "../../features/access/model/user.ts";
-import { isStandbyNode } from "../../features/volumes/model/managed-volume.ts";
+import { isStandbyNode } from "../../features/volumes/model/copies.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { listImagePulls } from "../../model/image-mounts.ts";

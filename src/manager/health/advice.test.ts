@@ -11,7 +11,10 @@ import {
   follow,
   spec,
 } from "../../features/volumes/control/testing/volume-cluster.ts";
-import { testVolumeMount } from "../../features/volumes/control/testing/volume-fixture.ts";
+import {
+  testCopy,
+  testVolumeMount,
+} from "../../features/volumes/control/testing/volume-fixture.ts";
 import {
   adoptVolume,
   forgetVolume,
@@ -97,7 +100,7 @@ describe("a missing volume", () => {
     const lost: Partial<ManagedVolume> = {
       state: "missing",
       problem: "its directory does not exist",
-      fallback: { nodeId: "n3", copyId: "spare", takenAt: now },
+      copies: [testCopy("fallback", "n3", "spare", now)],
       backup: { ...withSchedule(undefined, "off", now), last },
     };
     setVolume("db", lost);

@@ -1,10 +1,12 @@
 /** Checks that canaries, managed volumes and task sockets respect a user's rights and quota. */
+
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import { aMount } from "../../../model/testing/rows.ts";
 import { updateRow } from "../../../store/actions.ts";
+import { testCopy } from "../../volumes/control/testing/volume-fixture.ts";
 import { failTransfer, newTransfer } from "../../volumes/control/transfers.ts";
 import { stackLabel } from "../model/user.ts";
 import {
@@ -262,10 +264,10 @@ test.each([
 });
 
 test("a deployer removes its own volume while a node has an old copy of it", async () => {
-  const oldCopies = [{ nodeId: "w1", copyId: "old", isMoved: false }];
-  fixture.proposer.commit([updateRow("volumes", find("volumes", "shop_a"), { oldCopies })]);
+  const copies = [testCopy("replaced", "w1", "old")];
+  fixture.proposer.commit([updateRow("volumes", find("volumes", "shop_a"), { copies })]);
 
   const { status } = await fixture.call("deployer", "DELETE", "/shoal/v1/volumes/shop_a?force=1");
   expect(status).toBe(204);
-  expect(find("volumes", "shop_a")).toMatchObject({ generation: 2, oldCopies });
+  expect(find("volumes", "shop_a")).toMatchObject({ generation: 2, copies });
 });

@@ -83,7 +83,7 @@ export function checkBackupAction(user: UserSpec, view: View, action: Action): b
     (kept) => kept.copyId === row.copyId && ownsVolume(user, view, kept),
   );
   const allowed = isRestore
-    ? /^(?:transfer|standby\.runId$)/
+    ? /^(?:transfer|standby(?:Runs)?\.runId$)/
     : isCancel
       ? /^(?:transfer|failures|pauses)\b/
       : /^backup\b/;

@@ -1,4 +1,5 @@
 /** Finds the troubles of managed volumes and their backups. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
@@ -12,6 +13,7 @@ import {
 } from "../../volumes/control/backups/status.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { displayState, unavailableReason, volumeNotice } from "../../volumes/control/status.ts";
+import { findCopy } from "../../volumes/model/copies.ts";
 import { activationOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { hasFailedCheck } from "../../volumes/model/volume-backup.ts";
 import type { Subject } from "../model/alert.ts";
@@ -60,7 +62,7 @@ export function findVolumeTroubles(
     for (const topic of ["standby", "backup"]) findings.undecided.add(`volume/${id}/${topic}`);
   } else if (volume.nodeId !== null) {
     const rules = isStandbyStale(volume, now) ? (["VolumeStandbyStale"] as const) : [];
-    add("standby", rules, () => volume.standby?.error ?? null);
+    add("standby", rules, () => volume.standbyRuns.error);
     const explain = () =>
       backupNotices(volume, view).join("; ") || findBackupObstacle(volume, view);
     add("backup", selectBackupRules(volume, view, now), explain);
@@ -70,9 +72,9 @@ export function findVolumeTroubles(
   );
 }
 
-function isStandbyStale({ labels, standby, meta }: ManagedVolume, now: InstantMs): boolean {
+function isStandbyStale({ labels, copies, meta }: ManagedVolume, now: InstantMs): boolean {
   const intervalMs = readLabel(shoalLabels.volumeStandby, labels);
-  const ageMs = now - (standby?.complete?.takenAt ?? meta.createdAt);
+  const ageMs = now - (findCopy({ copies }, "standby")?.takenAt ?? meta.createdAt);
   return intervalMs !== null && ageMs > missedStandbyRunsMax * intervalMs;
 }
 

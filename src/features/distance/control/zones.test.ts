@@ -1,4 +1,5 @@
 // Checks what the zones of nodes change on a manager: assignments, image sources and copies.
+
 import { expect, test } from "vitest";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import { findImageHolders, findNearImageSources } from "../../../manager/control/image-holders.ts";
@@ -10,6 +11,7 @@ import { updateRow } from "../../../store/actions.ts";
 import { RouteFixture } from "../../http/control/testing/route-fixture.ts";
 import { planLogAssignments } from "../../logs/control/assignments.ts";
 import { TransferCluster } from "../../volumes/control/testing/transfer-cluster.ts";
+import { findCopy } from "../../volumes/model/copies.ts";
 import { balanceWarnings } from "./warnings.ts";
 
 /** Gives n1, n2 and so on one letter each as their zone. `-` stands for none. */
@@ -48,12 +50,12 @@ test.each([
     setZones(cluster.fixture, zones);
     cluster.addVolumes(["db"], { "shoal.volume.standby": "5s" });
     await cluster.run(2_000);
-    const first = cluster.volume("db").standby?.complete;
+    const first = findCopy(cluster.volume("db"), "standby");
     expect(first?.nodeId).toBe(nodeId);
     setZones(cluster.fixture, nodeId === "n3" ? "aba" : "aab");
     await cluster.run(12_000);
-    expect(cluster.volume("db").standby?.complete?.nodeId).toBe(nodeId);
-    expect(cluster.volume("db").standby?.complete?.takenAt).toBeGreaterThan(first?.takenAt ?? 0);
+    expect(findCopy(cluster.volume("db"), "standby")?.nodeId).toBe(nodeId);
+    expect(findCopy(cluster.volume("db"), "standby")?.takenAt).toBeGreaterThan(first?.takenAt ?? 0);
   },
 );
 

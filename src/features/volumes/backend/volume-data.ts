@@ -19,7 +19,7 @@ import { checkLoss, notFound, planRemoval } from "../control/removal.ts";
 import { storeRemovedVolume } from "../control/removed-row.ts";
 import { createImageLookup, describeMissingImage } from "../control/standby-images.ts";
 import { adoptKeptCopy, adoptVolume, refusal } from "../control/volumes.ts";
-import { findSpareCopy } from "../model/managed-volume.ts";
+import { findSpareCopy } from "../model/copies.ts";
 
 /** Sends a request about a volume to a node. `operation` begins the message of an error. */
 export type VolumeRequester = (

@@ -84,10 +84,8 @@ const promote: CommandSpec = {
   ],
   run: async ({ cli, args: [name = ""], flags }) => {
     const volume = await getVolume(cli, name);
-    const { Standby, Fallback } = volume;
-    const isFallback =
-      Date.parse(Fallback?.TakenAt ?? "") > (Date.parse(Standby?.TakenAt ?? "") || 0);
-    const standby = isFallback ? Fallback : Standby;
+    const isFallback = isFallbackNewest(volume);
+    const standby = isFallback ? volume.Fallback : volume.Standby;
     const isDryRun = flags.isEnabled("dry-run");
     if (standby === null && isDryRun) {
       throw failure("failed-precondition", `volume ${name} has no complete standby copy`);
@@ -134,6 +132,15 @@ export const volumeCommands: readonly CommandSpec[] = [
   rm,
   snapshots,
 ];
+
+function isFallbackNewest({ Copies, Standby, Fallback }: ManagedVolumeJson): boolean {
+  if (Copies !== undefined)
+    return (
+      Copies.find(({ Role }) => Role === "standby" || Role === "fallback")?.Role === "fallback"
+    );
+  // A manager of an earlier release chooses by the times.
+  return Date.parse(Fallback?.TakenAt ?? "") > (Date.parse(Standby?.TakenAt ?? "") || 0);
+}
 
 /** Returns the warnings about a promotion. A manager of an earlier release has none. */
 async function checkPromotion(cli: Cli, name: string): Promise<readonly string[]> {

@@ -9,6 +9,7 @@ import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import {
   type ActivatingVolume,
+  currentOrder,
   type Downtime,
   isActivating,
   type TransferredVolume,
@@ -95,7 +96,8 @@ function goBack(
     const { nodeId, copyId, activation } = volume;
     const { id: transferId, previous } = activation;
     if (previous === null || nodeId === null) return [];
-    const others = volume.oldCopies.filter((copy) => copy.copyId !== previous.copyId);
+    const others = volume.copies.filter((copy) => copy.copyId !== previous.copyId);
+    const order = currentOrder(volume);
     return updateRow("volumes", volume, {
       nodeId: previous.nodeId,
       nodeName: nodeName(view, previous.nodeId),
@@ -105,7 +107,7 @@ function goBack(
       state: "ready",
       problem: null,
       activation: undefined,
-      oldCopies: [...others, { nodeId, copyId, isMoved: false }],
+      copies: [...others, { nodeId, copyId, role: "replaced", order, takenAt: now }],
       failures: withFailure(
         { ...volume, failures: activation.failures },
         { transferId, nodeId, reason, at: now },

@@ -4,16 +4,22 @@ import { templateTask } from "../../../manager/common/task-volumes.ts";
 import { listImagePulls } from "../../../model/image-mounts.ts";
 import type { Service } from "../../../model/service.ts";
 import { isPerSlot } from "../../../model/task-volumes.ts";
+import type { CopyHistory, CopyOrder } from "../../../model/volume.ts";
 import { mountedVolumes } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import type { CopySource, OldAssignment, VolumeAssignment } from "../../../wire/volumes.ts";
 import { reachableAt } from "../../mesh/model/addresses.ts";
 import {
-  isInDoubt,
+  findCopy,
+  isStandbyCopy,
   isStandbyNode,
+  type ListedCopy,
+  listOldCopies,
+} from "../model/copies.ts";
+import {
+  isInDoubt,
   lineageOf,
   type ManagedVolume,
-  type OldCopy,
   type Transfer,
 } from "../model/managed-volume.ts";
 import { assignBackup, assignRestore } from "./backups/jobs.ts";
@@ -58,19 +64,20 @@ function holderAssignments(
   view: View,
 ): readonly VolumeAssignment[] {
   if (volume.nodeId !== nodeId) return [];
-  const { id: volumeId, name, copyId, state, labels, transfer, standby } = volume;
+  const { id: volumeId, name, copyId, state, labels, transfer, standbyRuns } = volume;
   if (isInDoubt(volume)) return [{ role: "keep", volumeId, name, copyId }];
   const readers = [];
   if (transfer?.kind === "move")
     readers.push({ nodeId: transfer.nodeId, jobId: transfer.id, isMove: true });
-  if (standby?.runId != null && standby.spare !== null) {
-    readers.push({ nodeId: standby.spare.nodeId, jobId: standby.runId });
+  const next = findCopy(volume, "next-standby");
+  if (standbyRuns.runId !== null && next !== undefined) {
+    readers.push({ nodeId: next.nodeId, jobId: standbyRuns.runId });
   }
   const isSealed = transfer?.phase === "last-pass" || volume.backup?.job?.phase === "stopped";
   const backup = assignBackup(volume, view);
   const startsEmpty = state === "creating" && volume.generation > 1;
-  const history = { volumeId, generation: volume.generation, lineage: lineageOf(volume) };
-  const { stack } = volume;
+  const { stack, epoch, generation } = volume;
+  const history = { volumeId, epoch, generation, lineage: lineageOf(volume) };
   const job = { state, labels, isSealed, startsEmpty, history, stack, readers, backup };
   const serviceName = findSourceService(volume, view)?.spec.name;
   return [{ role: "holder", volumeId, name, copyId, ...job, serviceName }];
@@ -102,7 +109,24 @@ function targetAssignments(
   const restore = assignRestore(volume, view);
   const { baseCopyId } = transfer;
   const job = { transferId, kind, labels, isFinal, source, baseCopyId, images, restore };
-  return [{ role: "target", volumeId, name, copyId, ...job }];
+  const order = findTargetOrder(volume, transfer);
+  return [
+    { role: "target", volumeId, name, copyId, ...job, history: order && toHistory(volume, order) },
+  ];
+}
+
+/** The order matters if the copy is complete, but never becomes the valid one. */
+function findTargetOrder(
+  { epoch = 0, generation }: ManagedVolume,
+  { kind, index }: Transfer,
+): CopyOrder | undefined {
+  // A snapshot can be older than every other copy.
+  if (kind === "restore") return { epoch: 0, generation: 0, index: 0 };
+  return index === undefined ? undefined : { epoch, generation, index };
+}
+
+function toHistory(volume: ManagedVolume, order: CopyOrder): CopyHistory {
+  return { volumeId: volume.id, lineage: lineageOf(volume), ...order };
 }
 
 function standbyAssignments(
@@ -110,22 +134,32 @@ function standbyAssignments(
   nodeId: string,
   view: View,
 ): readonly VolumeAssignment[] {
-  const { id: volumeId, name, labels, standby, transfer } = volume;
-  if (standby === null) return [];
-  const { complete, spare, runId } = standby;
-  const source = findSource(volume, view);
-  return [complete, spare].flatMap((copy): readonly VolumeAssignment[] => {
-    if (copy?.nodeId !== nodeId || copy.copyId === transfer?.copyId) return [];
-    const { copyId } = copy;
-    return copy === spare && runId !== null && source !== null
-      ? [{ role: "standby", volumeId, name, copyId, runId, labels, source }]
+  const { id: volumeId, name, labels, transfer } = volume;
+  const { runId } = volume.standbyRuns;
+  return volume.copies.filter(isStandbyCopy).flatMap((copy): readonly VolumeAssignment[] => {
+    if (copy.nodeId !== nodeId || copy.copyId === transfer?.copyId) return [];
+    const { copyId, role, order } = copy;
+    const source = findSource(volume, view);
+    return role === "next-standby" && runId !== null && source !== null
+      ? [
+          {
+            role: "standby",
+            volumeId,
+            name,
+            copyId,
+            runId,
+            labels,
+            source,
+            history: toHistory(volume, order),
+          },
+        ]
       : [{ role: "keep", volumeId, name, copyId }];
   });
 }
 
 function oldAssignments(volume: ManagedVolume, nodeId: string): readonly OldAssignment[] {
-  const { id: volumeId, name, state, oldCopies } = volume;
-  return oldCopies
+  const { id: volumeId, name, state } = volume;
+  return listOldCopies(volume)
     .filter((copy) => copy.nodeId === nodeId)
     .map((copy) => {
       const action = chooseOldAction(copy, state);
@@ -134,18 +168,19 @@ function oldAssignments(volume: ManagedVolume, nodeId: string): readonly OldAssi
 }
 
 function chooseOldAction(
-  { isMoved, isExpired }: OldCopy,
+  { role }: ListedCopy,
   state: ManagedVolume["state"],
 ): OldAssignment["action"] {
   // An old copy stays in place until the new one is ready, so that it can still be adopted.
   if (state !== "ready" && state !== "unplaced") return "seal";
-  if (!isMoved) return "rename";
-  return isExpired === true ? "remove" : "expire";
+  if (role === "replaced") return "rename";
+  return role === "expired" ? "remove" : "expire";
 }
 
 /** A move to the node may reuse the copy, and a promotion has its own assignment for it. */
 function fallbackAssignments(volume: ManagedVolume, nodeId: string): readonly VolumeAssignment[] {
-  const { id: volumeId, name, fallback, transfer } = volume;
+  const { id: volumeId, name, transfer } = volume;
+  const fallback = findCopy(volume, "fallback");
   if (fallback?.nodeId !== nodeId || isFallbackReused(volume)) return [];
   const { copyId } = fallback;
   return transfer?.copyId === copyId ? [] : [{ role: "keep", volumeId, name, copyId }];

@@ -1,4 +1,5 @@
 /** The controller that advances transfers, moves volumes that follow their tasks, and starts standby runs. */
+
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Steps } from "../../../lib/steps.ts";
@@ -11,11 +12,13 @@ import type { Task } from "../../../model/task.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../../store/types.ts";
+import { findCopy } from "../model/copies.ts";
 import {
   isActivating,
   isClosedForTransfer,
   type ManagedVolume,
   type TransferredVolume,
+  withoutStandbyRun,
 } from "../model/managed-volume.ts";
 import { stepActivation } from "./activation.ts";
 import { hasElapsed } from "./deadlines.ts";
@@ -199,10 +202,10 @@ export function startMove(
   const id = random.id();
   return volumes.map((volume) => {
     const fields = { id, kind: "move", nodeId, copyId: random.id(), isAutomatic } as const;
-    const baseCopyId = volume.fallback?.nodeId === nodeId ? volume.fallback.copyId : undefined;
-    const transfer = newTransfer({ ...fields, baseCopyId }, tasks);
-    const standby = volume.standby && { ...volume.standby, runId: null };
-    return updateRow("volumes", volume, { transfer, standby });
+    const fallback = findCopy(volume, "fallback");
+    const baseCopyId = fallback?.nodeId === nodeId ? fallback.copyId : undefined;
+    const transfer = newTransfer({ ...fields, baseCopyId, index: volume.meta.version }, tasks);
+    return updateRow("volumes", volume, { transfer, standbyRuns: withoutStandbyRun(volume) });
   });
 }
 
@@ -222,17 +225,12 @@ function retryTime({ failures }: ManagedVolume, nodeId: string, now: InstantMs):
   return after(last.at, Math.min(retryDelayMsMax, retryDelayMs * 2 ** (own.length - 1)));
 }
 
-/** Removes the old and standby copies on nodes that have left the swarm from the row. */
+/** Removes the copies on nodes that have left the swarm from the row. A standby run fails first. */
 function dropLostCopies(volume: ManagedVolume, view: View): Action | null {
-  const exists = ({ nodeId }: { readonly nodeId: string }) =>
-    view.table("nodes").get(nodeId) !== undefined;
-  const { oldCopies, standby } = volume;
-  if (!oldCopies.every(exists)) {
-    return updateRow("volumes", volume, { oldCopies: oldCopies.filter(exists) });
-  }
-  if (volume.fallback !== undefined && !exists(volume.fallback)) {
-    return updateRow("volumes", volume, { fallback: undefined });
-  }
-  if (standby?.complete == null || exists(standby.complete)) return null;
-  return updateRow("volumes", volume, { standby: { ...standby, complete: null } });
+  const isRunning = volume.standbyRuns.runId !== null;
+  const copies = volume.copies.filter(
+    ({ nodeId, role }) =>
+      view.table("nodes").get(nodeId) !== undefined || (isRunning && role === "next-standby"),
+  );
+  return copies.length === volume.copies.length ? null : updateRow("volumes", volume, { copies });
 }

@@ -2,18 +2,20 @@
  * Decides where a volume is, from the probes of the nodes. That is necessary when a volume becomes a
  * managed one, and after the swarm was recovered from a state that may be older than a move.
  */
-import type { InstantMs } from "../../../lib/clock.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import type { ProbeResult, VolumeProbe } from "../../../wire/volumes.ts";
+import { type ListedCopy, listOldCopies, withoutRoles } from "../model/copies.ts";
 import {
-  type DatedCopy,
-  findSpareCopy,
+  currentOrder,
   lineageOf,
   type ManagedVolume,
+  withoutStandbyRun,
 } from "../model/managed-volume.ts";
 import { toLocation } from "./existing-data.ts";
+import { learnFromProbes, reportsCopies } from "./found-spares.ts";
 import { findSilentNodes } from "./node-lists.ts";
 import { isId } from "./reports.ts";
 import { withNewCopy } from "./switch.ts";
@@ -33,13 +35,13 @@ export function doubtLocations(view: View): ActionGroup {
   return [...view.table("volumes").all()]
     .filter(({ nodeId, state }) => nodeId !== null || state === "unplaced")
     .map((volume) => {
-      const standby = volume.standby && { ...volume.standby, runId: null };
       const backup = volume.backup && { ...volume.backup, job: null };
       const changes = {
         state: "locating",
         problem: null,
         transfer: null,
-        standby,
+        epoch: (volume.epoch ?? 0) + 1,
+        standbyRuns: withoutStandbyRun(volume),
         backup,
       } as const;
       return updateRow("volumes", volume, changes);
@@ -55,11 +57,17 @@ export function storeLocation(volume: ManagedVolume, probes: Probes, view: View)
   }
   const current = new Map([...probes].filter(([id]) => view.table("nodes").get(id) !== undefined));
   const isComplete = findSilentNodes(volume, view).every(({ id }) => current.has(id));
-  const changes =
-    volume.nodeId === null
-      ? chooseFirstLocation(current, isComplete, view)
-      : chooseNewestCopy(volume, current, isComplete, view);
-  return changes && updateRow("volumes", volume, changes);
+  if (volume.nodeId === null) {
+    const changes = chooseFirstLocation(current, isComplete, view);
+    return changes && updateRow("volumes", volume, changes);
+  }
+  // An operator can promote a spare copy while a node that is down holds up the search.
+  const learned = learnFromProbes(volume, current, view);
+  const changes = chooseNewestCopy({ ...volume, ...learned }, current, isComplete, view);
+  const isNews = !isDeepEqual(learned, { epoch: volume.epoch, copies: volume.copies });
+  return changes !== null || isNews
+    ? updateRow("volumes", volume, { ...learned, ...changes })
+    : null;
 }
 
 /** Empty volumes do not count as data. */
@@ -93,27 +101,24 @@ function chooseNewestCopy(
   }
   if (newest === undefined || !isCurrent(newest, volume)) {
     const problem = "no node of the recovered swarm has its current copy";
-    return {
-      state: "missing",
-      problem,
-      standby: null,
-      fallback: findNewestSpare(volume, probes, view),
-    };
+    return { state: "missing", problem };
   }
   const { nodeId, probe } = newest;
   const copyId = isId(probe.copyId) ? probe.copyId : volume.copyId;
   const isRecorded = nodeId === volume.nodeId && copyId === volume.copyId;
   const next = { nodeId, copyId, state: "adopting", lineage: lineageOf(volume) } as const;
   const changes = isRecorded
-    ? { state: next.state, oldCopies: volume.oldCopies }
-    : withNewCopy({ ...volume, standby: null, fallback: undefined }, next, false, view);
+    ? { state: next.state, copies: volume.copies }
+    : withNewCopy({ ...volume, copies: listOldCopies(volume) }, next, false, view);
   // A copy that is still in place was replaced while its node was away, so it may have other writes.
-  const replaced = others.flatMap(({ nodeId, probe: { copyId } }) =>
-    isId(copyId) ? [{ nodeId, copyId, isMoved: false }] : [],
+  const position = { order: currentOrder(volume), takenAt: volume.meta.updatedAt };
+  const replaced = others.flatMap(({ nodeId, probe: { copyId } }): ListedCopy[] =>
+    isId(copyId) ? [{ nodeId, copyId, role: "replaced", ...position }] : [],
   );
-  const oldCopies = [...changes.oldCopies.filter((old) => !probes.has(old.nodeId)), ...replaced];
+  const unprobed = listOldCopies(changes).filter((old) => !probes.has(old.nodeId));
+  const spares = withoutRoles(changes, "moved", "replaced", "expired");
   const generation = Math.max(newest.generation ?? 0, volume.generation + (isRecorded ? 0 : 1));
-  return { ...changes, oldCopies, generation };
+  return { ...changes, copies: [...spares, ...unprobed, ...replaced], generation };
 }
 
 /** Returns true unless `other` was evidently replaced. An operator may have chosen the copy that is in use. */
@@ -148,20 +153,4 @@ function findCopies(volume: ManagedVolume, probes: Probes, view: View): FoundCop
   return copies.length > 0 || !probe || generation === null
     ? copies
     : [{ nodeId, probe, generation }];
-}
-
-/** A node of an earlier release reports neither the ID nor the history of its copies. */
-function reportsCopies(nodeId: string, view: View): boolean {
-  return hasLevel(view.table("nodes").get(nodeId), featureLevels.dataSafety);
-}
-
-function findNewestSpare(volume: ManagedVolume, probes: Probes, view: View): DatedCopy | undefined {
-  const recorded = findSpareCopy(volume);
-  const spares = [...probes].flatMap(([nodeId, { spare }]) =>
-    isId(spare?.copyId) && !Number.isNaN(new Date(Number(spare.takenAt)).getTime())
-      ? [{ nodeId, copyId: spare.copyId, takenAt: Number(spare.takenAt) as InstantMs }]
-      : [],
-  );
-  if (recorded !== null && !reportsCopies(recorded.nodeId, view)) spares.push(recorded);
-  return spares.sort((a, b) => b.takenAt - a.takenAt)[0];
 }

@@ -8,6 +8,7 @@ import type { Task } from "../../../model/task.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
+import { listOldCopies } from "../model/copies.ts";
 import type { ActivatingVolume, ManagedVolume } from "../model/managed-volume.ts";
 
 export { servicesUsing, serviceVolumes } from "../../../manager/common/task-volumes.ts";
@@ -48,9 +49,12 @@ export function tasksOnVolume(volume: ManagedVolume, view: View): readonly Task[
 }
 
 /** Returns true if the copy that a transfer has replaced could become the valid one again. */
-export function canGoBack({ activation, oldCopies }: ActivatingVolume, view: View): boolean {
+export function canGoBack({ activation, copies }: ActivatingVolume, view: View): boolean {
   const { previous } = activation;
-  if (previous === null || !oldCopies.some(({ copyId }) => copyId === previous.copyId))
+  if (
+    previous === null ||
+    !listOldCopies({ copies }).some(({ copyId }) => copyId === previous.copyId)
+  )
     return false;
   return view.table("nodes").get(previous.nodeId)?.state === "ready";
 }

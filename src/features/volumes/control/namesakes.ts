@@ -5,13 +5,14 @@
 
 import { nodeName } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
+import { listOldCopies } from "../model/copies.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { findListedCopies } from "./node-lists.ts";
 
 export function findNamesakeNodeIds(volume: ManagedVolume, view: View): readonly string[] {
   if (volume.state !== "ready") return [];
   // A node lists a replaced copy under this name until it has set the copy aside.
-  const ownNodeIds = [volume, ...volume.oldCopies].map(({ nodeId }) => nodeId);
+  const ownNodeIds = [volume, ...listOldCopies(volume)].map(({ nodeId }) => nodeId);
   return findListedCopies(view, volume.name)
     .map(({ nodeId }) => nodeId)
     .filter((nodeId) => !ownNodeIds.includes(nodeId));

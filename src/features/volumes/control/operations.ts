@@ -1,4 +1,5 @@
 /** Derives the start, the end and the failure of the operations on a volume from a change of its row. */
+import { findCopy } from "../model/copies.ts";
 import { activationOf, type ManagedVolume, type Pause } from "../model/managed-volume.ts";
 import { findPause } from "./outcomes.ts";
 
@@ -70,15 +71,16 @@ function listTransfers(volume: ManagedVolume): readonly RunningOperation[] {
     }));
 }
 
-function listStandbyRuns({ standby }: ManagedVolume): readonly RunningOperation[] {
-  if (standby?.runId == null || standby.spare === null) return [];
-  const { nodeId, copyId } = standby.spare;
-  const findError = ({ standby: next }: ManagedVolume) => {
-    if (next?.complete?.copyId === copyId) return null;
-    const hasFailed = (next?.failed?.count ?? 0) > (standby.failed?.count ?? 0);
-    return (hasFailed ? next?.error : null) ?? "it was interrupted";
+function listStandbyRuns(volume: ManagedVolume): readonly RunningOperation[] {
+  const { runId, failed } = volume.standbyRuns;
+  const copy = findCopy(volume, "next-standby");
+  if (runId === null || copy === undefined) return [];
+  const findError = (next: ManagedVolume) => {
+    if (findCopy(next, "standby")?.copyId === copy.copyId) return null;
+    const hasFailed = (next.standbyRuns.failed?.count ?? 0) > (failed?.count ?? 0);
+    return (hasFailed ? next.standbyRuns.error : null) ?? "it was interrupted";
   };
-  return [{ id: standby.runId, operation: "standby", nodeId, findError }];
+  return [{ id: runId, operation: "standby", nodeId: copy.nodeId, findError }];
 }
 
 function listBackups({ backup, nodeId }: ManagedVolume): readonly RunningOperation[] {

@@ -9,7 +9,8 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import { removeRow } from "../../../store/actions.ts";
 import type { VolumeProbe } from "../../../wire/volumes.ts";
 import { isOwnVolumeName } from "../../access/control/names.ts";
-import { findSpareCopy, lineageOf } from "../model/managed-volume.ts";
+import { findSpareCopy } from "../model/copies.ts";
+import { currentOrder, lineageOf } from "../model/managed-volume.ts";
 import { findOwnerConflict } from "../model/volume-owner.ts";
 import { volumeAssignments } from "./assignments.ts";
 import { fallbackRetentionMs } from "./fallback.ts";
@@ -20,7 +21,7 @@ import { planRemoval } from "./removal.ts";
 import { storeReport } from "./reports.ts";
 import { unavailableReason, volumeNotice } from "./status.ts";
 import { constrained, createCluster, follow, nodeIds, spec } from "./testing/volume-cluster.ts";
-import { testVolumeMount } from "./testing/volume-fixture.ts";
+import { testCopy, testVolumeMount } from "./testing/volume-fixture.ts";
 import { forgetVolume, moveVolume, promoteStandby } from "./volumes.ts";
 
 const db = spec([testVolumeMount("db", follow)]);
@@ -46,7 +47,10 @@ async function startAndMove() {
   const { fixture, view, random } = cluster;
   fixture.proposer.commit(moveVolume(view(), "db", "n2", fixture.clock.now(), random).group);
   await cluster.run(3_000);
-  expect(cluster.volume("db")).toMatchObject({ nodeId: "n2", fallback: { nodeId: "n1" } });
+  expect(cluster.volume("db")).toMatchObject({
+    nodeId: "n2",
+    copies: [{ role: "fallback", nodeId: "n1" }],
+  });
   return cluster;
 }
 
@@ -57,7 +61,7 @@ describe("the copy that a move leaves behind", () => {
     await fixture.clock.advance(fallbackRetentionMs);
     expect(volumeAssignments(view(), "n1")).toMatchObject([{ role: "old", action: "remove" }]);
     await run(500);
-    expect(volume("db")).toMatchObject({ fallback: undefined, oldCopies: [] });
+    expect(volume("db")).toMatchObject({ copies: [] });
   });
 
   test("is kept for a day if the clock jumps forward", async () => {
@@ -93,12 +97,12 @@ describe("the copy that a move leaves behind", () => {
 
   test("is not displaced by an older one whose node reports late", async () => {
     const { run, volume, setVolume } = await startAndMove();
-    const { fallback } = volume("db");
+    const { copies } = volume("db");
     setVolume("db", {
-      oldCopies: [{ nodeId: "n3", copyId: otherCopyId, isMoved: true, movedAt: 1 as InstantMs }],
+      copies: [...copies, testCopy("moved", "n3", otherCopyId, 1e15 as InstantMs)],
     });
     await run(500);
-    expect(volume("db")).toMatchObject({ fallback, oldCopies: [] });
+    expect(volume("db")).toMatchObject({ copies });
   });
 
   test("is displaced by that of the next move after the leader's clock was set back", async () => {
@@ -106,14 +110,21 @@ describe("the copy that a move leaves behind", () => {
     fixture.clock.jump(-300_000);
     fixture.proposer.commit(moveVolume(view(), "db", "n3", fixture.clock.now(), random).group);
     await run(3_000);
-    expect(volume("db")).toMatchObject({ nodeId: "n3", fallback: { nodeId: "n2" } });
+    expect(volume("db")).toMatchObject({
+      nodeId: "n3",
+      copies: [{ role: "fallback", nodeId: "n2" }],
+    });
   });
 
   test("is not preferred to a later standby copy after the leader's clock was set back", async () => {
     const { fixture, view, volume, setVolume } = await startAndMove();
     const spare = { nodeId: "n3", copyId: otherCopyId };
     setVolume("db", {
-      standby: { complete: null, spare, runId: "run", startedAt: null, error: null },
+      standbyRuns: { runId: "run", startedAt: null, error: null },
+      copies: [
+        ...volume("db").copies,
+        { ...testCopy("next-standby", "n3", otherCopyId), order: currentOrder(volume("db")) },
+      ],
     });
     const volumeId = volume("db").id;
     const report = { kind: "standby", volumeId, runId: "run", ageMs: 0, error: null } as const;
@@ -138,16 +149,14 @@ describe("the copy that a move leaves behind", () => {
 
 test("removing the standby label keeps the copy while the volume's node is down", async () => {
   const { fixture, run, volume, setVolume } = await start();
-  const complete = { nodeId: "n2", copyId: otherCopyId, takenAt: fixture.clock.now() };
+  const complete = testCopy("standby", "n2", otherCopyId);
   fixture.setNode("n1", { state: "down" });
-  setVolume("db", {
-    standby: { complete, spare: null, runId: null, startedAt: null, error: null },
-  });
+  setVolume("db", { copies: [complete] });
   await run(1_000);
-  expect(volume("db").standby?.complete).toEqual(complete);
+  expect(volume("db").copies).toEqual([complete]);
   fixture.setNode("n1", { state: "ready" });
   await run(1_000);
-  expect(volume("db").standby).toBeNull();
+  expect(volume("db").copies).toEqual([]);
 });
 
 test.for([
@@ -191,12 +200,12 @@ describe("a recovered swarm", () => {
     [
       "follows a later move",
       ["spare", "newer", "none"],
-      { state: "adopting", nodeId: "n2", copyId: otherCopyId, oldCopies: [] },
+      { state: "adopting", nodeId: "n2", copyId: otherCopyId, copies: [] },
     ],
     [
       "keeps the copy that a later promotion replaced",
       ["recorded", "newer", "none"],
-      { nodeId: "n2", generation: 5, oldCopies: [{ nodeId: "n1", isMoved: false }] },
+      { nodeId: "n2", generation: 5, copies: [{ nodeId: "n1", role: "replaced" }] },
     ],
     ["waits for a node that is down", ["recorded", "down", "none"], null],
     [
@@ -208,7 +217,7 @@ describe("a recovered swarm", () => {
     [
       "offers a spare copy",
       ["none", "none", "spare"],
-      { state: "missing", fallback: { nodeId: "n3" } },
+      { state: "missing", copies: [{ role: "fallback", nodeId: "n3" }] },
     ],
     [
       "follows a volume that was created again",
@@ -223,7 +232,7 @@ describe("a recovered swarm", () => {
     [
       "prefers the copy that a failed move went back to",
       ["returned", "newer", "none"],
-      { nodeId: "n1", generation: 6, oldCopies: [{ nodeId: "n2" }] },
+      { nodeId: "n1", generation: 6, copies: [{ nodeId: "n2" }] },
     ],
     [
       "does not choose a copy that an operator has rejected",
@@ -249,7 +258,7 @@ describe("a recovered swarm", () => {
     [
       "keeps the replaced copy on a node that is down",
       ["down", "newer-running", "none"],
-      { nodeId: "n2", oldCopies: [{ nodeId: "n1", isMoved: false }] },
+      { nodeId: "n2", copies: [{ nodeId: "n1", role: "replaced" }] },
     ],
   ];
   test.for(cases)("%s", async ([, copies, expected]) => {
@@ -318,16 +327,64 @@ describe("a recovered swarm", () => {
 
   test("keeps a standby copy that a node of an earlier release cannot report", async () => {
     const { fixture, view, volume, setVolume } = await start();
-    const complete = { nodeId: "n2", copyId: otherCopyId, takenAt: fixture.clock.now() };
+    const complete = testCopy("standby", "n2", otherCopyId);
     downgrade(fixture, "n2");
-    setVolume("db", {
-      standby: { complete, spare: null, runId: null, startedAt: null, error: null },
-    });
+    setVolume("db", { copies: [complete] });
     fixture.proposer.commit(doubtLocations(view()));
     const probes = new Map(nodeIds.map((id) => [id, { result: "none" } as const]));
     expect(storeLocation(volume("db"), probes, view())).toMatchObject({
-      row: { state: "missing", fallback: complete },
+      row: { state: "missing", copies: [{ copyId: complete.copyId }] },
     });
+  });
+
+  test.for([
+    ["the later run, whatever the clocks say", [1, 2, 900], [1, 2, 800], 2],
+    ["the later generation", [1, 3, 10], [1, 2, 800], 2],
+    ["the one since the last restore, although its index is lower", [4, 2, 10], [3, 5, 800], 5],
+  ] as const)("offers of two spare copies %s", async ([, newer, older, nextEpoch]) => {
+    const { fixture, view, volume } = await start();
+    fixture.proposer.commit(doubtLocations(view()));
+    fixture.setNode("n1", { state: "down" });
+    const toProbe = (
+      letter: string,
+      takenAt: number,
+      [epoch, generation, index]: readonly [number, number, number],
+    ): VolumeProbe => {
+      const order = { volumeId: volume("db").id, epoch, generation, index };
+      return {
+        result: "none",
+        spares: [{ copyId: letter.repeat(25), takenAt: takenAt as InstantMs, order }],
+      };
+    };
+    const probes = new Map([
+      ["n2", toProbe("a", 1_000, newer)],
+      ["n3", toProbe("b", 9_000, older)],
+    ]);
+    fixture.proposer.commit([present(storeLocation(volume("db"), probes, view()), "a write")]);
+    expect(volume("db")).toMatchObject({ state: "locating", epoch: nextEpoch });
+    expect(findSpareCopy(volume("db"))).toMatchObject({ nodeId: "n2", takenAt: 1_000 });
+    expect(storeLocation(volume("db"), probes, view())).toBeNull();
+  });
+
+  test("offers the standby copy that is complete now, although the row names the other", async () => {
+    const { fixture, view, volume, setVolume } = await start();
+    const copies = [
+      testCopy("standby", "n2", "a".repeat(25)),
+      testCopy("next-standby", "n2", otherCopyId),
+    ];
+    setVolume("db", { copies });
+    fixture.proposer.commit(doubtLocations(view()));
+    fixture.setNode("n1", { state: "down" });
+    const spares = [{ copyId: otherCopyId, takenAt: 5 as InstantMs }];
+    const probes = new Map<string, VolumeProbe>([
+      ["n2", { result: "none", spares }],
+      ["n3", { result: "none" }],
+    ]);
+    fixture.proposer.commit([present(storeLocation(volume("db"), probes, view()), "a write")]);
+    expect(volume("db").copies).toMatchObject([
+      { role: "standby", copyId: otherCopyId, takenAt: 5 },
+    ]);
+    expect(storeLocation(volume("db"), probes, view())).toBeNull();
   });
 
   test("stops no task, and ignores a report from before the recovery", async () => {
@@ -362,7 +419,7 @@ describe("a volume that is removed while a node that is down has an old copy", (
     const { fixture, view, volume, setVolume, run } = cluster;
     fixture.removeService("db");
     fixture.setNode("n2", { state: "down" });
-    setVolume("db", { oldCopies: [{ nodeId: "n2", copyId: otherCopyId, isMoved: false }] });
+    setVolume("db", { copies: [testCopy("replaced", "n2", otherCopyId)] });
     const before = volume("db");
     const report = (nodeId: string, kind: "removed" | "set-aside", copyId: string) => {
       const result = { kind, volumeId: before.id, copyId };
@@ -397,7 +454,7 @@ describe("a volume that is removed while a node that is down has an old copy", (
     await run(2_000);
     expect(fixture.running("next")).toHaveLength(1);
     expect(lineageOf(volume("db"))).not.toBe(lineageOf(before));
-    expect(volume("db").oldCopies).toMatchObject([{ nodeId: "n2" }]);
+    expect(volume("db").copies).toMatchObject([{ nodeId: "n2" }]);
   });
 });
 
@@ -447,10 +504,7 @@ test("the removal of a node names the volumes whose valid copy it has", async ()
 
 test("a standby node is sent the images of the volume's services, may pull them, and reports a failure", async () => {
   const { fixture, view, volume, setVolume } = await start();
-  const spare = { nodeId: "n2", copyId: otherCopyId };
-  setVolume("db", {
-    standby: { spare, complete: null, runId: null, startedAt: null, error: null },
-  });
+  setVolume("db", { copies: [testCopy("next-standby", "n2", otherCopyId)] });
   const { id } = volume("db");
   const { image } = db.task.container;
   expect(volumeAssignments(view(), "n2")).toMatchObject([{ images: { pulls: [{ image }] } }]);

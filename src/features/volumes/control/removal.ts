@@ -1,4 +1,5 @@
 /** Decides whether `shoal volume rm` may delete a volume, and on which node. */
+
 import { failure } from "../../../lib/errors.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -8,7 +9,8 @@ import type { Node } from "../../../model/node.ts";
 import { isVolumeName } from "../../../model/volume.ts";
 import type { View } from "../../../store/types.ts";
 import type { VolumeProbe } from "../../../wire/volumes.ts";
-import { findSpareCopy, isInDoubt, type ManagedVolume } from "../model/managed-volume.ts";
+import { findSpareCopy } from "../model/copies.ts";
+import { isInDoubt, type ManagedVolume } from "../model/managed-volume.ts";
 import { createDataNodeLookup } from "./existing-data.ts";
 import { hostnameOf, servicesUsing } from "./lookup.ts";
 import { findListedCopies } from "./node-lists.ts";

@@ -2,8 +2,10 @@
  * Decides when the row of a removed volume goes. An old copy on another node has the volume's name
  * until that node sets it aside. Without the row, the next service would start on that old data.
  */
+
 import { removeRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
+import { listOldCopies } from "../model/copies.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { findNamedOldCopy, isAbandoned } from "./status.ts";
 import { withNewCopy } from "./switch.ts";
@@ -13,7 +15,7 @@ export function storeRemovedVolume(volume: ManagedVolume, view: View): Action {
   if (findNamedOldCopy(volume) === undefined) return removeRow("volumes", volume);
   // The generation makes the ID differ from those of all earlier copies.
   const copyId = `${volume.generation}${volume.copyId}`.slice(0, volume.copyId.length);
-  const removed = { ...volume, nodeId: null, standby: null, fallback: undefined };
+  const removed = { ...volume, nodeId: null, copies: listOldCopies(volume) };
   const next = { nodeId: null, copyId, state: "unplaced", lineage: copyId } as const;
   const changes = withNewCopy(removed, next, false, view);
   return updateRow("volumes", volume, { ...changes, sizeBytes: null });

@@ -5,14 +5,19 @@ import { updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import type { AssignmentReport } from "../../../wire/volumes.ts";
 import {
+  compareOrder,
+  findCopy,
+  isStandbyNode,
+  listOldCopies,
+  withStandbyCopy,
+} from "../model/copies.ts";
+import {
   type ActivatingVolume,
   findImageError,
   isActivating,
   isInDoubt,
-  isStandbyNode,
   type ManagedVolume,
   type Transfer,
-  withCopiesBefore,
 } from "../model/managed-volume.ts";
 import { storeBackupReport } from "./backups/jobs.ts";
 import { reportedErrorLengthMax } from "./limits.ts";
@@ -65,14 +70,17 @@ function storeSetAside(
   copyId: string,
   now: InstantMs,
 ): Action | null {
-  const copy = volume.oldCopies.find((old) => old.nodeId === nodeId && old.copyId === copyId);
+  const copy = listOldCopies(volume).find((old) => old.nodeId === nodeId && old.copyId === copyId);
   if (copy === undefined) return null;
-  const oldCopies = volume.oldCopies.filter((old) => old !== copy);
-  const takenAt = copy.movedAt ?? now;
-  const isNewest = takenAt >= (volume.fallback?.takenAt ?? 0);
-  const isFallback = copy.isMoved && copy.isExpired !== true && isNewest;
-  const fallback = isFallback ? { nodeId, copyId, takenAt } : volume.fallback;
-  return updateRow("volumes", volume, { oldCopies, fallback });
+  const fallback = findCopy(volume, "fallback");
+  const isNewest = fallback === undefined || compareOrder(copy.order, fallback.order) >= 0;
+  const others = volume.copies.filter((other) => other !== copy);
+  if (copy.role !== "moved" || !isNewest) return updateRow("volumes", volume, { copies: others });
+  const copies = [
+    ...others.filter((other) => other !== fallback),
+    { ...copy, role: "fallback", takenAt: copy.takenAt || now } as const,
+  ];
+  return updateRow("volumes", volume, { copies });
 }
 
 function storeImages(volume: ManagedVolume, nodeId: string, error: string | null): Action | null {
@@ -139,7 +147,7 @@ function storePause(volume: ManagedVolume, report: Report<"pause">, now: Instant
   const { cause } = report;
   const durationMs = toCount(report.durationMs);
   if (durationMs === null || (cause !== "standby" && cause !== "backup")) return null;
-  const jobId = (cause === "standby" ? volume.standby?.runId : volume.backup?.job?.id) ?? null;
+  const jobId = (cause === "standby" ? volume.standbyRuns.runId : volume.backup?.job?.id) ?? null;
   const pauses = withPause(volume, { cause, jobId, endedAt: now, durationMs });
   return updateRow("volumes", volume, { pauses });
 }
@@ -150,9 +158,12 @@ function storeProgress(
   nodeId: string,
   progressAt: InstantMs,
 ): Action | null {
-  const { standby } = volume;
-  if (standby?.runId === report.transferId && standby.spare?.nodeId === nodeId) {
-    return updateRow("volumes", volume, { standby: { ...standby, progressAt } });
+  const { standbyRuns } = volume;
+  if (
+    standbyRuns.runId === report.transferId &&
+    findCopy(volume, "next-standby")?.nodeId === nodeId
+  ) {
+    return updateRow("volumes", volume, { standbyRuns: { ...standbyRuns, progressAt } });
   }
   const transfer = findOpenTransfer(volume, report.transferId, nodeId);
   const [pass, bytes] = [toCount(report.progress?.pass), toCount(report.progress?.bytes)];
@@ -192,20 +203,16 @@ function storeStandby(
   nodeId: string,
   now: InstantMs,
 ): Action | null {
-  const { standby } = volume;
-  if (standby?.runId !== report.runId || standby.spare?.nodeId !== nodeId) return null;
+  const runs = volume.standbyRuns;
+  const copy = findCopy(volume, "next-standby");
+  if (runs.runId === null || runs.runId !== report.runId || copy?.nodeId !== nodeId) return null;
   const error = toError(report.error);
   if (error !== null)
-    return updateRow("volumes", volume, { standby: failRun(standby, error, now) });
-  const ended = { ...standby, runId: null, error, failed: undefined };
+    return updateRow("volumes", volume, { standbyRuns: failRun(runs, error, now) });
   const takenAt = (now - Math.min(now, toCount(report.ageMs) ?? 0)) as InstantMs;
-  const previous = standby.complete;
-  const spare = previous && { nodeId: previous.nodeId, copyId: previous.copyId };
-  const { fallback, oldCopies } = withCopiesBefore(volume, takenAt);
   return updateRow("volumes", volume, {
-    standby: { ...ended, complete: { ...standby.spare, takenAt }, spare },
-    fallback,
-    oldCopies,
+    standbyRuns: { ...runs, runId: null, error, failed: undefined },
+    copies: withStandbyCopy(volume, { ...copy, takenAt }),
   });
 }
 

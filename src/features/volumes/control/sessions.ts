@@ -12,6 +12,7 @@ import { isVolumeName } from "../../../model/volume.ts";
 import type { Action, Change, View } from "../../../store/types.ts";
 import type { FeatureToManager } from "../../../wire/session.ts";
 import type { VolumeProbe } from "../../../wire/volumes.ts";
+import { isStandbyCopy } from "../model/copies.ts";
 import { involvedNodeIds, isInDoubt } from "../model/managed-volume.ts";
 import type { VolumeList } from "../model/node-volumes.ts";
 import { volumeAssignments } from "./assignments.ts";
@@ -106,14 +107,13 @@ export class VolumeSessions implements SessionPart {
   #observeService(before: Service | null, after: Service | null): void {
     if (before?.specVersion === after?.specVersion) return;
     if ([before, after].every((service) => !service?.spec.task.container.mounts.length)) return;
-    for (const { labelSource, nodeId, standby } of this.#options.store
+    for (const { labelSource, nodeId, copies } of this.#options.store
       .view()
       .table("volumes")
       .all()) {
       if (before !== null && labelSource?.serviceId === before.id && nodeId !== null)
         this.#markStale(nodeId);
-      for (const copy of [standby?.complete, standby?.spare])
-        if (copy) this.#markStale(copy.nodeId);
+      for (const copy of copies.filter(isStandbyCopy)) this.#markStale(copy.nodeId);
     }
   }
 

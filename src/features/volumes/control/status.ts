@@ -6,13 +6,12 @@ import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
 import { ofService } from "../../../model/mentions.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
+import { findSpareCopy, type ListedCopy } from "../model/copies.ts";
 import {
-  findSpareCopy,
   isActivating,
   isClosedForTransfer,
   isInDoubt,
   type ManagedVolume,
-  type OldCopy,
 } from "../model/managed-volume.ts";
 import { isStoppedForBackup } from "../model/volume-backup.ts";
 import { stoppedMsMax } from "./backups/limits.ts";
@@ -77,8 +76,8 @@ export function isDataAvailable(volume: ManagedVolume, view: View): boolean {
 }
 
 /** Returns an old copy that may still have the volume's name. */
-export function findNamedOldCopy({ oldCopies }: ManagedVolume): OldCopy | undefined {
-  return oldCopies.find(({ isExpired }) => isExpired !== true);
+export function findNamedOldCopy({ copies }: ManagedVolume): ListedCopy | undefined {
+  return copies.find(({ role }) => role === "moved" || role === "replaced");
 }
 
 /** Returns true if the volume's data was removed or forgotten, and no service waits for new data. */
@@ -102,13 +101,13 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
     unavailableReason(volume, view),
     drainNotice(volume, view) ?? constraintNotice(volume, view),
   ];
-  const { name, state, problem, nodeName: holder, standby } = volume;
+  const { name, state, problem, nodeName: holder, standbyRuns } = volume;
   if (problem !== null && state !== "missing" && state !== "ambiguous") {
     notices.push(`volume ${name} on ${holder}: ${problem}`);
   }
   notices.push(describeLastFailure(volume, view));
-  if (standby?.error != null) {
-    notices.push(`the standby copy of volume ${name} was not updated: ${standby.error}`);
+  if (standbyRuns.error !== null) {
+    notices.push(`the standby copy of volume ${name} was not updated: ${standbyRuns.error}`);
   }
   notices.push(
     imageNotice(volume, view),
@@ -127,8 +126,8 @@ export function listKeptCopies({ name }: ManagedVolume, view: View): readonly Ma
 
 function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
   // Until the newest copy is listed, the advice would name an older one.
-  const pending = volume.oldCopies.find(
-    ({ isMoved, nodeId }) => !isMoved && view.table("nodes").get(nodeId)?.state === "ready",
+  const pending = volume.copies.find(
+    ({ role, nodeId }) => role === "replaced" && view.table("nodes").get(nodeId)?.state === "ready",
   );
   if (pending !== undefined) {
     return `the former data of volume ${volume.name} is being set aside on ${nodeName(view, pending.nodeId)}`;

@@ -3,11 +3,12 @@
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
+import { findSpareCopy, type ListedCopy, listOldCopies, withoutRoles } from "../model/copies.ts";
 import {
-  findSpareCopy,
+  currentOrder,
   type ManagedVolume,
+  noStandbyRuns,
   type TransferredVolume,
-  withCopiesBefore,
 } from "../model/managed-volume.ts";
 import { isDataAvailable } from "./status.ts";
 
@@ -33,21 +34,22 @@ export function withNewCopy(
   next: Pick<ManagedVolume, "nodeId" | "copyId" | "state" | "lineage">,
   isMoved: boolean,
   view: View,
-): Partial<ManagedVolume> & Pick<ManagedVolume, "oldCopies"> {
+): Partial<ManagedVolume> & Pick<ManagedVolume, "copies"> {
   const { nodeId, copyId, generation } = volume;
-  const movedAt = volume.meta.updatedAt;
-  const { standby, fallback, oldCopies } = withCopiesBefore(volume, movedAt);
-  const previous = nodeId === null ? [] : [{ nodeId, copyId, isMoved, movedAt }];
+  const position = { order: currentOrder(volume), takenAt: volume.meta.updatedAt };
+  const role = isMoved ? "moved" : "replaced";
+  const previous: ListedCopy[] = nodeId === null ? [] : [{ nodeId, copyId, role, ...position }];
+  const asReplaced = (copy: ListedCopy): ListedCopy => ({ ...copy, role: "replaced" });
   // Unless the data is carried over, the source of an earlier move may have the newest writes.
-  const earlier = oldCopies.map((copy) => ({
-    ...copy,
-    isMoved: copy.isMoved && (isMoved || copy.isExpired === true),
-  }));
+  const earlier = listOldCopies(volume).map((copy) =>
+    copy.role === "moved" && !isMoved ? asReplaced(copy) : copy,
+  );
   // If the valid copy is lost, its newest spare copy may be all that is left of its data.
   const isAvailable = isDataAvailable({ ...volume, transfer: null }, view);
   const spare = isMoved || isAvailable ? null : findSpareCopy(volume);
-  const kept =
-    spare === null ? [] : [{ nodeId: spare.nodeId, copyId: spare.copyId, isMoved: false }];
+  const kept = spare === null ? [] : [asReplaced(spare)];
+  // A promotion of a spare copy of the previous data would undo the switch.
+  const spares = isMoved ? withoutRoles(volume, "moved", "replaced", "expired") : [];
   // After a recovery of the swarm, the row can name one copy in several roles.
   const byId = new Map(
     [...earlier, ...previous, ...kept].map((copy) => [`${copy.nodeId}/${copy.copyId}`, copy]),
@@ -60,9 +62,7 @@ export function withNewCopy(
     problem: null,
     transfer: null,
     failures: [],
-    oldCopies: [...byId.values()],
-    // A promotion of a spare copy of the previous data would undo the switch.
-    standby: isMoved ? standby : null,
-    fallback: isMoved ? fallback : undefined,
+    copies: [...spares, ...byId.values()],
+    standbyRuns: isMoved ? volume.standbyRuns : noStandbyRuns,
   };
 }

@@ -430,13 +430,13 @@ describe("a standby run", () => {
     const cluster = await createDatabase(labels);
     cluster.hangs = (step) => step === "standby";
     await cluster.run(stalledMsMax);
-    const { id: volumeId, standby } = cluster.volume("db");
+    const { id: volumeId, standbyRuns: standby, copies } = cluster.volume("db");
     const report = { kind: "progress", volumeId, progress: { pass: 1, bytes: 1 } } as const;
-    cluster.report(standby?.spare?.nodeId ?? "", { ...report, transferId: standby?.runId ?? "" });
+    cluster.report(copies[0]?.nodeId ?? "", { ...report, transferId: standby.runId ?? "" });
     await cluster.run(stalledMsMax - 1_000);
-    expect(cluster.volume("db").standby?.error).toBeNull();
+    expect(cluster.volume("db").standbyRuns.error).toBeNull();
     await cluster.run(2_000);
-    expect(cluster.volume("db").standby?.error).toContain("no progress for 15m0s");
+    expect(cluster.volume("db").standbyRuns.error).toContain("no progress for 15m0s");
   });
 
   test("waits twice as long after each failure, until one succeeds", async () => {
@@ -444,12 +444,12 @@ describe("a standby run", () => {
     const starts: number[] = [];
     cluster.hangs = (step) => step === "standby" && starts.length < 4;
     const fail = () => {
-      const { id: volumeId, standby } = cluster.volume("db");
-      if (standby?.startedAt != null && !starts.includes(standby.startedAt))
+      const { id: volumeId, standbyRuns: standby, copies } = cluster.volume("db");
+      if (standby.startedAt != null && !starts.includes(standby.startedAt))
         starts.push(standby.startedAt);
-      if (standby?.runId == null) return;
+      if (standby.runId == null) return;
       const report = { kind: "standby", volumeId, ageMs: 0, error: "failed" } as const;
-      cluster.report(standby.spare?.nodeId ?? "", { ...report, runId: standby.runId });
+      cluster.report(copies[0]?.nodeId ?? "", { ...report, runId: standby.runId });
     };
     await cluster.run(10_000);
     await cluster.run(165_000, fail);

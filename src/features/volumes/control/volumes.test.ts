@@ -5,12 +5,13 @@ import type { Labels } from "../../../model/stored.ts";
 import type { Mount } from "../../../model/task.ts";
 import { validateServiceSpec } from "../../../model/validate.ts";
 import { removeRow } from "../../../store/actions.ts";
+import { findSpareCopy } from "../model/copies.ts";
 import { volumeAssignments } from "./assignments.ts";
 import { withSchedule } from "./backups/controller.ts";
 import { storeReport } from "./reports.ts";
 import { volumeNotice } from "./status.ts";
 import { constrained, createCluster, follow, nodeIds, spec } from "./testing/volume-cluster.ts";
-import { testVolumeMount } from "./testing/volume-fixture.ts";
+import { testCopy, testVolumeMount } from "./testing/volume-fixture.ts";
 import { newTransfer } from "./transfers.ts";
 import {
   adoptVolume,
@@ -238,9 +239,8 @@ describe("recovery commands", () => {
     cluster.fixture.createService("db", constrained(base, "node.id==n1"));
     await cluster.run(1_000);
     const now = cluster.fixture.clock.now();
-    const complete = { nodeId: "n2", copyId: "standby", takenAt: now };
-    const standby = { complete, spare: null, runId: null, startedAt: now, error: null };
-    cluster.setVolume("db", { standby });
+    const standbyRuns = { runId: null, startedAt: now, error: null };
+    cluster.setVolume("db", { standbyRuns, copies: [testCopy("standby", "n2", "standby", now)] });
     return { ...cluster, now };
   }
 
@@ -272,13 +272,13 @@ describe("recovery commands", () => {
       );
     setVolume("db", {
       state: "missing",
-      oldCopies: [{ nodeId: "n3", copyId: "moved", isMoved: true }],
+      copies: [...volume("db").copies, testCopy("moved", "n3", "moved")],
     });
     fixture.proposer.commit(adoptVolume(fixture.store.view(), "db", "n2", random).group);
     expect([...actions("n1"), ...actions("n3")]).toEqual(["seal", "seal"]);
     setVolume("db", { state: "ready" });
     expect([...actions("n1"), ...actions("n3")]).toEqual(["rename", "rename"]);
-    expect(volume("db").standby).toBeNull();
+    expect(findSpareCopy(volume("db"))).toBeNull();
   });
 
   test("cannot promote the data that a restore has replaced", async () => {
@@ -286,6 +286,6 @@ describe("recovery commands", () => {
     const fields = { id: "t", kind: "restore", nodeId: "n1", copyId: "restored" } as const;
     setVolume("db", { transfer: newTransfer(fields, []) });
     await run(2_000);
-    expect(volume("db")).toMatchObject({ copyId: "restored", standby: { complete: null } });
+    expect([volume("db").copyId, findSpareCopy(volume("db"))]).toEqual(["restored", null]);
   });
 });

@@ -1,4 +1,5 @@
 /** The operations that users perform on managed volumes. Each returns the actions to commit. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -14,11 +15,12 @@ import {
 } from "../../../model/volume-declarations.ts";
 import { removeRow, updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
+import { findSpareCopy } from "../model/copies.ts";
 import {
-  findSpareCopy,
   isActivating,
   lineageOf,
   type ManagedVolume,
+  withoutStandbyRun,
 } from "../model/managed-volume.ts";
 import { cancelActivation } from "./activation.ts";
 import { cancelJobs } from "./backups/jobs.ts";
@@ -104,8 +106,8 @@ export function promoteStandby(view: View, name: string, random: Random): Volume
     throw refusal("promote", name, reason);
   }
   const transfer = newTransfer({ id: random.id(), kind: "promote", nodeId, copyId }, []);
-  const standby = volume.standby && { ...volume.standby, runId: null };
-  return { group: [updateRow("volumes", volume, { transfer, standby })] };
+  const standbyRuns = withoutStandbyRun(volume);
+  return { group: [updateRow("volumes", volume, { transfer, standbyRuns })] };
 }
 
 /** Makes the volume of this name on a node the valid copy. Replacing data that is available needs force. */
@@ -133,10 +135,8 @@ export function adoptVolume(
   const changes = withNewCopy(volume, next, false, view);
   // The adopted volume may be the previous copy, or one that is sealed until the new one is ready.
   const spareId = findSpareCopy(volume)?.copyId;
-  const oldCopies = changes.oldCopies.filter(
-    (old) => old.nodeId !== node.id || old.copyId === spareId,
-  );
-  return { group: [updateRow("volumes", volume, { ...changes, oldCopies })] };
+  const copies = changes.copies.filter((old) => old.nodeId !== node.id || old.copyId === spareId);
+  return { group: [updateRow("volumes", volume, { ...changes, copies })] };
 }
 
 /** Makes a kept copy the valid one again. The current data becomes a kept copy in turn. */

@@ -5,7 +5,8 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Labels, Stored } from "../../../model/stored.ts";
-import type { KeptFrom } from "../../../model/volume.ts";
+import type { CopyOrder, KeptFrom } from "../../../model/volume.ts";
+import { isStandbyNode, type ListedCopy, type VolumeCopy } from "./copies.ts";
 import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
 
 /** How often a node verifies and measures a volume, and removes expired copies. */
@@ -31,27 +32,6 @@ export type ManagedVolumeState =
   /** The node does not have the copy, or a restore has not provided one yet. */
   | "missing";
 
-/** One copy of a volume's data on one node. */
-export interface VolumeCopy {
-  readonly nodeId: string;
-  readonly copyId: string;
-}
-
-/** A copy that used to be the valid one. It is listed until its node has set it aside. */
-export interface OldCopy extends VolumeCopy {
-  /** True if the new copy has all of its data. Any other old copy is kept without a time limit. */
-  readonly isMoved: boolean;
-  /** When a move was about to replace it. */
-  readonly movedAt?: InstantMs;
-  /** True if it was the volume's `fallback`, and its time is over. */
-  readonly isExpired?: boolean;
-}
-
-/** A complete copy of the data as it was at some time. */
-export interface DatedCopy extends VolumeCopy {
-  readonly takenAt: InstantMs;
-}
-
 /**
  * The replacement of a volume's copy with a new one. Volumes that share a transfer ID pass through
  * the phases together and switch in one action group.
@@ -73,6 +53,8 @@ export interface Transfer extends VolumeCopy {
   /** The services whose images the target pulls before the tasks stop. */
   readonly serviceIds: readonly string[];
   readonly progress: TransferProgress | null;
+  /** The Raft index of the row when a move began. Absent if a leader of an earlier release began it. */
+  readonly index?: number | undefined;
   /** The error that the target reported. The leader then cancels the transfer. */
   readonly error: string | null;
   /** The copy that the volume once left on the target. A move updates it instead of starting empty. */
@@ -133,11 +115,8 @@ export interface TransferFailure {
   readonly at: InstantMs;
 }
 
-/** The state of `shoal.volume.standby`. Two copies alternate, so that one is always complete. */
-export interface Standby {
-  readonly complete: DatedCopy | null;
-  /** The copy that the next or current run updates. */
-  readonly spare: VolumeCopy | null;
+/** The runs of `shoal.volume.standby`. Two copies alternate, so that one is always complete. */
+export interface StandbyRuns {
   /** The ID of the run in progress. */
   readonly runId: string | null;
   /** When the last run started. */
@@ -149,6 +128,8 @@ export interface Standby {
   /** The number of consecutive runs that have failed, and when the last one did. */
   readonly failed?: { readonly count: number; readonly at: InstantMs } | undefined;
 }
+
+export const noStandbyRuns: StandbyRuns = { runId: null, startedAt: null, error: null };
 
 export interface ManagedVolume extends Stored {
   /** The name with templates expanded. */
@@ -164,6 +145,8 @@ export interface ManagedVolume extends Stored {
   readonly copyId: string;
   /** The number of valid copies that the volume has had, starting at 1. */
   readonly generation: number;
+  /** See `CopyOrder`. It is absent until the swarm is recovered. */
+  readonly epoch?: number | undefined;
   /**
    * Identifies the history of the data. Moves and promotions keep it, and it changes when other data
    * takes the name. Absent in a row of an earlier release until then: use `lineageOf`.
@@ -182,10 +165,9 @@ export interface ManagedVolume extends Stored {
   readonly pauses?: readonly Pause[] | undefined;
   /** The most recent failures since the last successful transfer, oldest first. */
   readonly failures: readonly TransferFailure[];
-  readonly oldCopies: readonly OldCopy[];
-  readonly standby: Standby | null;
-  /** The copy that the last move has left on its source. It can be promoted like a standby copy. */
-  readonly fallback?: DatedCopy | undefined;
+  /** All copies except the valid one and that of a transfer. After a recovery, one can be listed twice. */
+  readonly copies: readonly ListedCopy[];
+  readonly standbyRuns: StandbyRuns;
   /** Why a node could not fetch the images for its standby copy. It can be outdated: use `findImageError`. */
   readonly imageFailure?: { readonly nodeId: string; readonly error: string } | undefined;
   /** Set if the volume is a kept copy (kept-copy.ts). */
@@ -212,8 +194,8 @@ export function newManagedVolume(
     sizeBytes: null,
     transfer: null,
     failures: [],
-    oldCopies: [],
-    standby: null,
+    copies: [],
+    standbyRuns: noStandbyRuns,
     ...fields,
   };
 }
@@ -227,29 +209,14 @@ export function isInDoubt({ state }: ManagedVolume): boolean {
   return state === "locating" || state === "ambiguous";
 }
 
-/**
- * Dates the volume's spare copies before `at`, the time of a newer copy. A leader whose clock was
- * ahead may have given them a later time, and an old copy must never count as the newest one.
- */
-export function withCopiesBefore(volume: ManagedVolume, at: InstantMs): ManagedVolume {
-  const { standby, fallback, oldCopies } = volume;
-  const limit = (time: InstantMs) => Math.min(time, at - 1) as InstantMs;
-  const redate = (copy: DatedCopy) => ({ ...copy, takenAt: limit(copy.takenAt) });
-  return {
-    ...volume,
-    standby: standby && { ...standby, complete: standby.complete && redate(standby.complete) },
-    fallback: fallback && redate(fallback),
-    oldCopies: oldCopies.map((copy) =>
-      copy.movedAt === undefined ? copy : { ...copy, movedAt: limit(copy.movedAt) },
-    ),
-  };
+/** Returns the position of a copy that is taken from the valid one now. */
+export function currentOrder({ epoch = 0, generation, meta }: ManagedVolume): CopyOrder {
+  return { epoch, generation, index: meta.version };
 }
 
-/** Returns the newest complete copy that could replace a lost one, or null. */
-export function findSpareCopy({ standby, fallback }: ManagedVolume): DatedCopy | null {
-  const complete = standby?.complete ?? null;
-  const isNewer = fallback !== undefined && fallback.takenAt > (complete?.takenAt ?? -1);
-  return isNewer ? fallback : complete;
+/** Returns the state of the standby runs after the run in progress was interrupted. */
+export function withoutStandbyRun({ standbyRuns }: ManagedVolume): StandbyRuns {
+  return { ...standbyRuns, runId: null };
 }
 
 /** Returns true if a transfer requires that no task uses the volume. */
@@ -273,14 +240,8 @@ export function isClosed(volume: ManagedVolume): boolean {
 
 /** Returns the IDs of the nodes that have a copy of the volume or are receiving one. */
 export function involvedNodeIds(volume: ManagedVolume): readonly string[] {
-  const { transfer, oldCopies, standby, fallback } = volume;
-  const copies = [volume, transfer, standby?.complete, standby?.spare, fallback, ...oldCopies];
+  const copies = [volume, volume.transfer, ...volume.copies];
   return [...new Set(copies.flatMap((copy) => copy?.nodeId ?? []))];
-}
-
-/** Returns true if the node has or receives a standby copy, and therefore keeps the services' images. */
-export function isStandbyNode({ standby }: ManagedVolume, nodeId: string): boolean {
-  return standby?.complete?.nodeId === nodeId || standby?.spare?.nodeId === nodeId;
 }
 
 export function findImageError(volume: ManagedVolume): ManagedVolume["imageFailure"] {

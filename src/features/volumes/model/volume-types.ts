@@ -20,6 +20,11 @@ export interface ManagedVolumeJson extends NodeReferenceJson {
   /** Set for a kept copy: the volume whose data it was, and when it was set aside. */
   readonly KeptFrom: { readonly Name: string; readonly At: string } | null;
   readonly KeptCopies: readonly string[];
+  /** The copies beside the valid one, newest first. Absent in the response of an earlier release. */
+  readonly Copies?: readonly (NodeReferenceJson & {
+    readonly Role: string;
+    readonly TakenAt: string;
+  })[];
   /** The copy that the last move has left on its source. */
   readonly Fallback: (NodeReferenceJson & { readonly TakenAt: string }) | null;
   /** The disk usage in bytes, or null if it has not been measured. */

@@ -394,7 +394,10 @@ export class VolumeReconciler {
   #isProbed(copyId: string): boolean {
     return [...this.#jobs].some(([key, { report }]) => {
       if (!key.startsWith(probeKeyPrefix)) return false;
-      return report?.kind !== "probe" || [report.copyId, report.spare?.copyId].includes(copyId);
+      return (
+        report?.kind !== "probe" ||
+        [report, report.spare, ...(report.spares ?? [])].some((copy) => copy?.copyId === copyId)
+      );
     });
   }
 

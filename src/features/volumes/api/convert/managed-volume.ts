@@ -3,13 +3,18 @@
 import { formatTime } from "../../../../api/convert/time.ts";
 import type { ManagedVolumeView } from "../../../../backend/managed-volumes.ts";
 import { readLabel, shoalLabels } from "../../../../model/labels.ts";
+import { compareOrder, findCopy } from "../../model/copies.ts";
 import { lineageOf } from "../../model/managed-volume.ts";
 import { writeVolumeBackup } from "./volume-backup.ts";
 
 export function writeManagedVolume(described: ManagedVolumeView): object {
   const { volume, state, notice, services, nodeNames, stack, keptCopies } = described;
-  const { transfer, standby, fallback, keptFrom } = volume;
+  const { transfer, keptFrom } = volume;
   const writeNode = (id: string) => ({ NodeID: id, Node: nodeNames.get(id) ?? id });
+  const writeCopy = (role: "standby" | "fallback") => {
+    const copy = findCopy(volume, role);
+    return copy ? { ...writeNode(copy.nodeId), TakenAt: formatTime(copy.takenAt) } : null;
+  };
   return {
     ID: volume.id,
     Name: volume.name,
@@ -26,9 +31,15 @@ export function writeManagedVolume(described: ManagedVolumeView): object {
     Stack: stack,
     KeptFrom: keptFrom ? { Name: keptFrom.name, At: formatTime(keptFrom.at) } : null,
     KeptCopies: keptCopies.map(({ name }) => name),
-    Fallback: fallback
-      ? { ...writeNode(fallback.nodeId), TakenAt: formatTime(fallback.takenAt) }
-      : null,
+    Copies: volume.copies
+      .toSorted((a, b) => compareOrder(b.order, a.order))
+      .map(({ nodeId, copyId, role, takenAt }) => ({
+        ...writeNode(nodeId),
+        CopyID: copyId,
+        Role: role,
+        TakenAt: formatTime(takenAt),
+      })),
+    Fallback: writeCopy("fallback"),
     Size: volume.sizeBytes,
     Services: services,
     Transfer: transfer && {
@@ -51,9 +62,6 @@ export function writeManagedVolume(described: ManagedVolumeView): object {
       Seconds: durationMs / 1_000,
     })),
     Backup: writeVolumeBackup(volume),
-    Standby:
-      standby?.complete == null
-        ? null
-        : { ...writeNode(standby.complete.nodeId), TakenAt: formatTime(standby.complete.takenAt) },
+    Standby: writeCopy("standby"),
   };
 }

@@ -15,7 +15,11 @@ import { insertRow, updateRow } from "../../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../../store/types.ts";
 import { namesBackupRepository } from "../../model/backup-repository.ts";
 import { type BackupSnapshot, toStoredSnapshot } from "../../model/backup-snapshot.ts";
-import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
+import {
+  type ManagedVolume,
+  newManagedVolume,
+  withoutStandbyRun,
+} from "../../model/managed-volume.ts";
 import type { RestoreSource } from "../../model/volume-backup.ts";
 import { managedVolumesMax } from "../limits.ts";
 import { requireVolume, servicesUsing } from "../lookup.ts";
@@ -195,8 +199,11 @@ export function startRestore(
   const fields = { id: random.id(), kind: "restore", nodeId, copyId: random.id() } as const;
   const transfer = newTransfer({ ...fields, restore }, tasks);
   if (volume !== undefined) {
-    const standby = volume.standby && { ...volume.standby, runId: null };
-    return { group: [updateRow("volumes", volume, { transfer, standby })], transferId: fields.id };
+    const standbyRuns = withoutStandbyRun(volume);
+    return {
+      group: [updateRow("volumes", volume, { transfer, standbyRuns })],
+      transferId: fields.id,
+    };
   }
   const labels = { [shoalLabels.volume.key]: "pinned" };
   const identity = { id: random.id(), name, labels, copyId: random.id() };

@@ -18,7 +18,7 @@ import type { Clock, InstantMs } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
 import { RetentionTimer } from "../../../../lib/retention-timer.ts";
 import type { Volume } from "../../../../model/volume.ts";
-import type { VolumeProbe } from "../../../../wire/volumes.ts";
+import { type FoundSpare, readStoredOrder } from "../../model/spare-copies.ts";
 
 /** How long a complete copy is kept after the managers have stopped naming it. */
 export const copyRetentionMs: number = 24 * 60 * 60_000;
@@ -98,9 +98,9 @@ export class CopyStore {
     return pathExists(join(this.directory(copyId), copyFiles.complete));
   }
 
-  /** Returns the newest complete copy of the volume `name`. */
-  async findNewest(name: string): Promise<VolumeProbe["spare"]> {
-    let newest: VolumeProbe["spare"];
+  /** Returns the complete copies of the volume `name`. */
+  async listSpares(name: string): Promise<readonly FoundSpare[]> {
+    const spares: FoundSpare[] = [];
     for (const copyId of await this.list()) {
       if (!(await this.isComplete(copyId))) continue;
       const path = (file: string) => join(this.directory(copyId), file);
@@ -109,9 +109,9 @@ export class CopyStore {
       // The source of a move was written until it was sealed.
       const seal = await stat(path(sealName)).catch(() => null);
       const takenAt = Math.floor(seal?.mtimeMs ?? record.createdAt) as InstantMs;
-      if (takenAt > (newest?.takenAt ?? 0)) newest = { copyId, takenAt };
+      spares.push({ copyId, takenAt, order: readStoredOrder(record, seal !== null) });
     }
-    return newest;
+    return spares;
   }
 
   /** Makes a complete copy the volume `name`, whose directory must not exist. */

@@ -1,4 +1,5 @@
 /** Marks, seals and replaces the engine's volumes on behalf of the managers. It never deletes their data. */
+
 import { rename, rmdir } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { VolumeStore } from "../../../../engine/volumes/volume-store.ts";
@@ -13,6 +14,7 @@ import { isVolumeName, type Volume } from "../../../../model/volume.ts";
 import { isManagedLabel } from "../../../../model/volume-declarations.ts";
 import type { HolderAssignment, OldAssignment, VolumeProbe } from "../../../../wire/volumes.ts";
 import { asKeptCopy, keptCopyName } from "../../model/kept-copy.ts";
+import { describeSpares } from "../../model/spare-copies.ts";
 import { findOwnerConflict, getVolumeOwner } from "../../model/volume-owner.ts";
 import type { CopyStore } from "./copy-store.ts";
 import {
@@ -46,15 +48,16 @@ export class LocalVolumes {
 
   probe(name: string): Promise<VolumeProbe> {
     return this.#withVolume(name, async (volume, users) => {
-      const spare = await this.#options.copies.findNewest(name);
-      if (volume === undefined || (await hasVanished(volume))) return { result: "none", spare };
+      const spares = describeSpares(await this.#options.copies.listSpares(name));
+      if (volume === undefined || (await hasVanished(volume))) return { result: "none", ...spares };
       return {
         result: users.length > 0 ? "in-use" : (await isEmpty(volume)) ? "empty" : "data",
         copyId: volume.copyId ?? undefined,
-        history: volume.history,
+        // A copy that has just been activated still has the history of a spare copy.
+        history: volume.history?.index === undefined ? volume.history : undefined,
         stack: getVolumeOwner(volume),
         standaloneUser: users.find(({ host }) => host !== undefined)?.name,
-        spare,
+        ...spares,
       };
     });
   }

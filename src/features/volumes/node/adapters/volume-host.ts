@@ -5,7 +5,7 @@ import type { Duplex } from "node:stream";
 import { createVolumeStore } from "../../../../engine/adapters/containers/volume-store.ts";
 import type { Engine } from "../../../../engine/engine.ts";
 import { canWrite } from "../../../../engine/volumes/freeze.ts";
-import type { Clock } from "../../../../lib/clock.ts";
+import { after, type Clock } from "../../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../../lib/errors.ts";
 import type { Log } from "../../../../lib/log.ts";
 import type { TaskImages } from "../../../../specs/image/task-images.ts";
@@ -181,7 +181,7 @@ export class DiskVolumeHost implements VolumeHost {
       copyVolume(session, "standby", onProgress),
     );
     const takenAt = performance.now() - ageMs;
-    await this.#complete(assignment);
+    await this.#complete(assignment, Math.ceil(ageMs));
     return performance.now() - takenAt;
   }
 
@@ -257,14 +257,18 @@ export class DiskVolumeHost implements VolumeHost {
     return { name, jobId, directory, corePath: this.#options.corePath, connect, signal, link };
   }
 
-  #complete({ name, copyId, labels }: TargetAssignment | StandbyAssignment): Promise<void> {
-    const createdAt = this.#options.clock.now();
+  #complete(
+    { name, copyId, labels, history }: TargetAssignment | StandbyAssignment,
+    ageMs = 0,
+  ): Promise<void> {
+    const createdAt = after(this.#options.clock.now(), -ageMs);
     return this.#copies.complete(copyId, {
       name,
       labels,
       options: {},
       createdAt,
       containerId: null,
+      history,
     });
   }
 }
