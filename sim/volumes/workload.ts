@@ -85,10 +85,7 @@ export class VolumeWorkload {
     const volumes = this.#cluster.leader()?.store.view().table("volumes");
     const hasStandby = (name: string) =>
       promotableVolumes.includes(name) &&
-      volumes
-        ?.by("name", name)
-        .next()
-        .value?.copies.some(({ role }) => role === "standby") === true;
+      [...(volumes?.by("name", name) ?? [])].some((volume) => findCopy(volume, "standby"));
     const later = (delayMs: number, work: () => void) => {
       if (world.after(delayMs) < until) world.schedule(world.after(delayMs), "volume fault", work);
     };
