@@ -216,10 +216,14 @@ for (const survivor of [0, 2]) {
       await scene.wait(2.5);
       expect(countHeartbeats()).toBe(3);
       const dead = managers.filter((_, index) => index !== survivor);
+      await scene.create("lost", `--constraint node.hostname==${dead[0]}`);
+      await scene.create("kept", `--constraint node.hostname==${scene.site.workers[0]}`);
+      await scene.wait(0.1);
       for (const node of dead) await scene.kill(node);
       await scene.wait(1.5);
       expect(scene.messages()).toEqual(["firing: The swarm has no leader"]);
       expect(scene.entries()[0]?.Cause).toContain("reaches 1 of 3 managers");
+      expect(scene.entries()[0]?.Down).toMatchObject([{ Service: "lost" }]);
       const { Alerts } = await scene.site.get<AlertList>(
         managers[survivor] ?? "",
         "/shoal/v1/alerts",

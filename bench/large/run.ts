@@ -12,6 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { runMain } from "../../cluster-tests/lib/run-main.ts";
 import { findTroubles } from "../../src/features/alerts/detection/find-troubles.ts";
+import { healthyLeader } from "../../src/features/alerts/detection/node-troubles.ts";
 import { findImageNeeds } from "../../src/image/collection/image-needs.ts";
 import { systemClock as clock } from "../../src/io/host/system-clock.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -136,7 +137,7 @@ async function measureReads({ manager: { store, raft } }: LargeSwarm): Promise<v
   const facts = { raft: raft.status(), isLeader: true, isFrozen: false, proposals: raft.latency };
   const serviceIds = [...store.view().table("services").all()].map(({ id }) => id);
   const reads = {
-    "alert rules": read((view) => findTroubles(view, { lostPeers: new Set(), voterCount: 1 }, now)),
+    "alert rules": read((view) => findTroubles(view, healthyLeader, now)),
     metrics: read((view) => managerFamilies({ ...facts, view, now }, new TaskRecorder())),
     "service ls": read((view) => countTasksInSteps(view, serviceIds)),
     "one node's image check": () => runInSlices(findImageNeeds(store, new Set(), () => null)),

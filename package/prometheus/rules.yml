@@ -101,7 +101,7 @@ groups:
           severity: warning
         annotations:
           summary: Node {{ $labels.node_name }} is down
-          description: Start the node again. If it is gone for good, run "docker node rm {{ $labels.node_name }}".
+          description: Start the node again. If it is gone for good, run "shoal alert explain {{ $labels.node_name }}".
       - alert: SwarmNodeOutage
         expr: shoal_alert_firing{rule="SwarmNodeOutage"} and on (instance) swarm_manager_leader == 1
         labels:
@@ -116,7 +116,7 @@ groups:
           severity: critical
         annotations:
           summary: Manager {{ $labels.peer }} is unreachable
-          description: Start the manager again, or unlock it. If it is gone for good, run "docker node demote {{ $labels.peer }}" and promote another node.
+          description: Run "shoal alert explain {{ $labels.peer }}".
       - alert: SwarmMaintenanceStopped
         expr: shoal_alert_firing{rule="SwarmMaintenanceStopped"} and on (instance) swarm_manager_leader == 1
         labels:
@@ -124,6 +124,13 @@ groups:
         annotations:
           summary: The upgrade or reboot of node {{ $labels.subject }} needs an operator
           description: Run "shoal alert explain {{ $labels.subject }}".
+      - alert: SwarmStateRestricted
+        expr: shoal_alert_firing{rule="SwarmStateRestricted"} and on (instance) swarm_manager_leader == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: The swarm refuses updates and new objects
+          description: Run "shoal info" on the leader, and free space on the manager that it names.
       - alert: SwarmStateFrozen
         expr: shoal_raft_frozen == 1
         for: 1m

@@ -37,17 +37,19 @@ export function* listAlerts(
   return listed;
 }
 
-function restrict(alert: Row, view: View, user: UserSpec): Row | null {
-  const { kind, stack, id } = alert.subject;
-  if (kind === "node" || kind === "swarm") {
-    // The cause can name the objects of any stack, and only an admin can follow the advice.
-    const isOwn = (name: string) =>
-      [...view.table("services").by("name", name.toLowerCase())].some(({ spec }) =>
-        ownsStack(user, getStack(spec.labels)),
-      );
-    const down = alert.down?.filter(({ Service }) => isOwn(Service)) ?? [];
-    return { ...alert, cause: "", advice: "", services: alert.services.filter(isOwn), down };
-  }
+function restrict(row: Row, view: View, user: UserSpec): Row | null {
+  const { kind, stack, id } = row.subject;
+  const isOwn = (name: string) =>
+    [...view.table("services").by("name", name.toLowerCase())].some(({ spec }) =>
+      ownsStack(user, getStack(spec.labels)),
+    );
+  // The name may have passed from a service of another stack to one of the user's.
+  const down = row.down?.filter(
+    ({ Service, Stack }) => isOwn(Service) && (Stack === undefined || ownsStack(user, Stack)),
+  );
+  const alert = { ...row, services: row.services.filter(isOwn), down: down ?? [] };
+  // The cause can name the objects of any stack, and only an admin can follow the advice.
+  if (kind === "node" || kind === "swarm") return { ...alert, cause: "", advice: "" };
   // An admin may have moved the service to another stack.
   const labels = kind === "service" ? view.table("services").get(id)?.spec.labels : undefined;
   if (!ownsStack(user, stack) || (labels && !ownsStack(user, getStack(labels)))) return null;

@@ -14,7 +14,7 @@ import {
 import { listAdded, toDownKey } from "../model/down.ts";
 import { alertsPerMessageMax, reminderMs } from "../model/limits.ts";
 import { rankOf } from "../model/rules.ts";
-import type { AlertSeverity } from "../model/status.ts";
+import type { AlertSeverity, DownService } from "../model/status.ts";
 import { findSilenceEnd } from "./silences.ts";
 
 type Row = Omit<Alert, "meta">;
@@ -56,8 +56,28 @@ function findNews(receiver: Receiver, alert: Alert, view: View, now: InstantMs):
   if ((isCalm && alert.wasSilenced) || findSilenceEnd(view, alert, now) !== null) return null;
   if (notice === undefined || rankOf(alert.rule) > rankOf(notice.rule)) return news;
   if (isCalm) return null;
-  if (listAdded(alert.down, notice.down).length > 0) return news;
-  return now - notice.at >= reminderMs ? { alert, isReminder: true } : null;
+  if (hasMoreDown(receiver, alert, view, now)) return news;
+  // A clock that was ahead must not withhold the reminders.
+  return Math.abs(now - notice.at) >= reminderMs ? { alert, isReminder: true } : null;
+}
+
+/** Returns the alert without the services of stacks that the receiver does not get. */
+function restrictDown<T extends Row>({ spec: { stacks } }: Receiver, alert: T): T {
+  if (stacks.length === 0) return alert;
+  const isOwn = ({ Stack = "" }: DownService) => stacks.some((one) => matchesStack(one, Stack));
+  return { ...alert, down: alert.down?.filter(isOwn) ?? [] };
+}
+
+/** Returns true if a service that is not silenced has gone down since the last message. */
+export function hasMoreDown(receiver: Receiver, alert: Row, view: View, now: InstantMs): boolean {
+  // The rule of a service's own alert tells whether it has become worse.
+  if (alert.subject.kind === "service") return false;
+  const added = listAdded(restrictDown(receiver, alert).down, alert.notices[receiver.id]?.down);
+  return added.some(({ Service: name, Stack: stack = "" }) => {
+    const [service] = view.table("services").by("name", name.toLowerCase());
+    const subject = { kind: "service", id: service?.id ?? "", name, stack } as const;
+    return findSilenceEnd(view, { subject, origin: null }, now) === null;
+  });
 }
 
 /** Returns true if a receiver has yet to be told of the alert. */
@@ -102,7 +122,9 @@ export function queueMessage(
   id: string,
   now: InstantMs,
 ): ActionGroup {
-  const entries = news.map(({ alert, isReminder }) => toEntry(alert, isReminder));
+  const entries = news.map(({ alert, isReminder }) =>
+    toEntry(restrictDown(receiver, alert), isReminder),
+  );
   const pending = createMessage(view, { id, kind: "alerts", createdAt: now, entries });
   const receivers = view.table("alertReceivers");
   const marks = news.map(({ alert }) => {

@@ -123,33 +123,46 @@ export function listSecretReceivers(view: View, secretName: string): readonly st
     .map(({ spec }) => spec.name);
 }
 
+function findUrl(view: View, spec: ReceiverSpec): URL | string {
+  try {
+    return resolveUrl(view, spec);
+  } catch (error) {
+    return toLine(errorMessage(error));
+  }
+}
+
+/** Returns why the receiver's secret is unusable or its last delivery has failed, or null. */
+export function findReceiverProblem(view: View, { spec, failure: last }: Receiver): string | null {
+  const url = findUrl(view, spec);
+  return typeof url === "string" ? url : (last?.error ?? null);
+}
+
 export function describeReceiver(view: View, receiver: Receiver): ReceiverJson {
   const { spec, deliveredAt } = receiver;
-  let [host, error] = ["", receiver.failure?.error ?? ""];
-  try {
-    host = resolveUrl(view, spec).host;
-  } catch (cause) {
-    error = errorMessage(cause);
-  }
+  const url = findUrl(view, spec);
   return {
     Name: spec.name,
     Format: spec.format,
-    Host: host,
+    Host: typeof url === "string" ? "" : url.host,
     Stacks: spec.stacks,
     MinSeverity: spec.minSeverity,
     DeliveredAt: formatTime(deliveredAt),
-    Error: error,
+    Error: findReceiverProblem(view, receiver) ?? "",
     FailingSince: formatTime(receiver.failure?.since ?? null),
   };
 }
 
-/** Returns one sentence for each receiver whose last delivery has failed. */
+/** Returns one sentence for each receiver that has a problem. */
 export function listDeliveryFailures(view: View): readonly string[] {
-  return [...view.table("alertReceivers").all()].flatMap(({ spec: { name }, failure: last }) =>
-    last === null
-      ? []
-      : `The receiver ${name} has been failing since ${formatTime(last.since).slice(0, 19)}Z: ${last.error}. Correct the cause, and run "shoal alert receiver test ${name}".`,
-  );
+  return [...view.table("alertReceivers").all()].flatMap((receiver) => {
+    const problem = findReceiverProblem(view, receiver);
+    if (problem === null) return [];
+    const { spec, failure: last } = receiver;
+    const state = last
+      ? `has been failing since ${formatTime(last.since).slice(0, 19)}Z`
+      : "cannot get alerts";
+    return `The receiver ${spec.name} ${state}: ${problem}. Correct the cause, and run "shoal alert receiver test ${spec.name}".`;
+  });
 }
 
 /** Refuses the removal of a secret that a receiver uses. */

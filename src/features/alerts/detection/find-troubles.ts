@@ -2,12 +2,15 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
+import { clockErrorMsMax } from "../../../model/clock-doubt.ts";
 import type { View } from "../../../store/types.ts";
 import type { HttpHost } from "../../http/model/host.ts";
+import { findReceiverProblem } from "../control/receivers.ts";
 import { formatTime, type Receiver, type Subject } from "../model/alert.ts";
 import type { RuleName } from "../model/rules.ts";
-import { escalateNodeOutages } from "./node-outages.ts";
-import { findNodeTroubles, type RaftFacts } from "./node-troubles.ts";
+import { listEntryOutages, listHostOutages } from "./down-services.ts";
+import { addImpact } from "./impact.ts";
+import { findNodeTroubles, type LeaderFacts } from "./node-troubles.ts";
 import { findServiceTroubles } from "./service-troubles.ts";
 import { Findings } from "./trouble.ts";
 import { findVolumeTroubles } from "./volume-troubles.ts";
@@ -15,31 +18,34 @@ import { findVolumeTroubles } from "./volume-troubles.ts";
 const expiryWarningMs = 7 * 24 * 3_600_000;
 
 /** Services come last, because they are left out first if there are too many alerts. */
-export function* findTroubles(view: View, raft: RaftFacts, now: InstantMs): Steps<Findings> {
-  const findings = new Findings();
-  yield* findNodeTroubles(findings, view, raft);
+export function* findTroubles(view: View, facts: LeaderFacts, now: InstantMs): Steps<Findings> {
+  const findings = new Findings(facts.isClockDoubted);
+  yield* findNodeTroubles(findings, view, facts);
   for (const receiver of view.table("alertReceivers").all())
-    findReceiverTrouble(findings, receiver);
+    findReceiverTrouble(findings, receiver, view);
   for (const volume of [...view.table("volumes").all()]) {
     findVolumeTroubles(findings, volume, view, now);
     yield;
   }
   for (const host of [...view.table("httpHosts").all()]) {
-    findHostTroubles(findings, host, now);
+    findHostTroubles(findings, host, view, now);
     yield;
   }
   for (const service of [...view.table("services").all()]) {
     yield* findServiceTroubles(findings, service, view, now);
     yield;
   }
-  yield* escalateNodeOutages(findings);
+  for (const outage of yield* listEntryOutages(view)) findings.outages.push(outage);
+  yield* addImpact(findings);
   return findings;
 }
 
-function findReceiverTrouble(findings: Findings, { id, spec, failure }: Receiver): void {
-  if (failure === null) return;
+function findReceiverTrouble(findings: Findings, receiver: Receiver, view: View): void {
+  const { id, spec } = receiver;
+  const cause = findReceiverProblem(view, receiver);
+  if (cause === null) return;
   const subject: Subject = { kind: "receiver", id, name: spec.name, stack: "" };
-  const describe = () => ({ cause: failure.error });
+  const describe = () => ({ cause });
   findings.add(`receiver/${id}`, [{ rule: "AlertDeliveryFails", subject, describe }]);
 }
 
@@ -47,19 +53,27 @@ export function needsCertificate({ stack, source }: HttpHost): boolean {
   return stack !== null && source.kind !== "off";
 }
 
-function findHostTroubles(findings: Findings, host: HttpHost, now: InstantMs): void {
+function findHostTroubles(findings: Findings, host: HttpHost, view: View, now: InstantMs): void {
   if (!needsCertificate(host)) return;
   const { id, name, stack, certificate, issuance } = host;
   const rules: RuleName[] = (issuance?.failureCount ?? 0) > 0 ? ["CertificateFailing"] : [];
   // A certificate that is valid for only a few days is renewed later than a week before its end.
   const { notBefore = 0, notAfter = 0 } = certificate ?? {};
   const marginMs = Math.min(expiryWarningMs, (notAfter - notBefore) / 6);
-  if (notAfter - now < marginMs) rules.push("CertificateExpiresSoon");
+  const isEarly = notBefore - now > clockErrorMsMax;
+  if (certificate !== null && findings.isClockDoubted) findings.undecided.add(`host/${id}`);
+  else if (isEarly || notAfter - now < marginMs) {
+    rules.push("CertificateExpiresSoon");
+    if (isEarly || notAfter <= now) findings.outages.push(...listHostOutages(host, view));
+  }
   const subject: Subject = { kind: "host", id, name, stack: stack ?? "" };
   const describe = () => {
-    const state = certificate
-      ? `its certificate is valid until ${formatTime(certificate.notAfter)}`
-      : "it has no certificate";
+    const state =
+      certificate === null
+        ? "it has no certificate"
+        : isEarly && !findings.isClockDoubted
+          ? `its certificate is not valid before ${formatTime(certificate.notBefore)}`
+          : `its certificate is valid until ${formatTime(certificate.notAfter)}`;
     return { cause: issuance?.reason ? `${issuance.reason} (${state})` : state };
   };
   findings.add(

@@ -5,19 +5,17 @@ import type { Steps } from "../../../lib/steps.ts";
 import { groupBySlot, type Slot } from "../../../manager/common/slots.ts";
 import { taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
-import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { isBlocked, waitsForBlockedNode } from "../../../model/node-conditions.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import type { HealthState, ServiceHealth } from "../../../model/service-health.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
-import { upgradeJobLabel } from "../../maintenance/model/upgrade.ts";
 import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
 import { serviceVolumes } from "../../volumes/control/lookup.ts";
 import { isClosed } from "../../volumes/model/managed-volume.ts";
 import type { Subject } from "../model/alert.ts";
 import type { RuleName } from "../model/rules.ts";
-import { findLastNodeId, findOutage } from "./down-services.ts";
+import { findLastNodeId, findOutage, isExempt } from "./down-services.ts";
 import { findNodeCause } from "./node-troubles.ts";
 import { listTaskValues, scrub } from "./scrub.ts";
 import type { Findings, NodeCause } from "./trouble.ts";
@@ -46,11 +44,6 @@ const nodeStates: readonly HealthState[] = [
   "given-up",
   "failed",
 ];
-
-/** An upgrade reports the failures of its own jobs. */
-export function isExempt({ spec: { labels } }: Service): boolean {
-  return readLabel(shoalLabels.alert, labels) === false || Object.hasOwn(labels, upgradeJobLabel);
-}
 
 export function* findServiceTroubles(
   findings: Findings,

@@ -1,13 +1,8 @@
 /** Applies the rules to rows, and lets time pass. sim/alerts.sim.ts covers whole swarms. */
 import { expect, test } from "vitest";
-import { runToCompletion } from "../../../lib/steps.ts";
-import { createTestRandom } from "../../../manager/testing/random.ts";
-import { currentLevel } from "../../../model/feature-level.ts";
-import type { Node, NodeCondition } from "../../../model/node.ts";
+import type { Node } from "../../../model/node.ts";
 import { nodeBlockedError } from "../../../model/task-reason.ts";
 import {
-  aCluster,
-  aDescription,
   aMount,
   aNode,
   aService,
@@ -17,86 +12,14 @@ import {
   aTaskSpec,
   instant,
 } from "../../../model/testing/rows.ts";
-import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
-import { createStore } from "../../../store/store.ts";
-import type { Action, ActionGroup, TableName, Tables } from "../../../store/types.ts";
-import { controlFeatures } from "../../control-features.ts";
+import { insertRow, removeRow } from "../../../store/actions.ts";
+import type { Tables } from "../../../store/types.ts";
 import type { HttpHost } from "../../http/model/host.ts";
 import { toUpgradeLabels, upgradeConfigName } from "../../maintenance/model/upgrade.ts";
 import { type ManagedVolume, newManagedVolume } from "../../volumes/model/managed-volume.ts";
-import type { VolumeBackup } from "../../volumes/model/volume-backup.ts";
-import { listNews, queueMessage, recordDelivery } from "../control/messages.ts";
-import type { MessageEntry } from "../model/alert.ts";
-import { aReceiverSpec } from "../model/testing/rows.ts";
-import { findTroubles } from "./find-troubles.ts";
-import { AlertTracker } from "./tracker.ts";
+import { backup, dayMs, Swarm, withConditions } from "./testing/swarm.ts";
 
 const dayMinutes = 24 * 60;
-const dayMs = dayMinutes * 60_000;
-const withConditions = (...conditions: NodeCondition[]) => ({
-  description: aDescription({ hostname: "w1", featureLevel: currentLevel, conditions }),
-});
-
-class Swarm {
-  readonly store = createStore(controlFeatures);
-  readonly sent: MessageEntry[] = [];
-  now = instant(100 * dayMs);
-  writeCount = 0;
-  isReceiverUp = true;
-  readonly #random = createTestRandom();
-  readonly #tracker = new AlertTracker(this.#random);
-  #elapsedMs = 0;
-
-  constructor() {
-    const receiver = { id: "r", spec: aReceiverSpec(), signingKey: "", pending: null };
-    this.commit(
-      insertRow("clusters", aCluster()),
-      insertRow("nodes", aNode("w1", { state: "ready", ...withConditions() })),
-      insertRow("alertReceivers", { ...receiver, deliveredAt: null, failure: null }),
-    );
-  }
-
-  commit(...group: Action[]): void {
-    const body = { proposalId: "", at: this.now, groups: [group as ActionGroup] };
-    expect(this.store.apply(this.store.view().index + 1, body).results).toEqual([{ ok: true }]);
-  }
-  set<T extends TableName>(table: T, id: string, changes: Partial<Tables[T]>): void {
-    this.commit(updateRow(table, this.store.view().table(table).get(id) as Tables[T], changes));
-  }
-  get headlines(): readonly string[] {
-    return this.sent.map(
-      ({ State, Rule, IsReminder }) => `${IsReminder ? "still" : State} ${Rule}`,
-    );
-  }
-
-  pass(minutes: number, stepMs = 10_000): void {
-    for (let count = 0; count < (minutes * 60_000) / stepMs; count++) {
-      this.now = instant(this.now + stepMs);
-      this.#elapsedMs += stepMs;
-      const [view, moment] = [this.store.view(), { now: this.now, elapsedMs: this.#elapsedMs }];
-      const findings = runToCompletion(
-        findTroubles(view, { lostPeers: new Set(), voterCount: 1 }, this.now),
-      );
-      const actions = runToCompletion(this.#tracker.reconcile(view, findings, moment));
-      this.writeCount += actions.length;
-      if (actions.length > 0) this.commit(...actions);
-      if (this.isReceiverUp) this.#deliver();
-    }
-  }
-
-  #deliver(): void {
-    const getReceiver = () =>
-      this.store.view().table("alertReceivers").get("r") as Tables["alertReceivers"];
-    const news = runToCompletion(listNews(getReceiver(), this.store.view(), this.now));
-    if (news.length === 0) return;
-    this.commit(
-      ...queueMessage(getReceiver(), news, this.store.view(), this.#random.id(), this.now),
-    );
-    const { pending } = getReceiver();
-    this.sent.push(...(pending?.entries ?? []));
-    if (pending) this.commit(...recordDelivery(getReceiver(), pending, null, this.now));
-  }
-}
 
 test("a disk that fills up is sent again when it blocks the node, and is not resolved by a crash", () => {
   const swarm = new Swarm();
@@ -304,17 +227,6 @@ test("an error is one line, without the values of variables and secrets", () => 
   ]);
 });
 
-const backup: VolumeBackup = {
-  schedule: "@daily",
-  scheduledAt: instant(0),
-  dueAt: null,
-  overdueAt: null,
-  requestId: null,
-  job: null,
-  last: null,
-  failure: null,
-  maintenance: { at: instant(0), hasRun: false, error: null },
-};
 const failed = (reason: string) => ({
   backup: { ...backup, failure: { jobId: "j", reason, at: instant(0), count: 1, retryAt: null } },
 });

@@ -18,10 +18,9 @@ import {
   resolvedAlertMsMax,
   resolvedAlertsMax,
 } from "../model/limits.ts";
-import { alertRules, fillName, type RuleName, rankOf } from "../model/rules.ts";
+import { alertRules, rankOf } from "../model/rules.ts";
 import { toLine } from "../model/text.ts";
-import { needsCertificate } from "./find-troubles.ts";
-import { isExempt } from "./service-troubles.ts";
+import { describeEnd, findDismissal } from "./endings.ts";
 import { readTiming, type Timing } from "./timing.ts";
 import { describeTrouble, type Findings, type Trouble } from "./trouble.ts";
 
@@ -34,8 +33,6 @@ export interface Moment {
   readonly now: InstantMs;
   /** The reading of a monotonic clock. */
   readonly elapsedMs: number;
-  /** If true, no alert and no silence is removed by age. */
-  readonly isClockDoubted?: boolean;
 }
 
 type Changes = Partial<Omit<Alert, "id" | "meta">>;
@@ -54,21 +51,26 @@ export class AlertTracker {
   /** Returns actions that are independent of each other. */
   *reconcile(view: View, findings: Findings, moment: Moment): Steps<readonly Action[]> {
     const timing = readTiming(view);
-    const lasting = yield* this.#selectLasting(findings.troubles, timing, moment.elapsedMs);
+    const lasting = yield* this.#selectLasting(view, findings.troubles, timing, moment.elapsedMs);
+    const downNames = new Set(findings.outages.map(({ service }) => service.Service));
     const present = new Set(findings.troubles.map(({ key }) => key));
     const open = [...view.table("alerts").by("state", "open")];
     const absentSince = new Map<string, number>();
     const actions: Action[] = [];
     for (const alert of open) {
       const { key } = alert;
-      const isUndecided = findings.undecided.has(key) && alert.calmSince === null;
+      // The wait for calm ends by the wall clock.
+      const mayContinue = alert.calmSince !== null && !findings.isClockDoubted;
+      const isUndecided = findings.undecided.has(key) && !mayContinue;
       if (!present.has(key) && !isUndecided) {
         absentSince.set(key, this.#absentSince.get(key) ?? moment.elapsedMs);
       }
       const absentMs = moment.elapsedMs - (absentSince.get(key) ?? Number.POSITIVE_INFINITY);
-      const changes = present.has(key)
-        ? continueAlert(alert, lasting.get(key), moment.now)
-        : calmAlert(alert, view, absentMs, timing, moment.now);
+      const changes =
+        (present.has(key)
+          ? continueAlert(alert, lasting.get(key), moment.now)
+          : calmAlert(alert, view, absentMs, timing, moment.now)) ??
+        (isUndecided && !present.has(key) ? dropRecovered(alert, downNames) : null);
       const isSilenced = !alert.wasSilenced && findSilenceEnd(view, alert, moment.now) !== null;
       if (changes !== null || isSilenced) {
         const silence = isSilenced && { wasSilenced: true };
@@ -85,12 +87,13 @@ export class AlertTracker {
       actions.push(insertRow("alerts", createAlert(this.#random.id(), trouble, moment.now)));
       yield;
     }
-    if (moment.isClockDoubted === true) return actions;
+    if (findings.isClockDoubted) return actions;
     return [...actions, ...(yield* removeOldRows(view, moment.now))];
   }
 
   /** Returns the highest trouble of each key that has lasted for its delay. */
   *#selectLasting(
+    view: View,
     troubles: readonly Trouble[],
     { delayMsMax }: Timing,
     elapsedMs: number,
@@ -106,7 +109,8 @@ export class AlertTracker {
       const delayMs = Math.min(Math.max(alertRules[rule].delayMs, originMs), delayMsMax);
       const other = lasting.get(key);
       const isHighest = other === undefined || rankOf(rule) > rankOf(other.rule);
-      if (isHighest && elapsedMs - since >= Math.max(delayMs, graceMs)) lasting.set(key, trouble);
+      const hasLasted = elapsedMs - since >= Math.max(delayMs, graceMs) || isKnown(trouble, view);
+      if (isHighest && hasLasted) lasting.set(key, trouble);
       yield;
     }
     this.#presentSince = presentSince;
@@ -114,10 +118,32 @@ export class AlertTracker {
   }
 }
 
+/** Returns true if a node's alert is open, so that a new leader keeps its advice up to date. */
+function isKnown({ key, rule, subject }: Trouble, view: View): boolean {
+  if (subject.kind !== "node") return false;
+  const [alert] = view.table("alerts").by("key", key);
+  return alert?.calmSince === null && rankOf(rule) <= rankOf(alert.rule);
+}
+
+/** An alert whose trouble cannot be checked must not name services that run again. */
+function dropRecovered({ down = [] }: Alert, downNames: ReadonlySet<string>): Changes | null {
+  const remaining = down.filter(({ Service }) => downNames.has(Service));
+  return remaining.length < down.length ? { down: remaining } : null;
+}
+
 function readTrouble(trouble: Trouble) {
-  const { rule, subject, origin = null, specVersion = 0, down = [] } = trouble;
+  const { rule, subject, origin = null, specVersion = 0, down = [], lineage } = trouble;
   const { severity } = alertRules[rule];
-  return { rule, severity, subject, origin, specVersion, down, ...describeTrouble(trouble) };
+  return {
+    rule,
+    severity,
+    subject,
+    origin,
+    specVersion,
+    down,
+    ...(lineage && { lineage }),
+    ...describeTrouble(trouble),
+  };
 }
 
 export function createAlert(id: string, trouble: Trouble, now: InstantMs): Omit<Alert, "meta"> {
@@ -132,8 +158,13 @@ function continueAlert(alert: Alert, trouble: Trouble | undefined, now: InstantM
   const known = alert.down?.map(toDownKey) ?? [];
   const isWorse =
     rankOf(trouble.rule) > rankOf(alert.rule) || listAdded(trouble.down, known).length > 0;
-  const pauseMs = (trouble.down?.length ?? 0) < known.length ? quietMs : refreshMs;
-  if (!isWorse && resumed === null && Math.abs(now - alert.meta.updatedAt) < pauseMs) return null;
+  // A service in a crash loop is down and up in turn.
+  const { kind } = trouble.subject;
+  const hasShrunk = kind !== "service" && (trouble.down?.length ?? 0) < known.length;
+  const isDue = Math.abs(now - alert.meta.updatedAt) >= (hasShrunk ? quietMs : refreshMs);
+  // The command that recovers a volume must not be offered again after it has run.
+  const isOutdated = kind === "node" && describeTrouble(trouble).advice !== alert.advice;
+  if (!isWorse && resumed === null && !isDue && !isOutdated) return null;
   const next = readTrouble(trouble);
   const isChanged = (Object.keys(next) as (keyof typeof next)[]).some(
     (field) => JSON.stringify(next[field]) !== JSON.stringify(alert[field]),
@@ -165,45 +196,7 @@ function calmAlert(
     isSettled ||
     now - calmSince >= Math.min(timing.calmMs, isCorrected ? correctedCalmMs : Infinity);
   if (!isCalm || absentMs < Math.min(quietMs, timing.calmMs)) return null;
-  const { recovery = "The trouble of $name has ended" } = alertRules[alert.rule as RuleName] ?? {};
-  const summary = findRetirement(alert, view) ?? fillName(recovery, subject.name);
-  return { endedAt: now, summary: toLine(summary), advice: "" };
-}
-
-/** Returns why an alert ends without a recovery, or null. */
-function findDismissal({ subject: { kind, id, name } }: Alert, view: View): string | null {
-  switch (kind) {
-    case "service": {
-      const service = view.table("services").get(id);
-      if (service === undefined) return `Service ${name} was removed`;
-      return isExempt(service) ? `The alerts of service ${name} were switched off` : null;
-    }
-    case "node":
-      return view.table("nodes").get(id) ? null : `Node ${name} was removed`;
-    case "volume":
-      return view.table("volumes").get(id) ? null : `Volume ${name} was removed`;
-    case "receiver":
-      return view.table("alertReceivers").get(id) ? null : `The receiver ${name} was removed`;
-    case "host": {
-      const host = view.table("httpHosts").get(id);
-      return host && needsCertificate(host) ? null : `${name} does not need a certificate anymore`;
-    }
-    default:
-      return null;
-  }
-}
-
-/** Returns the summary for a trouble that has ended because its subject is not in use, or null. */
-function findRetirement({ subject: { kind, id, name }, key }: Alert, view: View): string | null {
-  if (kind === "node" && view.table("nodes").get(id)?.state !== "ready") {
-    return `Node ${name} is still down, but is not in use`;
-  }
-  const mode = kind === "service" ? view.table("services").get(id)?.spec.mode : undefined;
-  if (mode?.kind === "replicated" && mode.replicas === 0) return `Service ${name} was scaled to 0`;
-  const volume = kind === "volume" ? view.table("volumes").get(id) : undefined;
-  if (volume?.nodeId === null) return `Volume ${name} starts again without its data`;
-  const isUnprotected = volume && key.includes("/backup") && volume.backup === undefined;
-  return isUnprotected ? `Volume ${name} is not backed up anymore` : null;
+  return { endedAt: now, summary: toLine(describeEnd(alert, view)), advice: "" };
 }
 
 function* removeOldRows(view: View, now: InstantMs): Steps<readonly Action[]> {

@@ -1,5 +1,6 @@
 /** A trouble is what a rule finds in the rows at one moment. It becomes an alert if it lasts. */
 import type { AlertOrigin, AlertText, Subject } from "../model/alert.ts";
+import { adviceLengthMax } from "../model/limits.ts";
 import { alertRules, fillName, type RuleName } from "../model/rules.ts";
 import type { DownService } from "../model/status.ts";
 import { toLine } from "../model/text.ts";
@@ -12,15 +13,18 @@ export interface Trouble {
   readonly graceMs?: number | undefined;
   readonly origin?: AlertOrigin;
   readonly specVersion?: number;
+  readonly lineage?: string;
   readonly down?: readonly DownService[];
-  /** Returns what the rule's own texts do not say. It is only called for a write. */
+  /** Returns what the rule's own texts do not say. It is called as rarely as possible. */
   describe(): { readonly [K in keyof AlertText]?: AlertText[K] | null };
 }
 
-/** A service that is down, with the IDs of the nodes whose trouble keeps it from running. */
+/** Something that can keep a service down. Each rule's subject has one of these forms. */
+export type Obstacle = `${"service" | "node" | "proxy" | "volume" | "host"}/${string}`;
+
 export interface Outage {
   readonly service: DownService;
-  readonly nodeIds: ReadonlySet<string>;
+  readonly obstacles: ReadonlySet<Obstacle>;
 }
 
 export class Findings {
@@ -28,6 +32,12 @@ export class Findings {
   readonly troubles: Trouble[] = [];
   /** The keys whose state is unknown. Their alerts neither begin nor start to recover. */
   readonly undecided: Set<string> = new Set();
+  /** While it is true, no rule compares a stored time with the clock, and no row expires. */
+  readonly isClockDoubted: boolean;
+
+  constructor(isClockDoubted: boolean) {
+    this.isClockDoubted = isClockDoubted;
+  }
 
   /**
    * Adds the troubles of one key. If a node explains them, they get a key of their own, so that
@@ -54,7 +64,7 @@ export function describeTrouble({ rule, subject, describe }: Trouble): AlertText
   return {
     summary: toLine(summary ?? fillName(alertRules[rule].summary, subject.name)),
     cause: toLine(cause ?? ""),
-    advice: toLine(advice ?? fillName(alertRules[rule].advice, subject.name)),
+    advice: toLine(advice ?? fillName(alertRules[rule].advice, subject.name), adviceLengthMax),
     services: services ?? [],
   };
 }

@@ -14,7 +14,7 @@ import {
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { displayState, unavailableReason, volumeNotice } from "../../volumes/control/status.ts";
 import { findCopy } from "../../volumes/model/copies.ts";
-import { activationOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { activationOf, lineageOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { hasFailedCheck } from "../../volumes/model/volume-backup.ts";
 import type { Subject } from "../model/alert.ts";
 import {
@@ -52,23 +52,31 @@ export function findVolumeTroubles(
     const node = view.table("nodes").get(volume.nodeId ?? "");
     // Neither a backup nor a copy is possible without the volume's node.
     const cause = topic === "data" || node?.state === "ready" ? null : findNodeCause(node, view);
-    const troubles = rules.map((rule) => ({ rule, subject, describe }));
+    const troubles = rules.map((rule) => ({ rule, subject, describe, lineage: lineageOf(volume) }));
     findings.add(`volume/${id}/${topic}`, troubles, cause);
   };
   const isLost = ["lost", "missing", "ambiguous"].includes(displayState(volume, view));
   if (volume.transfer !== null) findings.undecided.add(`volume/${id}/data`);
+  // Without a trusted clock, nothing shows whether a copy or a backup is too old.
+  const trustedNow = findings.isClockDoubted ? null : now;
+  for (const topic of trustedNow === null ? ["standby", "backup", "transfer"] : []) {
+    findings.undecided.add(`volume/${id}/${topic}`);
+  }
   if (isLost) {
     add("data", ["VolumeLost"], () => unavailableReason(volume, view));
     for (const topic of ["standby", "backup"]) findings.undecided.add(`volume/${id}/${topic}`);
   } else if (volume.nodeId !== null) {
-    const rules = isStandbyStale(volume, now) ? (["VolumeStandbyStale"] as const) : [];
+    const isStale = trustedNow !== null && isStandbyStale(volume, trustedNow);
+    const rules = isStale ? (["VolumeStandbyStale"] as const) : [];
     add("standby", rules, () => volume.standbyRuns.error);
     const explain = () =>
       backupNotices(volume, view).join("; ") || findBackupObstacle(volume, view);
-    add("backup", selectBackupRules(volume, view, now), explain);
+    add("backup", selectBackupRules(volume, view, trustedNow), explain);
   }
-  add("transfer", isStuck(volume, now) ? ["VolumeMoveStuck"] : [], () =>
-    volumeNotice(volume, view),
+  add(
+    "transfer",
+    trustedNow !== null && isStuck(volume, trustedNow) ? ["VolumeMoveStuck"] : [],
+    () => volumeNotice(volume, view),
   );
 }
 
@@ -87,7 +95,7 @@ function isStuck(volume: ManagedVolume, now: InstantMs): boolean {
 function selectBackupRules(
   { backup, labels }: ManagedVolume,
   view: View,
-  now: InstantMs,
+  now: InstantMs | null,
 ): readonly RuleName[] {
   const policy = readBackupPolicy(labels);
   if (backup === undefined || policy === null) return [];
@@ -101,7 +109,8 @@ function selectBackupRules(
   if (hasFailed) rules.push("VolumeBackupFails");
   // A first attempt that is still running may only be slow.
   const isTrying = job?.kind === "backup" && failure === null;
-  if (overdueAt !== null && overdueAt <= now && !isTrying) rules.push("VolumeBackupOverdue");
+  const isOverdue = now !== null && overdueAt !== null && overdueAt <= now;
+  if (isOverdue && !isTrying) rules.push("VolumeBackupOverdue");
   if (hasFailedCheck(backup)) rules.push("VolumeBackupCheckFailed");
   return rules;
 }

@@ -51,6 +51,8 @@ export interface Alert extends Stored, AlertText {
   readonly down?: readonly DownService[];
   /** The spec version of a service when it last had the trouble, or 0 for another subject. */
   readonly specVersion: number;
+  /** The lineage of a volume's data when it was last unavailable. */
+  readonly lineage?: string;
   readonly startedAt: InstantMs;
   /** Set while the trouble is absent. */
   readonly calmSince: InstantMs | null;

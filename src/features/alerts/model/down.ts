@@ -25,9 +25,11 @@ export function formatDown(
   return omitted > 0 ? `${list} and ${omitted} more` : list;
 }
 
-function formatService({ Service, Volumes, Sites, IsAsleep }: DownService): string {
+function formatService(service: DownService): string {
+  const { Service, Volumes, Sites, IsAsleep, IsUnreachable } = service;
   const details = [
     ...(IsAsleep ? ["asleep and cannot wake"] : []),
+    ...(IsUnreachable ? ["unreachable"] : []),
     ...Volumes.map((name) => `volume ${name}`),
     ...Sites.map((name) => `site ${name}`),
   ];

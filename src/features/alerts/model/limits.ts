@@ -33,6 +33,8 @@ export const serviceDetailsMax = 5;
 /** The total length of the names of the volumes and sites in one alert. */
 export const detailsLengthMax = 4_000;
 export const textLengthMax = 600;
+/** The advice is longer, because a command that is cut off cannot be run. */
+export const adviceLengthMax = 2_000;
 
 /** @limit Alerts: Receivers of alerts. */
 export const receiversMax = 20;

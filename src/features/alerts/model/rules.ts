@@ -64,6 +64,7 @@ export type RuleName =
   | "SwarmNodeOutage"
   | "SwarmManagerLost"
   | "SwarmMaintenanceStopped"
+  | "SwarmStateRestricted"
   | "SwarmStateFrozen"
   | "SwarmWithoutLeader"
   | "VolumeStandbyStale"
@@ -106,6 +107,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: 5 * minuteMs,
     summary: "The network policy of service $name refuses its proxy",
+    recovery: "The network policy of service $name does not refuse a proxy anymore",
     expression: onLeader('shoal_service_state{state="unreachable"} == 1'),
   },
   SwarmServiceShort: {
@@ -176,7 +178,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: minuteMs,
     summary: "Node $name is down",
-    advice: 'Start the node again. If it is gone for good, run "docker node rm $name".',
+    advice: 'Start the node again. If it is gone for good, run "shoal alert explain $name".',
     expression: onLeader('shoal_node_ready{availability!="drain"} == 0'),
   },
   SwarmNodeOutage: {
@@ -192,8 +194,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: minuteMs,
     summary: "Manager $name is unreachable",
-    advice:
-      'Start the manager again, or unlock it. If it is gone for good, run "docker node demote $name" and promote another node.',
+    advice: 'Run "shoal alert explain $name".',
     expression: "shoal_raft_peer_active == 0",
     nameLabel: "peer",
   },
@@ -204,6 +205,14 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     summary: "The upgrade or reboot of node $name needs an operator",
     advice: 'Run "shoal alert explain $name".',
     recovery: "The upgrade or reboot of node $name does not need an operator anymore",
+  },
+  SwarmStateRestricted: {
+    ...repeated("SwarmStateRestricted"),
+    severity: "critical",
+    delayMs: minuteMs,
+    summary: "The swarm refuses updates and new objects",
+    advice: 'Run "shoal info" on the leader, and free space on the manager that it names.',
+    recovery: "The swarm accepts updates again",
   },
   SwarmStateFrozen: {
     severity: "critical",

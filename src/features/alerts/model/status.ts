@@ -5,15 +5,19 @@ export const alertsApiPath = "/shoal/v1/alerts";
 export type AlertSeverity = "warning" | "critical";
 export type SubjectKind = "swarm" | "node" | "service" | "volume" | "host" | "receiver";
 
-/** A service that has no running task, or is asleep and cannot wake. */
+/** A service that has no running task, cannot wake, or cannot be reached at its sites. */
 export interface DownService {
   readonly Service: string;
+  /** Empty if the service belongs to no stack. */
+  readonly Stack?: string;
   /** The first of its named volumes. */
   readonly Volumes: readonly string[];
   /** The first of its HTTP routes, such as "example.com/api". */
   readonly Sites: readonly string[];
   /** True until a client asks for the service. */
   readonly IsAsleep: boolean;
+  /** True if only its sites are down. */
+  readonly IsUnreachable?: boolean;
 }
 
 export interface AlertJson {

@@ -8,7 +8,7 @@ import { readPinned } from "../../../store/pinned-reads.ts";
 import type { ActionGroup } from "../../../store/types.ts";
 import { createMessage, listNews, queueMessage, recordDelivery } from "../control/messages.ts";
 import { findTroubles } from "../detection/find-troubles.ts";
-import type { RaftFacts } from "../detection/node-troubles.ts";
+import type { LeaderFacts } from "../detection/node-troubles.ts";
 import { readTiming } from "../detection/timing.ts";
 import { AlertTracker } from "../detection/tracker.ts";
 import type { AlertMessage, Receiver } from "../model/alert.ts";
@@ -62,20 +62,17 @@ export class LeaderNotifier {
 
   async #evaluate(): Promise<void> {
     const { store, clock, runSteps } = this.#context;
-    const [facts, tracker, elapsedMs] = [this.#readRaft(), this.#tracker, this.#elapsedMs()];
+    const [facts, tracker, elapsedMs] = [this.#readFacts(), this.#tracker, this.#elapsedMs()];
     const { index } = store.view();
-    const isIdle = this.#last.isIdle && this.#last.index === index && facts.lostPeers.size === 0;
+    const isHealthy = facts.lostPeers.size === 0 && facts.writeMode === "open";
+    const isIdle = this.#last.isIdle && this.#last.index === index && isHealthy;
     const pauseMs = Math.max(isIdle ? idleIntervalMs : 0, this.#last.durationMs / busyShareMax);
     if (elapsedMs - this.#last.at < Math.min(pauseMs, idleIntervalMs)) return;
     const result = await runSteps(
       readPinned(store, function* (view) {
         const now = clock.now();
         const findings = yield* findTroubles(view, facts, now);
-        const actions = yield* tracker.reconcile(view, findings, {
-          now,
-          elapsedMs,
-          isClockDoubted: !isTrusted(clock),
-        });
+        const actions = yield* tracker.reconcile(view, findings, { now, elapsedMs });
         const hasOpen = view.table("alerts").by("state", "open").next().done !== true;
         return { actions, isIdle: findings.troubles.length === 0 && !hasOpen };
       }),
@@ -88,9 +85,9 @@ export class LeaderNotifier {
     }
   }
 
-  #readRaft(): RaftFacts {
+  #readFacts(): LeaderFacts {
     const { id, membership, progress } = this.#context.raft.status();
-    const { peers } = this.#context.raft.diskStatus();
+    const { peers, state, mode } = this.#context.raft.diskStatus();
     const lost = progress.filter(
       (peer) =>
         peer.id !== id && !peer.learner && (!peer.active || peers.get(peer.id) === "failed"),
@@ -98,6 +95,9 @@ export class LeaderNotifier {
     return {
       lostPeers: new Set(lost.map((peer) => peer.id)),
       voterCount: membership.voters.length,
+      disks: new Map([...peers, [id, state]]),
+      writeMode: mode,
+      isClockDoubted: !isTrusted(this.#context.clock),
     };
   }
 

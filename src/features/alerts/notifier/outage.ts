@@ -10,15 +10,19 @@ import { restrictionText } from "../../../manager/raft-disk/messages.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Node } from "../../../model/node.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
+import { readPinned } from "../../../store/pinned-reads.ts";
 import { hostnameOf } from "../../volumes/control/lookup.ts";
-import { acceptsAlert, createMessage, toEntry } from "../control/messages.ts";
+import { acceptsAlert, createMessage, hasMoreDown, toEntry } from "../control/messages.ts";
 import { findSilenceEnd } from "../control/silences.ts";
+import { listDownWithoutLeader } from "../detection/down-services.ts";
 import { readTiming } from "../detection/timing.ts";
 import { createAlert } from "../detection/tracker.ts";
 import { type Alert, type Receiver, swarmSubject } from "../model/alert.ts";
+import { toDownKey } from "../model/down.ts";
 import { reminderMs, sendTimeoutMs } from "../model/limits.ts";
 import { alertRules } from "../model/rules.ts";
 import type { OutageJson } from "../model/status.ts";
+import { toLine } from "../model/text.ts";
 import { type NotifierContext, type OutageRecord, tryToSend } from "./context.ts";
 
 const outageKey = "swarm/state";
@@ -85,7 +89,7 @@ export class OutageWatch {
   }
 
   async #report(swarmId: string, overdueMs: number): Promise<void> {
-    const { store, raft, clock, random, askManager } = this.#context;
+    const { store, raft, clock, random, askManager, runSteps } = this.#context;
     const { id: ownId } = raft.status();
     const managers = [...store.view().table("nodes").by("manager", "yes")];
     const isOwn = (node: Node) => node.manager?.raftId === ownId;
@@ -105,14 +109,24 @@ export class OutageWatch {
       ? restrictionText({ ...disk, mode: "frozen" })
       : describeOutage(own ? hostnameOf(own) : "", silent, managers.length);
     const rule = isFrozen ? "SwarmStateFrozen" : "SwarmWithoutLeader";
+    const silentIds = new Set(silent.map(({ id }) => id));
+    const down = await runSteps(
+      readPinned(store, (view) => listDownWithoutLeader(view, silentIds)),
+    );
     const trouble = {
+      down,
       key: outageKey,
       rule,
       subject: swarmSubject,
       describe: () => ({ cause }),
     } as const;
     const [stored] = store.view().table("alerts").by("key", outageKey);
-    const alert = this.alert ?? createAlert(random.id(), trouble, clock.now());
+    const first = this.alert ?? createAlert(random.id(), trouble, clock.now());
+    const alert = {
+      ...first,
+      down,
+      cause: first.rule === rule ? toLine(cause ?? "") : first.cause,
+    };
     const known = [stored?.notices, ...answers.map((answer) => answer?.Notices), alert.notices];
     const notices: Alert["notices"] = Object.assign({}, ...known);
     const isRaised = this.alert !== null || answers.some((answer) => answer?.Notices);
@@ -128,21 +142,24 @@ export class OutageWatch {
     const [alert, view, now] = [this.alert, store.view(), clock.now()];
     if (alert === null || !acceptsAlert(receiver, alert)) return;
     const notice = alert.notices[receiver.id];
-    if (notice !== undefined && now - notice.at < reminderMs) return;
+    const isNews = notice === undefined || hasMoreDown(receiver, alert, view, now);
+    if (!isNews && Math.abs(now - notice.at) < reminderMs) return;
     if (findSilenceEnd(view, alert, now) !== null) return;
     const message = createMessage(view, {
       // A repeated attempt has the same ID.
       id: `${alert.id}${receiver.id.slice(0, 6)}${notice?.at ?? ""}`,
       kind: "alerts",
       createdAt: notice === undefined ? alert.startedAt : now,
-      entries: [toEntry(alert, notice !== undefined)],
+      entries: [toEntry(alert, !isNews)],
     });
     const error = await tryToSend(send, view, receiver, message);
     if (error !== null) {
       return log.warn({ receiver: receiver.spec.name, error }, "delivering an alert failed");
     }
     if (this.#record === null) return;
-    const sent = { at: now, rule: alert.rule, isResolved: false };
+    // A manager that answers only now and then must not repeat the message each time.
+    const down = [...new Set([...(notice?.down ?? []), ...(alert.down ?? []).map(toDownKey)])];
+    const sent = { at: now, rule: alert.rule, isResolved: false, down };
     const notices = { ...this.#record.alert.notices, [receiver.id]: sent };
     this.#record = { ...this.#record, alert: { ...this.#record.alert, notices } };
   }
@@ -183,7 +200,10 @@ function describeOutage(ownName: string, silent: readonly Node[], managerCount: 
   const reached = managerCount - silent.length;
   const names = silent.map(hostnameOf).join(", ");
   const state = `manager ${ownName} reaches ${reached} of ${managerCount} managers${names && `, but not ${names}`}`;
-  const effect = "running tasks continue, but nothing can be changed or replaced";
+  const tasks = names
+    ? "their tasks are assumed to be down, those on other nodes continue, and"
+    : "running tasks continue, but";
+  const effect = `${tasks} nothing can be changed or replaced`;
   const mayHaveQuorum = silent.length > managerCount / 2;
   return `${state}; ${mayHaveQuorum ? "unless these still work together, " : ""}${effect}`;
 }

@@ -1,23 +1,37 @@
-/** Adds to the alert of a dead or blocked node what it stands for, and makes it as severe. */
+/**
+ * Adds to each trouble the services that are down because of it. The trouble of a node also names
+ * those that it stands for, and becomes as severe as they are.
+ */
 import type { Steps } from "../../../lib/steps.ts";
 import { listedServicesMax } from "../model/limits.ts";
 import { alertRules, type RuleName } from "../model/rules.ts";
 import type { DownService } from "../model/status.ts";
-import { listDown } from "./down-services.ts";
-import { describeTrouble, type Findings, type Outage, type Trouble } from "./trouble.ts";
+import { limitDown } from "./down-services.ts";
+import {
+  describeTrouble,
+  type Findings,
+  type Obstacle,
+  type Outage,
+  type Trouble,
+} from "./trouble.ts";
 
 const namedSubjectsMax = 5;
-const causingRules: readonly RuleName[] = ["SwarmNodeDown", "SwarmManagerLost", "SwarmNodeBlocked"];
 
-export function* escalateNodeOutages({ troubles, outages }: Findings): Steps {
+export function* addImpact({ troubles, outages }: Findings): Steps {
   const explained = yield* groupBy(troubles, ({ origin }) => (origin ? [origin.nodeName] : []));
-  const caused = yield* groupBy<Outage>(outages, ({ nodeIds }) => nodeIds);
+  const caused = yield* groupBy<Outage>(outages, ({ obstacles }) => obstacles);
   const escalated = new Set<string>();
   for (const [index, trouble] of [...troubles].entries()) {
+    yield;
+    const obstacle = toObstacle(trouble);
+    if (obstacle === null) continue;
     const { rule, subject } = trouble;
-    if (!causingRules.includes(rule)) continue;
+    const down = limitDown(caused.get(obstacle)?.map(({ service }) => service) ?? []);
+    if (!nodeRules.includes(rule)) {
+      troubles[index] = { ...trouble, down };
+      continue;
+    }
     const effects = explained.get(subject.name) ?? [];
-    const down = listDown(caused.get(subject.id) ?? []);
     const describe = () => describeOutage(trouble, effects, down);
     if (rule !== "SwarmNodeDown") {
       troubles[index] = { ...trouble, down, describe };
@@ -25,7 +39,6 @@ export function* escalateNodeOutages({ troubles, outages }: Findings): Steps {
       troubles.push({ ...trouble, rule: "SwarmNodeOutage", down, describe });
       escalated.add(subject.name);
     }
-    yield;
   }
   for (const [index, trouble] of troubles.entries()) {
     const { origin } = trouble;
@@ -33,6 +46,17 @@ export function* escalateNodeOutages({ troubles, outages }: Findings): Steps {
     troubles[index] = { ...trouble, origin: { ...origin, severity: "critical" } };
     yield;
   }
+}
+
+/** The rules that stand for the alerts of a node's services. */
+const nodeRules: readonly RuleName[] = ["SwarmNodeDown", "SwarmManagerLost", "SwarmNodeBlocked"];
+
+/** Returns null for a trouble that keeps no service down, such as a failed backup. */
+function toObstacle({ rule, subject: { kind, id } }: Trouble): Obstacle | null {
+  if (kind === "service" || kind === "host") return `${kind}/${id}`;
+  if (nodeRules.includes(rule) || rule === "SwarmMaintenanceStopped") return `node/${id}`;
+  if (rule === "VolumeLost" || rule === "VolumeMoveStuck") return `volume/${id}`;
+  return rule === "HttpProxyNotServing" ? `proxy/${id}` : null;
 }
 
 const isCritical = ({ rule }: Trouble) => alertRules[rule].severity === "critical";
