@@ -82,6 +82,16 @@ const optionChecks: readonly ((turn: Turn) => Promise<void>)[] = [
     await expectPage(operator, "a route asks for no password", {}, "401");
     await expectPage(operator, "a password is refused", { headers: signIn("sesame") }, "200");
     await expectPage(operator, "a wrong password is accepted", { headers: signIn("x") }, "401");
+    const input = passwordFile.replace("guest:", "other:");
+    await outputOf(operator, "root", "shoal secret update --label-add shoal.renew=auto guests -", {
+      input,
+    });
+    await expectPage(
+      operator,
+      "a replaced password is accepted",
+      { headers: signIn("sesame") },
+      "401",
+    );
     const { code } = await operator.run("root", "shoal secret rm guests");
     confirm(code !== 0, "the passwords of a route were removed");
     await updateSite(operator, "--label-rm shoal.http.auth");

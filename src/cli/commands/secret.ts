@@ -1,7 +1,8 @@
 /** The `shoal secret` commands, for a computer without the Docker CLI. */
 import { failure } from "../../lib/errors.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
-import { printLine } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { filterFlag, listFormatFlag, quietFlag } from "../common-flags.ts";
@@ -14,7 +15,15 @@ interface SecretJson {
   readonly ID: string;
   readonly CreatedAt: string;
   readonly UpdatedAt: string;
-  readonly Spec: { readonly Name: string };
+  readonly Version: { readonly Index: number };
+  readonly Spec: { readonly Name: string; readonly Labels?: Readonly<Record<string, string>> };
+}
+
+/** Returns the content in base64. */
+async function readContent(cli: Cli, file: string): Promise<string> {
+  const data = await readFileOrInput(file, cli.input);
+  if (data.length > 0) return data.toString("base64");
+  throw failure("invalid", `error reading from ${file === "-" ? "STDIN" : file}: data is empty`);
 }
 
 const create: CommandSpec = {
@@ -24,15 +33,9 @@ const create: CommandSpec = {
   arguments: [2, 2],
   flags: [{ name: "label", short: "l", kind: "list", help: "Secret labels" }],
   run: async ({ cli, args: [name, file = ""], flags }) => {
-    const data = await readFileOrInput(file, cli.input);
-    if (data.length === 0) {
-      throw failure(
-        "invalid",
-        `error reading from ${file === "-" ? "STDIN" : file}: data is empty`,
-      );
-    }
+    const Data = await readContent(cli, file);
     const Labels = parseKeyValuePairs(flags.list("label"));
-    const body = { Name: name, Labels, Data: data.toString("base64") };
+    const body = { Name: name, Labels, Data };
     const { ID } = await cli.engine().json<{ ID: string }>("POST", "/secrets/create", { body });
     printLine(cli, ID);
     return 0;
@@ -80,4 +83,28 @@ const rm: CommandSpec = {
     }),
 };
 
-export const secretCommands: readonly CommandSpec[] = [create, ls, rm];
+const update: CommandSpec = {
+  name: "update",
+  usage: "[OPTIONS] SECRET FILE|-",
+  summary: "Replace the content of a secret, and update the services that use it",
+  arguments: [2, 2],
+  flags: [{ name: "label-add", kind: "list", help: "Add or update a secret label" }],
+  run: async ({ cli, args: [name = "", file = ""], flags }) => {
+    const Data = await readContent(cli, file);
+    const path = `/secrets/${encodeURIComponent(name)}`;
+    const { ID, Version, Spec } = await cli.engine().json<SecretJson>("GET", path);
+    const Labels = { ...Spec.Labels, ...parseKeyValuePairs(flags.list("label-add")) };
+    if (readLabel(shoalLabels.renew, Labels) !== "auto") {
+      throw failure(
+        "invalid",
+        `secret ${Spec.Name} is immutable; to allow new content, run "shoal secret update --label-add ${shoalLabels.renew.key}=auto ${Spec.Name} ${file}"`,
+      );
+    }
+    const [query, body] = [{ version: String(Version.Index) }, { ...Spec, Labels, Data }];
+    await cli.engine().json("POST", `/secrets/${ID}/update`, { query, body });
+    printLine(cli, name);
+    return 0;
+  },
+};
+
+export const secretCommands: readonly CommandSpec[] = [create, ls, rm, update];

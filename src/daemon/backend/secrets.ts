@@ -1,6 +1,7 @@
 /** The backend operations for secrets and configs. */
 import type { Backend } from "../../backend/backend.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
+import { checkCertificateRenewal } from "../../features/http/backend/certificate-renewal.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import type { FileTable } from "../../manager/control/renew-file.ts";
 import { createFile, removeFile, updateFile } from "../../manager/control/secrets.ts";
@@ -28,6 +29,10 @@ function createTableBackend(
     },
     async update(reference, version, spec) {
       const timestamp = clock.now();
+      if (table === "secrets") {
+        const before = await view();
+        await checkCertificateRenewal(before, lookUp(before, table, reference), spec, timestamp);
+      }
       await change(reference, (current) =>
         updateFile(current, table, reference, version, spec, random, timestamp),
       );

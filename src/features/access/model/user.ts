@@ -266,3 +266,8 @@ export function checkVolumeRemoval(user: UserSpec, stack: string | undefined): v
   if (!ownsStack(user, stack))
     throw deny(user, "stack", "remove a volume that is not in the user's stacks");
 }
+
+/** Returns when the user was given an entry of `spec.stacks`. Older records are not the user's. */
+export function getGrantTime({ addedStacks, meta }: User, pattern: string): InstantMs {
+  return addedStacks?.find(({ name }) => name === pattern)?.addedAt ?? meta.createdAt;
+}

@@ -1,8 +1,12 @@
 /** Runs `shoal alert` against the real API, store and access control. */
 import { expect, test } from "vitest";
+import { runCli } from "../../../cli/testing/fixture-engine.ts";
+import { after } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
-import { insertRow } from "../../../store/actions.ts";
-import { HttpFixture } from "../../http/backend/testing/http-fixture.ts";
+import { lookUp } from "../../../manager/common/lookup.ts";
+import { insertRow, updateRow } from "../../../store/actions.ts";
+import { HttpFixture, passwordFile } from "../../http/backend/testing/http-fixture.ts";
+import { createPem } from "../../http/issuer/testing/openssl.ts";
 import { createAlert } from "../detection/tracker.ts";
 import type { Subject } from "../model/alert.ts";
 
@@ -80,6 +84,82 @@ test("a receiver's secret cannot be removed, and cannot belong to a stack", asyn
   const { err } = await swarm.shoal("secret rm chat");
   await swarm.follow(/"shoal (alert receiver rm ops)"/.exec(err)?.[1] ?? err);
   expect(await swarm.shoal("secret rm chat")).toMatchObject({ code: 0 });
+});
+
+async function updateSecret(words: string, input: string) {
+  const env = { DOCKER_HOST: await swarm.access.listenAs("root") };
+  return await runCli(`secret update ${words}`.split(" "), env, input);
+}
+
+test("a receiver's secret gets a new URL in place, but only one that it can use", async () => {
+  await swarm.createSecret("chat", "https://old.test/a");
+  await swarm.shoal("alert receiver create ops --format slack --secret chat");
+  const { err } = await updateSecret("chat -", "https://new.test/TOKEN");
+  const advised = /"shoal secret update (.*)"/.exec(err)?.[1] ?? err;
+  expect(await updateSecret(advised, "https://new.test/TOKEN")).toMatchObject({ code: 0 });
+  const refused = await updateSecret("chat -", '"https://quoted.test/TOKEN"');
+  expect(refused).toMatchObject({
+    code: 1,
+    err: expect.stringContaining("receiver ops could not"),
+  });
+  expect(refused.err).not.toContain("TOKEN");
+  expect((await swarm.shoal("alert receiver ls --format {{.Host}}")).out).toBe("new.test\n");
+});
+
+test("a receiver whose secret is unusable is a warning before any delivery fails", async () => {
+  await swarm.createSecret("chat", "https://old.test/a");
+  await swarm.shoal("alert receiver create ops --format slack --secret chat");
+  const secret = lookUp(swarm.access.store.view(), "secrets", "chat");
+  const spec = { ...secret.spec, data: btoa("no URL") };
+  swarm.access.proposer.commit([updateRow("secrets", secret, { spec })]);
+  expect((await swarm.shoal("alert ls")).err).toContain("receiver ops cannot get alerts");
+});
+
+test("the certificate and the passwords of a route are checked before they are replaced", async () => {
+  const [first, second] = [createPem("a.test"), createPem("a.test")];
+  await swarm.createSecret("cert", first);
+  await swarm.createSecret("guests", passwordFile);
+  const labels = { "shoal.http.tls": "cert", "shoal.http.auth": "guests" };
+  await swarm.serve("shop_site", { "shoal.http": "a.test:80", ...labels });
+  const split = (pem: string) => pem.split(/(?=-----BEGIN CERT)/);
+  const update = (name: string, text: string) =>
+    updateSecret(`--label-add shoal.renew=auto ${name} -`, text);
+  for (const [name, text, reason] of [
+    ["cert", `${split(first)[0]}${split(second)[1]}`, "key does not belong to its certificate"],
+    ["cert", createPem("b.test"), "is not valid for a.test"],
+    ["guests", "ana:plain", "not a valid password file"],
+  ] as const) {
+    expect(await update(name, text)).toMatchObject({
+      code: 1,
+      err: expect.stringContaining(reason),
+    });
+  }
+  expect(await update("cert", second)).toMatchObject({ code: 0, out: "cert\n" });
+  expect(lookUp(swarm.access.store.view(), "secrets", "cert").spec.data).toBe(btoa(second));
+});
+
+test("a new stack inherits neither the silences nor the alerts of a removed one", async () => {
+  const { store, proposer, clock } = swarm.access;
+  await swarm.create("news_web", {});
+  raise("service", "news_web", "news");
+  for (const name of ["news", "news_web"]) await swarm.shoal(`alert silence ${name} 60d -m note`);
+  expect((await swarm.shoal("alert ls")).out).toContain("(silenced)");
+  expect(await swarm.shoal("service rm news_web")).toMatchObject({ code: 0 });
+  expect((await swarm.shoal("alert silence idnews_web 1h")).err).toContain("has been removed");
+  await swarm.create("news_web", {});
+  expect((await swarm.shoal("alert ls")).out).not.toContain("(silenced)");
+  expect((await swarm.shoal("alert silences -q")).out).toBe("");
+  const user = lookUp(store.view(), "users", "deployer");
+  const listAs = async (addedAt: number) => {
+    const addedStacks = [{ name: "news", addedAt: after(clock.now(), addedAt) }];
+    const spec = { ...user.spec, stacks: ["news"] };
+    proposer.commit([
+      updateRow("users", lookUp(store.view(), "users", user.id), { spec, addedStacks }),
+    ]);
+    return (await swarm.shoal("alert ls --all --format json", "deployer")).out;
+  };
+  expect(await listAs(-1)).toContain("cause of news_web");
+  expect(await listAs(1)).toBe("");
 });
 
 test("a failed test fails the command, and is shown to admins only", async () => {

@@ -14,6 +14,7 @@ import { openAlertsMax } from "../model/limits.ts";
 import type { AlertJson } from "../model/status.ts";
 import { listDeliveryFailures } from "./receivers.ts";
 import { findSilenceEnd } from "./silences.ts";
+import { ownedStackAt } from "./subjects.ts";
 
 type Row = Omit<Alert, "meta">;
 
@@ -53,6 +54,9 @@ function restrict(row: Row, view: View, user: UserSpec): Row | null {
   // An admin may have moved the service to another stack.
   const labels = kind === "service" ? view.table("services").get(id)?.spec.labels : undefined;
   if (!ownsStack(user, stack) || (labels && !ownsStack(user, getStack(labels)))) return null;
+  // As with logs, the record of a subject that is gone is only for those who had its stack then.
+  const isCurrent = kind === "service" ? labels !== undefined : alert.endedAt === null;
+  if (!isCurrent && !ownedStackAt(view, user, stack, alert.startedAt)) return null;
   if (kind === "volume") return { ...alert, cause: alert.cause && hiddenVolumeError };
   const cause = hasRole(user, "operator") ? redactText(alert.cause, user, view) : hiddenErrorText;
   return { ...alert, cause: alert.cause && cause };

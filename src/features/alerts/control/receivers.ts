@@ -11,7 +11,12 @@ import { getStack } from "../../access/model/user.ts";
 import { parseReceiverUrl } from "../model/address.ts";
 import { formatTime, type Receiver, type ReceiverSpec } from "../model/alert.ts";
 import { receiverListMax, receiversMax, urlLengthMax } from "../model/limits.ts";
-import { defaultTitle, type ReceiverJson, receiverFormats } from "../model/status.ts";
+import {
+  defaultTitle,
+  type ReceiverFormat,
+  type ReceiverJson,
+  receiverFormats,
+} from "../model/status.ts";
 import { toLine } from "../model/text.ts";
 
 const titleLengthMax = 64;
@@ -31,16 +36,20 @@ export function resolveUrl(view: View, { url, secretName, format }: ReceiverSpec
       `secret ${abbreviate(secretName)} does not exist; create it with "docker secret create ${abbreviate(secretName)} FILE"`,
     );
   }
+  return readSecretUrl(secret.spec, format);
+}
+
+function readSecretUrl(spec: Secret["spec"], format: ReceiverFormat): URL {
   // The stack's deployers could replace its content, and so direct the managers' requests.
-  if (getStack(secret.spec.labels) !== undefined || secret.spec.templating !== null) {
-    throw failure("invalid", `secret ${secretName} must not be a template or belong to a stack`);
+  if (getStack(spec.labels) !== undefined || spec.templating !== null) {
+    throw failure("invalid", `secret ${spec.name} must not be a template or belong to a stack`);
   }
-  const bytes = Buffer.from(secret.spec.data.slice(0, 4 * urlLengthMax), "base64");
+  const bytes = Buffer.from(spec.data.slice(0, 4 * urlLengthMax), "base64");
   const isUtf16 = bytes[0] === 0xff && bytes[1] === 0xfe;
   try {
     return parseReceiverUrl(bytes.toString(isUtf16 ? "utf16le" : "utf8"), format);
   } catch (error) {
-    throw failure("invalid", `reading secret ${secretName}: ${errorMessage(error)}`);
+    throw failure("invalid", `reading secret ${spec.name}: ${errorMessage(error)}`);
   }
 }
 
@@ -173,4 +182,18 @@ export function checkReceiverSecret(view: View, { spec }: Secret): void {
     "invalid",
     `secret '${spec.name}' is in use by the alert receiver ${receiver}; first run "shoal alert receiver rm ${receiver}"`,
   );
+}
+
+/** Refuses new content for a secret that one of its receivers could not use. */
+export function checkReceiverUrl(view: View, secret: Secret, spec: Secret["spec"]): void {
+  for (const name of listSecretReceivers(view, secret.spec.name)) {
+    try {
+      readSecretUrl(spec, lookUp(view, "alertReceivers", name).spec.format);
+    } catch (error) {
+      throw failure(
+        "invalid",
+        `secret ${spec.name} keeps its content, because the alert receiver ${name} could not use the new one: ${errorMessage(error)}`,
+      );
+    }
+  }
 }

@@ -18,6 +18,7 @@ import { type Alert, formatTime, type Silence } from "../model/alert.ts";
 import { commentLengthMax, silenceMsMax, silencesMax } from "../model/limits.ts";
 import type { SilenceJson, SilenceRequest } from "../model/status.ts";
 import { toLine } from "../model/text.ts";
+import { hasServices, hasSubject, listTargetRows, ownedStackAt } from "./subjects.ts";
 
 type Target = Pick<Silence, "kind" | "name" | "stack">;
 
@@ -40,6 +41,7 @@ export function findSilenceEnd(
     .flatMap((target) => [...view.table("alertSilences").by("target", target)])
     // A name can pass to another stack.
     .filter(({ stack, until }) => until > now && (stack === "" || stack === subject.stack))
+    .filter((silence) => hasSubject(view, silence))
     .map(({ until }) => until);
   return ends.length === 0 ? null : (Math.max(...ends) as InstantMs);
 }
@@ -127,6 +129,10 @@ export function createSilence(
     throw failure("invalid", `a comment must be at most ${commentLengthMax} characters long`);
   }
   const { kind, name, stack } = selectTarget(view, request, user);
+  const [subject] = listTargetRows(view, { kind, name, stack });
+  if (subject === undefined) {
+    throw failure("not-found", `silencing ${kind} ${name}: it has been removed`);
+  }
   const silences = view.table("alertSilences");
   const replaced = [...silences.by("target", `${kind}/${name}`)];
   if (silences.size - replaced.length >= silencesMax) {
@@ -178,9 +184,14 @@ export function listSilences(
   user: UserSpec | null,
   now: InstantMs,
 ): readonly SilenceJson[] {
+  // The silence of a removed stack's volume may be that of the stack's former users.
+  const mayRead = (row: Silence) =>
+    user === null ||
+    (mayChange(user, row) &&
+      (hasServices(view, row.stack) || ownedStackAt(view, user, row.stack, row.meta.createdAt)));
   return [...view.table("alertSilences").all()]
-    .filter((row) => row.until > now)
+    .filter((row) => row.until > now && hasSubject(view, row))
     .filter((row) => mayChange(user, row) || row.kind === "node" || row.kind === "swarm")
     .sort((a, b) => a.until - b.until)
-    .map((row) => toSilenceJson(mayChange(user, row) ? row : { ...row, comment: "" }));
+    .map((row) => toSilenceJson(mayRead(row) ? row : { ...row, comment: "" }));
 }

@@ -231,6 +231,16 @@ describe("a manager with a sick disk", () => {
   });
 });
 
+test("a silence is removed with its subject", () => {
+  const swarm = new Swarm();
+  const silence = { stack: "", comment: "", until: instant(200 * dayMs), kind: "node" } as const;
+  swarm.commit(
+    ...["w1", "gone"].map((id) => insertRow("alertSilences", { id, name: id, ...silence })),
+  );
+  swarm.pass(0.5);
+  expect([...swarm.store.view().table("alertSilences").all()]).toMatchObject([{ id: "w1" }]);
+});
+
 test("a dead node is to be removed only after its volumes are recovered", () => {
   const swarm = new Swarm();
   const copy = {

@@ -9,6 +9,7 @@ import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import { isAwaited } from "../control/messages.ts";
 import { findSilenceEnd } from "../control/silences.ts";
+import { hasSubject } from "../control/subjects.ts";
 import type { Alert } from "../model/alert.ts";
 import { listAdded, toDownKey } from "../model/down.ts";
 import {
@@ -211,6 +212,8 @@ function* removeOldRows(view: View, now: InstantMs): Steps<readonly Action[]> {
     if (!isKept) actions.push(removeRow("alerts", alert));
     yield;
   }
-  const expired = [...view.table("alertSilences").all()].filter(({ until }) => until <= now);
+  const expired = [...view.table("alertSilences").all()].filter(
+    (silence) => silence.until <= now || !hasSubject(view, silence),
+  );
   return [...actions, ...expired.map((silence) => removeRow("alertSilences", silence))];
 }

@@ -42,7 +42,7 @@ export function selectRenewals(
 function findObstacle({ source }: HttpHost): string | null {
   if (source.kind === "off") return "it has none, because shoal.http.tls is off";
   return source.kind === "secret"
-    ? "it comes from a secret; replace its content if it has shoal.renew=auto, or name a new secret in shoal.http.tls"
+    ? "it comes from a secret; replace its content with `shoal secret update`, or name a new secret in shoal.http.tls"
     : null;
 }
 

@@ -8,6 +8,7 @@ import { restrictView } from "../../access/control/visibility.ts";
 import {
   deny,
   formatStacks,
+  getGrantTime,
   ownsLabels,
   ownsStack,
   type UserSpec,
@@ -83,7 +84,7 @@ function describeRights(view: View, user: UserSpec): LogRights {
     services.filter(({ spec }) => ownsLabels(user, spec.labels) === isVisible).map(({ id }) => id);
   const stacks = row?.spec.stacks.map((pattern) => ({
     pattern,
-    sinceMs: row.addedStacks?.find(({ name }) => name === pattern)?.addedAt ?? row.meta.createdAt,
+    sinceMs: getGrantTime(row, pattern),
   }));
   return {
     visibleServiceIds: listIds(true),
