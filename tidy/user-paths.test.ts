@@ -23,6 +23,7 @@ const reviewed: Readonly<Record<string, string>> = {
   "engine/adapters/plugins/plugin-transport.ts": "existsSync readdir readFile stat",
   "features/volumes/node/adapters/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
   "features/volumes/node/adapters/local-volumes.ts": "rename rmdir",
+  "features/volumes/node/adapters/volume-directory.ts": "link utimes",
 };
 
 const sources = readdirSync("src", { recursive: true, encoding: "utf8" })

@@ -175,7 +175,7 @@ test(
         await swarm.docker(manager, "node", "update", "--availability", "drain", sick);
         await swarm.docker(manager, "service", "update", "-d", "--constraint-rm", constraint, "db");
         expect(await swarm.shoal(manager, "volume", "inspect", "data")).toContain(
-          "volume data and its running tasks stay",
+          `volume data stays on ${sick} with any running tasks`,
         );
         expect(await container()).toBe(before);
       } finally {
@@ -187,6 +187,36 @@ test(
     }),
   120_000,
 );
+
+test("a drain moves a volume off a node without inodes", async () => {
+  const [manager = ""] = swarm.managers;
+  const [sick = ""] = swarm.workers;
+  const constraint = `node.hostname==${sick}`;
+  const mount = "source=scarce,target=/data,volume-label=shoal.volume=follow";
+  const flags = [
+    "-d",
+    "--name",
+    "scarce",
+    "--stop-signal",
+    "KILL",
+    "--constraint",
+    constraint,
+    "--mount",
+    mount,
+  ];
+  await swarm.docker(manager, "service", "create", ...flags, "busybox", "sleep", "1d");
+  await swarm.converged(manager, "scarce", 1);
+  await swarm.docker(manager, "service", "update", "-d", "--constraint-rm", constraint, "scarce");
+  await swarm.machine("fault", sick, "no-inodes");
+  try {
+    await swarm.shoal(manager, "node", "drain", "--wait", "--timeout", "30s", sick);
+    await swarm.converged(manager, "scarce", 1, { notOn: [sick] });
+  } finally {
+    await swarm.machine("heal");
+    await swarm.docker(manager, "node", "update", "--availability", "active", sick);
+  }
+  await swarm.docker(manager, "service", "rm", "scarce");
+});
 
 test("a command on a node without inodes says that the disk is full", async () => {
   const [sick = ""] = swarm.workers;

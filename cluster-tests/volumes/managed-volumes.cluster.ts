@@ -89,11 +89,12 @@ test("a pinned volume holds up a drain until it is moved", options, async () => 
   await services.placedOn("pin", [second]);
   expect(await readFile(join(volumes.dataDirectory(second, "pin"), "file"), "utf8")).toBe("data");
 
-  // Removing the service and the volume starts over, as in Docker.
+  // Removing the service and the volume starts over.
   await services.remove("pin");
   await services.containersGone("pin");
   expect(await swarm.docker(second, "volume", "prune", "-af")).not.toContain("pin");
-  await swarm.docker(second, "volume", "rm", "pin");
+  await expect(swarm.docker(second, "volume", "rm", "pin")).rejects.toThrow("rm --force pin");
+  await swarm.docker(second, "volume", "rm", "--force", "pin");
   await until("the volume to be forgotten", async () =>
     /^pin$/m.test(await volumes.shoal("volume", "ls", "-q")) ? null : true,
   );

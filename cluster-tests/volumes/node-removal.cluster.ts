@@ -1,5 +1,7 @@
 /** Removes a running node that has a volume, and recovers the volume from its standby copy. */
+
 import { expect, test } from "vitest";
+import { programs, run } from "../lib/command.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
@@ -7,7 +9,7 @@ import { testSwarm } from "../lib/test-swarm.ts";
 const swarm = testSwarm("vrm", 1, 2);
 const services = new Services(swarm);
 const volumes = new ManagedVolumes(swarm);
-const [, first = "", second = ""] = swarm.machines;
+const [manager = "", first = "", second = ""] = swarm.machines;
 const patience = { timeout: 30_000 };
 
 test("a removed node stops its writer and closes its ports, and the standby node has the image", async () => {
@@ -48,4 +50,15 @@ test("a removed node stops its writer and closes its ports, and the standby node
   expect(err).toMatch(/vrm-w1 was removed from the swarm.*\n.*vrm-w2 does not have the image/);
   await volumes.follow(await volumes.explained("db", /was removed/), /promote/);
   await services.placedOn("db", [second]);
+
+  const token = await services.docker("swarm", "join-token", "-q", "worker");
+  const join = ["swarm", "join", "--token", token, await swarm.machine("ip", manager)];
+  expect((await swarm.dockerRun(first, join)).err).toContain("was removed from the swarm");
+  const leave = await run(`${programs}/shoal`, [
+    "-H",
+    `unix://${swarm.socket(first)}`,
+    "swarm",
+    "leave",
+  ]);
+  expect(leave.err).toContain("stays on this node: db.");
 });

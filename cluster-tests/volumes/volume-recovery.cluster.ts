@@ -203,7 +203,7 @@ test("data that a task left behind before its volume was managed can be chosen",
   await removeWithData("ov");
 });
 
-test("docker volume rm needs force while a stopped service declares the volume", async () => {
+test("docker volume rm needs force for a managed volume with data", async () => {
   for (const name of ["idle", "gone"]) {
     await startOnFirst(name, follow);
     await services.docker("service", "scale", "-d", `${name}=0`);
@@ -217,7 +217,10 @@ test("docker volume rm needs force while a stopped service declares the volume",
   await volumes.until("idle", ({ State }) => State === "missing");
   await removeWithData("idle");
   await services.remove("gone");
-  await until("the removal", () => swarm.docker(first, "volume", "rm", "gone"));
+  await expect
+    .poll(async () => (await swarm.dockerRun(first, ["volume", "rm", "gone"])).err)
+    .toContain("it is a managed volume, and has data");
+  await swarm.docker(first, "volume", "rm", "--force", "gone");
 });
 
 test("a deployer removes its own volumes, and cannot mount those of a removed stack", async () => {

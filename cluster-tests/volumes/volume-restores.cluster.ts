@@ -69,7 +69,7 @@ async function deploy(machine: string, stack: string, secret = "offsite"): Promi
 
 async function removeStackAndVolume(machine: string, stack: string): Promise<void> {
   await swarm.docker(machine, "stack", "rm", stack);
-  await until("the removal", () => swarm.docker(machine, "volume", "rm", `${stack}_db`));
+  await until("the removal", () => swarm.docker(machine, "volume", "rm", "-f", `${stack}_db`));
   await until("the managers to forget the volume and the network", async () => {
     const volumes = await new BackupCommands(swarm, machine).volume("ls", "-q");
     const networks = await swarm.docker(machine, "network", "ls");

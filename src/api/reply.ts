@@ -30,6 +30,11 @@ export function sendJsonText(reply: FastifyReply, text: string, status = 200): F
     .send(Buffer.from(`${text}\n`));
 }
 
+/** Adds warnings to a response that has no body in Docker, whose clients ignore one. */
+export function sendWarnings(reply: FastifyReply, warnings: readonly string[]): FastifyReply {
+  return warnings.length === 0 ? sendEmpty(reply, 200) : sendJson(reply, { Warnings: warnings });
+}
+
 /** Sends a response without a body. */
 export function sendEmpty(reply: FastifyReply, status: number): FastifyReply {
   return reply.code(status).send();

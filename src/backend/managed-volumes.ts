@@ -35,8 +35,12 @@ export interface ManagedVolumeBackend {
   forget(name: string, isForced: boolean): Promise<void>;
   /** Describes a volume that the swarm has, but not on this node. Returns null on a worker. */
   findElsewhere(name: string): RemoteVolume | null;
-  /** Deletes a managed or ordinary volume on any node. `node` selects among ordinary ones. */
-  remove(request: { name: string; node: string | null; isForced: boolean }): Promise<void>;
+  /** Deletes a managed or ordinary volume on any node, and returns warnings. `node` selects among ordinary ones. */
+  remove(request: {
+    name: string;
+    node: string | null;
+    isForced: boolean;
+  }): Promise<readonly string[]>;
 }
 
 /** A transfer has succeeded once `copyId` is the volume's copy. */

@@ -62,7 +62,8 @@ export interface SwarmBackend {
   /** Creates a swarm and returns this node's ID. */
   init(request: InitRequest): Promise<string>;
   join(request: JoinSwarmRequest): Promise<void>;
-  leave(force: boolean): Promise<void>;
+  /** Returns a warning if the managers have not learned of it. */
+  leave(force: boolean): Promise<readonly string[]>;
   /** Throws Docker's "This node is not a swarm manager" error on other nodes. */
   inspect(): Promise<Cluster>;
   update(

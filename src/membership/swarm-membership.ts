@@ -96,6 +96,8 @@ export class SwarmMembership {
   #isListenAddressMissing = false;
   #isClosed = false;
   #rejectionReason: string | null = null;
+  /** Ends a wait for the node to become ready. */
+  #onRemoved: (error: Error) => void = () => {};
   #addressProblem: string | null = null;
   /** The address of the manager that was reached most recently. */
   #lastReachedManager = "";
@@ -439,13 +441,17 @@ export class SwarmMembership {
    */
   async untilReady(): Promise<void> {
     const { managers } = this.#state;
-    await waitUntilReady(
+    const removal = new Promise<never>((_, reject) => {
+      this.#onRemoved = reject;
+    });
+    const ready = waitUntilReady(
       this.#agent,
       this.#openedManager?.manager,
       managers,
       this.#options.clock,
       this.#options.timeouts,
-    ).catch((error: unknown) => {
+    );
+    await Promise.race([ready, removal]).catch((error: unknown) => {
       // The managers have answered, so the advice about the firewall would be wrong.
       if (this.#rejectionReason !== null) throw failure("unavailable", this.#rejectionReason);
       const { role, asked, clusterAddress, nodeId } = this.#state;
@@ -511,6 +517,7 @@ export class SwarmMembership {
   /** The removal is saved, because no manager may be reachable after the next restart. */
   #setRemoved(isRemoved: boolean): void {
     this.#agent?.setRemoved(isRemoved);
+    if (isRemoved) this.#onRemoved(failure("unavailable", removedText));
     if (isRemoved !== (this.#state.isRemoved ?? false)) void this.#saveIfPossible({ isRemoved });
   }
 

@@ -1,7 +1,11 @@
 /** A manager's metrics for the transfers and standby copies of volumes. */
 
 import { findCopy } from "../features/volumes/model/copies.ts";
-import { activationOf, type ManagedVolume } from "../features/volumes/model/managed-volume.ts";
+import {
+  activationOf,
+  countPendingFailures,
+  type ManagedVolume,
+} from "../features/volumes/model/managed-volume.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { View } from "../store/types.ts";
@@ -42,8 +46,8 @@ export function volumeFamilies(view: View, now: InstantMs): readonly Family[] {
     ),
     gauge(
       "shoal_volume_transfer_failures",
-      "Number of transfers of the volume that have failed in the last hour, since its last successful one.",
-      ({ failures }) => failures.filter(({ at }) => now - at < 3_600_000).length,
+      "Number of transfers of the volume that have failed in the last hour, while a transfer is still wanted.",
+      (volume) => countPendingFailures(volume, now),
     ),
   ];
 }

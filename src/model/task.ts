@@ -339,6 +339,8 @@ export interface Task extends Stored {
    * marked as rejected instead, before their containers have stopped.
    */
   readonly isEvicted?: true;
+  /** Set if its node was removed while it was connected. The task may run until its stop grace period ends. */
+  readonly nodeRemovedAt?: InstantMs;
   /** Set if the task was running according to a restored backup. Its node may have removed it since. */
   readonly isRestored?: true;
   /** Use `isSuspended` to read this field, because it can remain set on a task that has ended. */

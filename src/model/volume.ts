@@ -171,4 +171,6 @@ export interface KeptFrom {
   readonly name: string;
   /** When it was set aside. */
   readonly at: InstantMs;
+  /** True if it was a standby copy or the source of a move, and not the valid copy. */
+  readonly isSpare?: true;
 }

@@ -17,7 +17,7 @@ import {
   requireValues,
 } from "../filters.ts";
 import { sendJsonList } from "../json-list.ts";
-import { clientSignal, sendEmpty, sendJson } from "../reply.ts";
+import { clientSignal, sendEmpty, sendJson, sendWarnings } from "../reply.ts";
 import { getQuery, pathParameter, readJson, versionParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
@@ -130,10 +130,7 @@ export function nodeRoutes(routes: RouteTable, { closing }: ApiContext): void {
       const backend = getBackend(request);
       const isForced = getQuery(request).flag("force");
       const warnings = await backend.nodes.remove(pathParameter(request, "id"), isForced);
-      // Docker's response has no body, and its clients ignore one.
-      return warnings.length === 0
-        ? sendEmpty(reply, 200)
-        : sendJson(reply, { Warnings: warnings });
+      return sendWarnings(reply, warnings);
     },
   );
 }

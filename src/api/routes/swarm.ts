@@ -1,5 +1,6 @@
 /** Routes for swarm init, join, leave, inspect, update and unlock. */
 
+import { warnAboutReleasedVolumes } from "../../features/volumes/model/released-volumes.ts";
 import {
   readClusterSpec,
   readInitRequest,
@@ -8,7 +9,7 @@ import {
   writeSwarm,
 } from "../convert/cluster.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
-import { sendEmpty, sendJson } from "../reply.ts";
+import { sendEmpty, sendJson, sendWarnings } from "../reply.ts";
 import { getQuery, readJson, strictFlag, versionParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
@@ -43,8 +44,10 @@ export function swarmRoutes(routes: RouteTable): void {
     "/swarm/leave",
     { action: "administer", resource: "swarm", role: "admin" },
     async (request, reply) => {
-      await getBackend(request).swarm.leave(getQuery(request).flag("force"));
-      return sendEmpty(reply, 200);
+      const backend = getBackend(request);
+      const volumes = await backend.volumes.list();
+      const warnings = await backend.swarm.leave(getQuery(request).flag("force"));
+      return sendWarnings(reply, [...warnings, ...warnAboutReleasedVolumes(volumes)]);
     },
   );
 

@@ -119,6 +119,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
       },
       leave: async (force) => {
         record("swarm.leave", force);
+        return [];
       },
       inspect: async () => state.cluster,
       update: async (version, spec, rotate) => {

@@ -38,6 +38,9 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
     const volumes = allVolumes.filter(({ NodeID }) => NodeID === node.ID);
     for (const { ID } of volumes) seenVolumeIds.add(ID);
     const leaving = volumes.filter(({ Mode, State }) => Mode === "follow" && State !== "missing");
+    const stuck = describeStuckVolumes(node, leaving);
+    if (stuck !== null)
+      throw failure("failed-precondition", `node drain: ${stuck}; the node remains in drain mode`);
     const notices = volumes.flatMap(({ Notice }) => (Notice ? `  ${escapeLine(Notice)}` : []));
     const isEmpty = remaining.length === 0 && leaving.length === 0;
     const moved = allVolumes.filter(
@@ -83,6 +86,21 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
     }
     if (await pauseOrAbort(pollIntervalMs, cli.signal)) return;
   }
+}
+
+/** Returns why volumes that would follow their tasks cannot leave the node, or null. */
+export function describeStuckVolumes(
+  node: NodeJson,
+  volumes: readonly ManagedVolumeJson[],
+): string | null {
+  const names = volumes
+    .filter(({ NodeID, Mode }) => NodeID === node.ID && Mode === "follow")
+    .map(({ Name }) => Name);
+  if (names.length === 0 || !node.Status.Conditions?.some(({ Kind }) => Kind === "read-only-disk"))
+    return null;
+  return escapeLine(
+    `the volumes ${names.join(", ")} cannot leave ${node.Description?.Hostname ?? node.ID}, because its disk is read-only; repair the disk, or power the node off and recover them`,
+  );
 }
 
 /** Formats a task count with its verb, such as "1 task is" or "2 tasks are". */
@@ -134,7 +152,7 @@ async function pendingReasons(
 }
 
 /** A manager of an earlier release has no managed volumes, and no route for them. */
-async function listVolumes(cli: Cli): Promise<readonly ManagedVolumeJson[]> {
+export async function listVolumes(cli: Cli): Promise<readonly ManagedVolumeJson[]> {
   try {
     return await cli.engine().unversionedJson<ManagedVolumeJson[]>("GET", "/shoal/v1/volumes");
   } catch (error) {

@@ -8,7 +8,7 @@ import { nodePaths } from "../../features/mesh/cli/paths.ts";
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
-import { type Cli, printLine, warn } from "../cli.ts";
+import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import {
@@ -21,12 +21,12 @@ import {
   quietFlag,
 } from "../common-flags.ts";
 import { forEach } from "../each.ts";
-import { escapeLine } from "../output/escape.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { nodePretty } from "../output/node-pretty.ts";
 import { taskTable } from "../output/tasks.ts";
 import { naturalOrder } from "../output/units.ts";
+import { printWarnings, type WarningsJson } from "../output/warnings.ts";
 import { nodeDf } from "./disk-space.ts";
 import { waitUntilDrained } from "./drain.ts";
 import { showForecast } from "./simulate.ts";
@@ -198,6 +198,8 @@ const fence: CommandSpec = {
       if (tasks.length === 0) printLine(cli, `Node ${node} has no exclusive tasks.`);
       for (const task of tasks)
         printLine(cli, `Task ${task} on node ${node} is marked as stopped.`);
+      const assumption = `Shoal cannot confirm that ${node} is off. If it still runs, these tasks now run twice.`;
+      if (tasks.length > 0) printWarnings(cli, { Warnings: [assumption] });
     }),
 };
 
@@ -239,10 +241,10 @@ const rm: CommandSpec = {
     await forEach(cli, args, async (node) => {
       const response = await cli
         .engine()
-        .json<{ Warnings: string[] } | null>("DELETE", `/nodes/${encodeURIComponent(node)}`, {
+        .json<WarningsJson>("DELETE", `/nodes/${encodeURIComponent(node)}`, {
           query: { force: flags.isEnabled("force") ? "1" : null },
         });
-      for (const text of response?.Warnings ?? []) warn(cli, escapeLine(`WARNING: ${text}`));
+      printWarnings(cli, response);
       printLine(cli, node);
     }),
 };
@@ -305,8 +307,10 @@ async function changeRole(
   changedMessage: string,
 ): Promise<void> {
   let nodeId = reference;
+  let isAway = false;
   const isChanged = await changeNode(cli, reference, (node) => {
     nodeId = node.ID;
+    isAway = node.Status.State !== "ready";
     return node.Spec.Role === role ? null : { ...node.Spec, Role: role };
   });
   if (isChanged)
@@ -317,6 +321,12 @@ async function changeRole(
         : `Manager ${reference} ${changedMessage}`,
     );
   else printLine(cli, `Node ${nodeId} ${unchangedMessage}`);
+  if (isChanged && isAway && role === "worker") {
+    const effect = "Until it reconnects, its disk keeps the swarm's keys and secrets";
+    printWarnings(cli, {
+      Warnings: [`Node ${reference} is not ready, and has not confirmed its demotion. ${effect}.`],
+    });
+  }
 }
 
 function listConditions({ Status }: NodeJson): string {

@@ -1,9 +1,11 @@
 /** `shoal simulate` predicts the effect of losing nodes, using a copy of the cluster state. */
+
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine, terminalWidth, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { renderWrappedTable } from "../output/table.ts";
+import { describeStuckVolumes, listVolumes } from "./drain.ts";
 
 interface ForecastJson {
   readonly KeepsMajority: boolean;
@@ -42,20 +44,28 @@ export async function showForecast(
     cli.engine().unversionedJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
     cli.engine().json<readonly NodeJson[]>("GET", "/nodes"),
   ]);
+  let isStuck = false;
   for (const node of nodes) {
     const isNamed = names.some((name) => name === nodeName(node) || name === node.ID);
-    if (event !== "drain" || !isNamed || node.Status.State !== "down") continue;
+    if (event !== "drain" || !isNamed) continue;
+    const stuck = node.Status.Conditions
+      ? describeStuckVolumes(node, await listVolumes(cli))
+      : null;
+    if (stuck !== null) warn(cli, `Warning: ${stuck}.`);
+    isStuck ||= stuck !== null;
+    if (node.Status.State !== "down") continue;
     warn(
       cli,
       `Warning: ${nodeName(node)} is down, so a drain can neither stop its containers nor move its volumes until it returns.`,
     );
   }
-  return printForecast(
+  const code = printForecast(
     cli,
     forecast,
     new Map(nodes.map((node) => [node.ID, nodeName(node)])),
     names,
   );
+  return isStuck ? 1 : code;
 }
 
 /**

@@ -34,6 +34,7 @@ import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import { readExternalCa } from "../external-ca.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
+import { printWarnings, type WarningsJson } from "../output/warnings.ts";
 import { readSecret } from "../read-secret.ts";
 import { ca } from "./swarm-ca.ts";
 import { create } from "./swarm-create.ts";
@@ -268,9 +269,8 @@ const leave: CommandSpec = {
     },
   ],
   run: async ({ cli, flags }) => {
-    await cli
-      .engine()
-      .json("POST", "/swarm/leave", { query: { force: flags.isEnabled("force") ? "1" : null } });
+    const query = { force: flags.isEnabled("force") ? "1" : null };
+    printWarnings(cli, await cli.engine().json<WarningsJson>("POST", "/swarm/leave", { query }));
     printLine(cli, "Node left the swarm.");
     return 0;
   },

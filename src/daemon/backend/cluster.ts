@@ -110,7 +110,16 @@ export function createClusterBackend(
   const swarmBackend: SwarmBackend = {
     init: (request) => swarm.init(request),
     join: (request) => swarm.join(request),
-    leave: (force) => swarm.leave(force),
+    async leave(force) {
+      const { state, error, nodeId } = swarm.local();
+      const wasCutOff = state === "locked" || (state === "active" && error !== "");
+      await swarm.leave(force);
+      return wasCutOff
+        ? [
+            `This node could not tell the managers that it has left. They treat it as down until you remove its entry ${nodeId}.`,
+          ]
+        : [];
+    },
     inspect: async () => requireCluster((await linearizedState()).view),
     async update(version, spec, rotate, root) {
       await checkMeshEnd(swarm, store.view, spec);
@@ -175,7 +184,8 @@ export function createClusterBackend(
     async remove(reference, force) {
       const { manager, view } = await linearizedState();
       await waitForDemotion(manager, lookUp(view, "nodes", reference).id, clock);
-      return (await change(reference, (view) => removeNode(view, reference, force))).warnings;
+      return (await change(reference, (view) => removeNode(view, reference, force, clock.now())))
+        .warnings;
     },
     async fence(reference) {
       const { tasks } = await change(reference, (view) => fenceNode(view, reference, clock.now()));

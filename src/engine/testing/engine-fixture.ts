@@ -153,6 +153,7 @@ export class EngineFixture {
       unmount: async () => {},
       populate: async () => {},
       resolveSubpath: async ({ mountpoint }, subpath) => `${mountpoint}/${subpath}`,
+      isEmpty: async () => false,
       diskUsage: async () => 0,
     };
   }

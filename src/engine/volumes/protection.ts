@@ -30,7 +30,8 @@ export class VolumeProtection {
     return hasPrunableKind(volume) && !this.#sleepingServiceNames.has(volume.name);
   }
 
-  refuseRemoval({ name, copyId, keptFrom }: Volume): void {
+  async refuseRemoval(volume: Volume, isEmpty: () => Promise<boolean>): Promise<void> {
+    const { name, copyId, keptFrom } = volume;
     const force = `"docker volume rm --force ${name}"`;
     if (keptFrom !== undefined) {
       throw failure(
@@ -43,7 +44,13 @@ export class VolumeProtection {
       typeof copyId === "string"
         ? this.#serviceNames.get(copyId)
         : this.#sleepingServiceNames.get(name);
-    if (service === undefined) return;
+    if (service === undefined) {
+      if (hasPrunableKind(volume) || (await isEmpty())) return;
+      throw failure(
+        "conflict",
+        `remove ${name}: it is a managed volume, and has data; to delete the data, run ${force}`,
+      );
+    }
     throw failure(
       "conflict",
       `remove ${name}: volume is in use by service ${service}, which would lose its data; remove the service first, or run ${force}`,

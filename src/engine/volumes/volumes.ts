@@ -154,7 +154,8 @@ export class Volumes {
         throw failure("conflict", `remove ${name}: volume is in use - [${ids}]`);
       }
       refuseIfSealed(volume);
-      if (!force) this.protection.refuseRemoval(volume);
+      if (!force)
+        await this.protection.refuseRemoval(volume, () => this.#options.store.isEmpty(volume));
       await this.#delete(volume);
     });
   }

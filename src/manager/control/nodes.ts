@@ -1,19 +1,19 @@
 /** Updates node specs and removes nodes. */
 
+import type { InstantMs } from "../../lib/clock.ts";
 import { describedLevel } from "../../model/feature-level.ts";
 import type { Node, NodeSpec } from "../../model/node.ts";
-import { taskName } from "../../model/task.ts";
 import { validateNodeSpec } from "../../model/validate.ts";
 import type { RaftStatus } from "../../raft/types.ts";
 import { checkRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { listNodeFamilies, requireSharedFamily } from "../address-families.ts";
-import { hasLease, isExclusiveTask, mayBeRunning } from "../common/exclusive.ts";
 import { requireManagerCandidate } from "../common/feature-levels.ts";
 import { lookUp, nodeName, requireCluster } from "../common/lookup.ts";
 import { hooksOf } from "../hooks.ts";
 import { quorumWithout } from "../raft-membership.ts";
 import { rpcError } from "./commit.ts";
+import { awaitWriters, warnAboutOrdinaryVolumes, warnAboutTasks } from "./node-removal.ts";
 
 /**
  * Returns the actions that update a node's spec. Throws if a demotion would leave no manager or no
@@ -79,13 +79,14 @@ function keepsQuorum(view: View, leavingRaftId: string, raft: RaftStatus): boole
 }
 
 /**
- * Returns the actions that remove a node and revoke its certificate. A ready node requires `force`,
- * and a manager must be demoted first.
+ * Returns the actions that remove a node and revoke its certificate. A node that is ready or has
+ * needed data requires `force`, and a manager must be demoted first.
  */
 export function removeNode(
   view: View,
   reference: string,
   force: boolean,
+  now: InstantMs,
 ): { readonly node: Node; readonly group: ActionGroup; readonly warnings: readonly string[] } {
   const node = lookUp(view, "nodes", reference);
   if (node.spec.role === "manager" || node.manager !== null) {
@@ -94,31 +95,27 @@ export function removeNode(
       `node ${node.id} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal`,
     );
   }
+  const ofFeatures = hooksOf(view, "verdicts").flatMap(
+    (hooks) => hooks.warnAboutNodeRemoval?.(node, view) ?? [],
+  );
   const warnings = [
-    ...hooksOf(view, "verdicts").flatMap((hooks) => hooks.warnAboutNodeRemoval?.(node, view) ?? []),
-    ...warnAboutExclusiveTasks(node, view),
+    ...ofFeatures.map(({ text }) => text),
+    ...warnAboutTasks(node, view),
+    ...warnAboutOrdinaryVolumes(node, view),
   ];
-  if (!force && node.state === "ready") {
-    const refusal = `node ${node.id} is not down and can't be removed`;
+  if (!force && (node.state === "ready" || ofFeatures.some(({ needsForce }) => needsForce))) {
+    const refusal =
+      node.state === "ready"
+        ? `node ${node.id} is not down and can't be removed`
+        : `node ${nodeName(view, node.id)} has data that the swarm needs; start it or recover its volumes first, or use --force`;
     throw rpcError("failed-precondition", [refusal, ...warnings].join("\n"));
   }
   const cluster = requireCluster(view);
   const removedNodes = [...cluster.removedNodes, node.id];
-  return {
-    node,
-    group: [removeRow("nodes", node), updateRow("clusters", cluster, { removedNodes })],
-    warnings,
-  };
-}
-
-function warnAboutExclusiveTasks({ id }: Node, view: View): readonly string[] {
-  const tasks = [...view.table("tasks").by("node", id)].filter(
-    (task) => mayBeRunning(task) && isExclusiveTask(task, view) && !hasLease(task),
-  );
-  if (tasks.length === 0) return [];
-  const node = nodeName(view, id);
-  return [
-    `Node ${node} has not confirmed that these exclusive tasks have stopped: ${tasks.map(taskName).join(", ")}. ` +
-      `Its removal lets their replacements start, and ${node} stops them only when it learns of the removal. Power it off to be sure.`,
+  const group = [
+    removeRow("nodes", node),
+    updateRow("clusters", cluster, { removedNodes }),
+    ...awaitWriters(node, view, now),
   ];
+  return { node, group, warnings };
 }

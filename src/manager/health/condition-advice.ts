@@ -29,8 +29,7 @@ export function adviseOnCondition(
   if (node === undefined || !isBlocked(node)) return conditionAdvice;
   const name = nodeName(view, node.id);
   const advice = `Node ${name} has the condition ${listKinds(conditionsOf(node))}. ${conditionAdvice}`;
-  const isInService = node.state === "ready" && node.spec.availability !== "drain";
-  const hooks = isInService ? hooksOf(view, "verdicts") : [];
+  const hooks = node.state === "ready" ? hooksOf(view, "verdicts") : [];
   return [
     advice,
     ...hooks.flatMap((one) => one.adviseOnBlockedNode?.(node.id, context) ?? []),

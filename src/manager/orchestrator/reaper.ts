@@ -176,8 +176,8 @@ function findFirstUpdateTask(slot: Slot, service: Service): Task | null {
 /** Returns whether the task has ended, will never run, or is on a node that was removed. */
 function isRemovable(task: Task, view: View): boolean {
   if (isTerminal(task.status.state) || isBefore(task.status.state, "assigned")) return true;
-  // A removed node may run the task until its lease expires.
-  if (hasLease(task)) return false;
+  // A removed node may run the task until its lease expires, or its stop grace period ends.
+  if (hasLease(task) || task.nodeRemovedAt !== undefined) return false;
   return task.nodeId === null || view.table("nodes").get(task.nodeId) === undefined;
 }
 

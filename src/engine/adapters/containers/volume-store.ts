@@ -20,7 +20,7 @@ import type { VolumeStore } from "../../volumes/volume-store.ts";
 import { fillVolume, imageMountName } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";
 
-const recordName = "volume.json";
+export const recordName = "volume.json";
 /**
  * The record is renamed to this during a removal, so that the removal can be completed after a
  * crash.
@@ -146,6 +146,10 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     unmount: (volume) => mounts.unmount(volume),
     populate: (volume, request) => fillVolume(root, volume.name, request),
     resolveSubpath: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
+    isEmpty: ({ mountpoint }) =>
+      userPaths
+        .isEmptyDirectory(mountpoint)
+        .catch((error: NodeJS.ErrnoException) => error.code === "ENOENT"),
     diskUsage: ({ mountpoint }) => userPaths.treeSize(mountpoint).catch(() => -1),
   };
 }

@@ -1,6 +1,7 @@
 /** Checks that the names which a user chooses belong to the user's stacks. */
 
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
+import { findVolume, serviceVolumes } from "../../../manager/common/task-volumes.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { isShortName } from "../../../model/scoped-names.ts";
 import type { Service } from "../../../model/service.ts";
@@ -56,7 +57,7 @@ export function checkVolumeName(source: string, context: RuleContext): void {
   throw deny(
     user,
     "share volume",
-    `mount volume ${source} in ${name}: the name must begin with ${stack}_ and must not belong to another stack, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
+    `mount volume ${source} in ${name}: the name must begin with ${stack}_ and must not belong to another stack or to the admins, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
   );
 }
 
@@ -65,7 +66,8 @@ export function isOwnVolumeName(source: string, context: RuleContext): boolean {
   if (!prefix.includes("_") || !ownsStack(context.user, prefix.split("_")[0])) return false;
   return (
     !isReservedName(context.view, prefix, isTemplate) &&
-    !hasForeignData(prefix, isTemplate, context)
+    !hasForeignData(prefix, isTemplate, context) &&
+    !hasAdminData(source, context)
   );
 }
 
@@ -83,6 +85,42 @@ function hasForeignData(name: string, isPrefix: boolean, { user, view }: RuleCon
   }
   const owners = isPrefix ? [] : findListedCopies(view, name).map(({ stack }) => stack);
   return owners.some(isForeign) && !owners.some((stack) => ownsStack(user, stack));
+}
+
+/**
+ * Returns true if the nodes have the name only as an ordinary volume without a stack. An earlier
+ * release recorded none for a stack's own data, so a stack keeps a volume that it already mounts.
+ */
+function hasAdminData(source: string, context: RuleContext): boolean {
+  const { user, view } = context;
+  const { prefix, isTemplate } = parseVolumeName(source, context);
+  const names = isTemplate
+    ? [...view.table("nodeVolumes").all()].flatMap(({ volumes }) =>
+        volumes.flatMap(({ name, stack }) => (stack === "" && name.startsWith(prefix) ? name : [])),
+      )
+    : [prefix];
+  const isUnowned = (name: string) => {
+    const owners = findListedCopies(view, name).map(({ stack }) => stack);
+    return (
+      findVolume(view, name) === undefined &&
+      owners.includes("") &&
+      !owners.some((stack) => ownsStack(user, stack))
+    );
+  };
+  const unowned = [...new Set(names)].filter(isUnowned);
+  if (unowned.length === 0) return false;
+  const own = [...view.table("services").by("mounts-volumes", "yes")].filter(({ spec }) =>
+    ownsLabels(user, spec.labels),
+  );
+  const isKept = own.some(
+    ({ spec }) =>
+      spec.name === context.name &&
+      spec.task.container.mounts.some((mount) => mount.source === source),
+  );
+  const mounted = new Set(
+    own.flatMap((service) => serviceVolumes(service, view).map(({ name }) => name)),
+  );
+  return !isKept && unowned.some((name) => !mounted.has(name));
 }
 
 /** Limits each named volume of a user's spec to the data of the user's stacks, unless it is shared. */

@@ -14,7 +14,12 @@ import {
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { displayState, unavailableReason, volumeNotice } from "../../volumes/control/status.ts";
 import { findCopy } from "../../volumes/model/copies.ts";
-import { activationOf, lineageOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import {
+  activationOf,
+  countPendingFailures,
+  lineageOf,
+  type ManagedVolume,
+} from "../../volumes/model/managed-volume.ts";
 import { hasFailedCheck } from "../../volumes/model/volume-backup.ts";
 import type { Subject } from "../model/alert.ts";
 import {
@@ -88,8 +93,10 @@ function isStandbyStale({ labels, copies, meta }: ManagedVolume, now: InstantMs)
 
 function isStuck(volume: ManagedVolume, now: InstantMs): boolean {
   const progressAt = (volume.transfer ?? activationOf(volume))?.progressAt ?? now;
-  const failures = volume.failures.filter(({ at }) => now - at < 3_600_000);
-  return now - progressAt > transferStalledMsMax || failures.length >= transferFailuresMin;
+  return (
+    now - progressAt > transferStalledMsMax ||
+    countPendingFailures(volume, now) >= transferFailuresMin
+  );
 }
 
 function selectBackupRules(

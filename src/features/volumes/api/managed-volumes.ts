@@ -97,8 +97,12 @@ export function managedVolumeRoutes(routes: RouteTable): void {
     async (request, reply) => {
       const query = getQuery(request);
       const options = { node: query.get("node") || null, isForced: query.flag("force") };
-      await getVolumes(request).remove({ name: pathParameter(request, "name"), ...options });
-      return sendEmpty(reply, 204);
+      const isVerbose = query.flag("verbose");
+      const warnings = await getVolumes(request).remove({
+        name: pathParameter(request, "name"),
+        ...options,
+      });
+      return isVerbose ? sendJson(reply, { Warnings: warnings }) : sendEmpty(reply, 204);
     },
   );
 }

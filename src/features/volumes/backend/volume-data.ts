@@ -11,14 +11,15 @@ import { dialNode } from "../../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
 import type { Node } from "../../../model/node.ts";
+import type { View } from "../../../store/types.ts";
 import type { VolumeProbe, VolumeRequest } from "../../../wire/volumes.ts";
 import { checkVolumeRemoval, ownsStack } from "../../access/model/user.ts";
 import { getVolumeStack, hostnameOf, requireVolume } from "../control/lookup.ts";
 import { findListedCopies } from "../control/node-lists.ts";
-import { checkLoss, notFound, planRemoval } from "../control/removal.ts";
+import { checkLoss, describeRemoval, notFound, planRemoval } from "../control/removal.ts";
 import { storeRemovedVolume } from "../control/removed-row.ts";
 import { createImageLookup, describeMissingImage } from "../control/standby-images.ts";
-import { adoptKeptCopy, adoptVolume, refusal } from "../control/volumes.ts";
+import { adoptKeptCopy, adoptVolume, findPromotionObstacles, refusal } from "../control/volumes.ts";
 import { findSpareCopy } from "../model/copies.ts";
 
 /** Sends a request about a volume to a node. `operation` begins the message of an error. */
@@ -62,6 +63,23 @@ export function createVolumeDataBackend({
     return canAsk ? await ask(node, { operation: "probe", name }) : null;
   }
 
+  /** Returns warnings about the images that the node of the newest spare copy lacks. */
+  async function checkImages(name: string, view: View): Promise<readonly string[]> {
+    const volume = requireVolume(view, name);
+    const node = view.table("nodes").get(findSpareCopy(volume)?.nodeId ?? "");
+    const images = [...new Set(createImageLookup(view)(name).pulls.map(({ image }) => image))];
+    if (node?.state !== "ready" || images.length === 0) return [];
+    const unknown = (reason: string) => [
+      `it is unknown whether ${hostnameOf(node)} has the images of the tasks: ${reason}`,
+    ];
+    return await ask(node, { operation: "probe", name, images }).then(
+      ({ missingImages }) =>
+        missingImages?.map((image) => describeMissingImage(volume, node.id, image, view)) ??
+        unknown("the node runs an earlier release"),
+      (error: unknown) => unknown(errorMessage(error)),
+    );
+  }
+
   return {
     async adopt(name, reference, isForced) {
       const { view } = await store.linearizedState();
@@ -88,19 +106,7 @@ export function createVolumeDataBackend({
     },
     async checkPromotion(name) {
       const { view } = await store.linearizedState();
-      const volume = requireVolume(view, name);
-      const node = view.table("nodes").get(findSpareCopy(volume)?.nodeId ?? "");
-      const images = [...new Set(createImageLookup(view)(name).pulls.map(({ image }) => image))];
-      if (node?.state !== "ready" || images.length === 0) return [];
-      const unknown = (reason: string) => [
-        `it is unknown whether ${hostnameOf(node)} has the images of the tasks: ${reason}`,
-      ];
-      return await ask(node, { operation: "probe", name, images }).then(
-        ({ missingImages }) =>
-          missingImages?.map((image) => describeMissingImage(volume, node.id, image, view)) ??
-          unknown("the node runs an earlier release"),
-        (error: unknown) => unknown(errorMessage(error)),
-      );
+      return [...findPromotionObstacles(view, name, random), ...(await checkImages(name, view))];
     },
     findElsewhere(name) {
       // The local rows are enough for advice, and a local removal must not wait for a quorum.
@@ -133,7 +139,8 @@ export function createVolumeDataBackend({
         checkLoss(request, volume, node, found);
         await ask(node, { operation: "remove", name, copyId: found.copyId ?? null });
       }
-      if (volume === undefined) return;
+      const warnings = describeRemoval(request, { volume, node }, view, isVisible);
+      if (volume === undefined) return warnings;
       await change(name, (current) => {
         const row = current.table("volumes").get(volume.id);
         return { group: row?.copyId === volume.copyId ? [storeRemovedVolume(row, current)] : [] };
@@ -141,6 +148,7 @@ export function createVolumeDataBackend({
         // The node's own report of the removal may be committed first.
         if (!(error instanceof ShoalError) || error.code !== "not-found") throw error;
       });
+      return warnings;
     },
   };
 }

@@ -36,7 +36,10 @@ test.each(["promote -d db", "promote --dry-run db", "restore -d db", "adopt db w
     const warning = (text: RegExp) => ({ code: 0, err: expect.stringMatching(text) });
     expect(await run("unreachable")).toMatchObject(warning(/if w1 is only cut off.*power it off/));
     expect(await run("lost")).toMatchObject(warning(/w1 was removed.*go on writing.*power it off/));
-    expect(await run("missing")).toMatchObject({ code: 0, err: "" });
+    expect(await run("missing")).toMatchObject({
+      code: 0,
+      err: expect.not.stringContaining("power it off"),
+    });
   },
 );
 

@@ -4,6 +4,7 @@ import { printLine } from "../../../cli/cli.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
+import { printWarnings, type WarningsJson } from "../../../cli/output/warnings.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ManagedVolumeJson } from "../model/volume-types.ts";
 import {
@@ -46,6 +47,17 @@ export const adopt: CommandSpec = {
       const reason = volume.Notice || `volume ${name} is still ${volume.State} on ${volume.Node}`;
       throw failure("failed-precondition", escapeLine(reason));
     }
+    if (
+      replaced?.Node &&
+      !["ready", "kept"].includes(replaced.State) &&
+      replaced.Node !== volume.Node
+    ) {
+      printWarnings(cli, {
+        Warnings: [
+          `Shoal has not compared this data with that on ${replaced.Node}, which may have later writes`,
+        ],
+      });
+    }
     printLocation(cli, volume);
     return 0;
   },
@@ -69,6 +81,14 @@ export const forget: CommandSpec = {
       const replaced = await getVolume(cli, name).catch(() => null);
       await postVolume(cli, name, "forget", { force: String(flags.isEnabled("force")) });
       warnAboutOldWriter(cli, replaced);
+      if (
+        replaced !== null &&
+        ["unreachable", "lost", "missing", "locating"].includes(replaced.State)
+      ) {
+        printWarnings(cli, {
+          Warnings: [`the next task of volume ${name} may start without any of its data`],
+        });
+      }
       printLine(cli, name);
     }),
 };
@@ -87,7 +107,11 @@ export const rm: CommandSpec = {
     if (flags.text("node") === "") throw failure("invalid", "--node must not be empty");
     const query = { force: String(flags.isEnabled("force")), node: flags.text("node") ?? "" };
     return forEach(cli, args, async (name) => {
-      await cli.engine().unversionedJson("DELETE", volumePath(name), { query });
+      const options = { query: { ...query, verbose: "true" } };
+      printWarnings(
+        cli,
+        await cli.engine().unversionedJson<WarningsJson>("DELETE", volumePath(name), options),
+      );
       printLine(cli, name);
     });
   },

@@ -9,6 +9,7 @@ import { escapeLine } from "../../../cli/output/escape.ts";
 import { inspectAll } from "../../../cli/output/inspect.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { humanDuration, humanSize, naturalOrder, timeAgo } from "../../../cli/output/units.ts";
+import { printWarnings } from "../../../cli/output/warnings.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ManagedVolumeJson, StartedTransferJson } from "../model/volume-types.ts";
 import { backup, describeLastBackup, restore, snapshots } from "./volume-backup.ts";
@@ -94,12 +95,12 @@ const promote: CommandSpec = {
     const started = isDryRun ? null : await postVolume<StartedTransferJson>(cli, name, "promote");
     if (standby !== null) {
       const age = humanDuration(cli.now() - Date.parse(standby.TakenAt)).toLowerCase();
-      const kind = isFallback ? "copy from before the last move" : "standby copy";
+      const kind = isFallback ? "spare copy" : "standby copy";
       const copy = `The ${kind} on ${escapeLine(standby.Node)} is ${age} old`;
       printLine(cli, `${copy} (${standby.TakenAt}). It does not contain later writes.`);
     }
     warnAboutOldWriter(cli, volume);
-    for (const text of warnings) warn(cli, escapeLine(`WARNING: ${text}`));
+    printWarnings(cli, { Warnings: warnings });
     if (started === null || flags.isEnabled("detach")) return 0;
     printLocation(cli, await waitForTransfer(cli, name, started));
     return 0;

@@ -27,14 +27,14 @@ export function beginActivation(
   { view, now }: DeadlineContext,
 ): ActionGroup {
   const withActivation = (volume: TransferredVolume): TransferredVolume => {
-    const { id, kind, copyId, serviceIds, startedAt = now } = volume.transfer;
+    const { id, kind, copyId, serviceIds, isAutomatic, startedAt = now } = volume.transfer;
     const { nodeId, state, lineage, failures } = volume;
     const isUsable = state === "ready" && view.table("nodes").get(nodeId ?? "")?.state === "ready";
     // On the same node, the new copy takes the place of the previous one.
     const canReturn = isUsable && nodeId !== null && nodeId !== volume.transfer.nodeId;
     const previous = canReturn ? { nodeId, copyId: volume.copyId, lineage } : null;
     const step = { startedAt, progressAt: now, downtime, isPhaseDone: false, previous, failures };
-    return { ...volume, activation: { id, kind, copyId, serviceIds, ...step } };
+    return { ...volume, activation: { id, kind, copyId, serviceIds, isAutomatic, ...step } };
   };
   return switchCopies(volumes.map(withActivation), view);
 }
@@ -78,7 +78,7 @@ export function cancelActivation(
     .filter(isActivating)
     .filter(({ activation }) => activation.id === volume.activation.id);
   if (members.every((member) => canGoBack(member, view)))
-    return goBack(members, "it was canceled", view, now);
+    return goBack(members, "it was canceled", view, now, true);
   throw failure(
     "failed-precondition",
     `cannot cancel the transfer of volume ${volume.name}: it has switched to the copy on ${volume.nodeName}, and its previous copy is not available`,
@@ -91,10 +91,11 @@ function goBack(
   reason: string,
   view: View,
   now: InstantMs,
+  isCanceled = false,
 ): ActionGroup {
   return volumes.flatMap((volume) => {
     const { nodeId, copyId, activation } = volume;
-    const { id: transferId, previous } = activation;
+    const { id: transferId, previous, isAutomatic } = activation;
     if (previous === null || nodeId === null) return [];
     const others = volume.copies.filter((copy) => copy.copyId !== previous.copyId);
     const order = currentOrder(volume);
@@ -110,7 +111,7 @@ function goBack(
       copies: [...others, { nodeId, copyId, role: "replaced", order, takenAt: now }],
       failures: withFailure(
         { ...volume, failures: activation.failures },
-        { transferId, nodeId, reason, at: now },
+        { transferId, nodeId, reason, at: now, isAutomatic, ...(isCanceled && { isCanceled }) },
       ),
       pauses: withDowntime(volume, activation, now),
     });

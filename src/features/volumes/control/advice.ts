@@ -3,7 +3,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
-import type { VerdictContext } from "../../../manager/hooks.ts";
+import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
 import type { Service } from "../../../model/service.ts";
 import type { ServiceHealth } from "../../../model/service-health.ts";
 import type { Task } from "../../../model/task.ts";
@@ -12,11 +12,39 @@ import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { serviceVolumes } from "./lookup.ts";
-import { unavailableReason, volumeNotice } from "./status.ts";
+import { findSilentNodes } from "./node-lists.ts";
+import { displayState, unavailableReason, volumeNotice } from "./status.ts";
 import { chooseTarget, findGroup, findVolumeUsers, sourceProblem } from "./targets.ts";
 
+const recoveryStep =
+  "Recover the volume with one of the commands in the reason. The one with the newest data gives up the fewest writes.";
+
+export function refineVerdict(
+  verdict: Verdict,
+  { service, blocked, view, now }: VerdictContext,
+): Verdict {
+  if (blocked !== null) return { ...verdict, ...explainVolumeWait(blocked, view, now) };
+  // Most waits are tolerated for some seconds, but this one does not end by itself.
+  if (verdict.state !== "restarting" || view.table("volumes").size === 0) return verdict;
+  for (const { name } of serviceVolumes(service, view)) {
+    const volume = findVolume(view, name);
+    if (volume === undefined || !awaitsItsNode(volume, view)) continue;
+    return {
+      ...verdict,
+      state: "waiting",
+      error: unavailableReason(volume, view),
+      advice: describeReturn(volume),
+    };
+  }
+  return verdict;
+}
+
+function describeReturn({ nodeName: holder }: ManagedVolume): string {
+  return `Start or reconnect ${holder}. The task then continues there with the newest data.`;
+}
+
 /** Returns the parts of a verdict that the volumes of a waiting task make more specific. */
-export function explainVolumeWait(
+function explainVolumeWait(
   task: Task,
   view: View,
   now: InstantMs,
@@ -24,22 +52,30 @@ export function explainVolumeWait(
   const volumes = taskVolumes(task, view);
   // A node reports only that a task's volume is not there. The managers know how to recover it.
   for (const volume of volumes) {
-    const error = volume.state === "missing" ? unavailableReason(volume, view) : null;
-    if (error !== null) return { error };
+    const error = isLost(volume, view) ? unavailableReason(volume, view) : null;
+    if (error !== null) return { error, advice: recoveryStep };
+    const [silent] =
+      volume.state === "locating" && volume.transfer === null ? findSilentNodes(volume, view) : [];
+    if (silent === undefined) continue;
+    const advice = `Start or reconnect ${nodeName(view, silent.id)}, and no write is lost. Otherwise, use one of the commands in the reason.`;
+    return { error: unavailableReason(volume, view), advice };
   }
   const placed = volumes.find(({ nodeId }) => nodeId !== null);
   if (placed === undefined) return {};
-  if (awaitsItsNode(placed, view)) {
-    const holder = nodeName(view, placed.nodeId ?? "");
-    return {
-      advice: `Start or reconnect ${holder}. The task then continues there with the newest data.`,
-    };
-  }
+  if (awaitsItsNode(placed, view)) return { advice: describeReturn(placed) };
   const isNodeUnsuitable = task.status.reason?.kind === "volume-node-unsuitable";
   if (!isNodeUnsuitable || !canMove(placed, view, now)) return {};
   return {
     advice: `Run "shoal volume move ${placed.name}" to move the volume to a node that can run the task.`,
   };
+}
+
+function isLost(volume: ManagedVolume, view: View): boolean {
+  const hasLeft = view.table("nodes").get(volume.nodeId ?? "")?.silence?.hasLeft === true;
+  return (
+    volume.transfer === null &&
+    (hasLeft || ["lost", "missing", "ambiguous"].includes(displayState(volume, view)))
+  );
 }
 
 /** Returns true if the valid copy is on a node that is down, and nothing is replacing it. */
@@ -63,9 +99,26 @@ export function listVolumeNotices(task: Task, view: View): readonly string[] {
   return volumes.flatMap((volume) => volumeNotice(volume, view)?.split("; ") ?? []);
 }
 
-export function adviseDrain(nodeId: string, { service, view, now }: VerdictContext): string | null {
-  return movesWithDrain(service, nodeId, view, now)
-    ? `To continue on another node with the data, ask an admin to run "shoal node drain --wait ${nodeName(view, nodeId)}".`
+export function adviseOnBlockedNode(
+  nodeId: string,
+  { service, view, now }: VerdictContext,
+): string | null {
+  const node = nodeName(view, nodeId);
+  const held = serviceVolumes(service, view)
+    .flatMap(({ name }) => findVolume(view, name) ?? [])
+    .filter((volume) => volume.nodeId === nodeId);
+  const [first] = held;
+  if (first === undefined) return null;
+  const moving = held.find(({ transfer }) => transfer !== null);
+  if (moving?.transfer != null) {
+    return `Volume ${moving.name} is being transferred to ${nodeName(view, moving.transfer.nodeId)}, and the task then continues there.`;
+  }
+  if (sourceProblem(first, view) !== null) {
+    return `No volume can leave a read-only disk. Ask an admin to repair the disk, or to power ${node} off, after which this explanation lists the commands that recover volume ${first.name}.`;
+  }
+  const isDrained = view.table("nodes").get(nodeId)?.spec.availability === "drain";
+  return !isDrained && movesWithDrain(service, nodeId, view, now)
+    ? `To continue on another node with the data, ask an admin to run "shoal node drain --wait ${node}".`
     : null;
 }
 

@@ -16,6 +16,7 @@ import { findCopy } from "../model/copies.ts";
 import {
   isActivating,
   isClosedForTransfer,
+  listOpenFailures,
   type ManagedVolume,
   type TransferredVolume,
   withoutStandbyRun,
@@ -25,6 +26,7 @@ import { hasElapsed } from "./deadlines.ts";
 import {
   downtimeBackOffFactor,
   downtimeBackOffMsMax,
+  manualFailureShownMs,
   movesPerNodeMax,
   retryDelayMs,
   retryDelayMsMax,
@@ -33,6 +35,7 @@ import {
 import { findPause } from "./outcomes.ts";
 import { dropAbandonedRow } from "./removed-row.ts";
 import { stepStandby } from "./standby.ts";
+import { isDataAvailable } from "./status.ts";
 import {
   chooseTarget,
   findGroup,
@@ -101,6 +104,7 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
       const action =
         dropAbandonedRow(volume, view) ??
         dropLostCopies(volume, view) ??
+        closeFailures(volume, context) ??
         stepStandby(volume, context, random);
       builder.add(action === null ? [] : [action]);
       continue;
@@ -223,6 +227,21 @@ function retryTime({ failures }: ManagedVolume, nodeId: string, now: InstantMs):
   const last = own.at(-1);
   if (last === undefined || isInFuture(last.at, now)) return now;
   return after(last.at, Math.min(retryDelayMsMax, retryDelayMs * 2 ** (own.length - 1)));
+}
+
+/** A user's transfer may have run detached, so its failure is shown for some time. */
+function closeFailures(volume: ManagedVolume, context: TransferContext): Action | null {
+  const open = listOpenFailures(volume);
+  if (open.length === 0 || !isDataAvailable(volume, context.view) || needsMove(volume, context))
+    return null;
+  const past = open.filter(
+    ({ isAutomatic, at }) => isAutomatic !== false || hasElapsed(at, manualFailureShownMs, context),
+  );
+  if (past.length === 0) return null;
+  const failures = volume.failures.map((failure) =>
+    past.includes(failure) ? ({ ...failure, isPast: true } as const) : failure,
+  );
+  return updateRow("volumes", volume, { failures });
 }
 
 /** Removes the copies on nodes that have left the swarm from the row. A standby run fails first. */

@@ -1,7 +1,7 @@
 /** Joins managed volumes and their backups to the control plane. */
 
 import type { ControlFeature } from "../../../manager/hooks.ts";
-import { adviseDrain, explainVolumeWait, listVolumeNotices } from "./advice.ts";
+import { adviseOnBlockedNode, listVolumeNotices, refineVerdict } from "./advice.ts";
 import {
   checkRepositoryFile,
   listAmbiguousSecrets,
@@ -47,10 +47,9 @@ export const volumesFeature: ControlFeature = {
   verdicts: {
     warnAboutSwarm: listAmbiguousSecrets,
     warnAboutSpec: retentionWarnings,
-    refineVerdict: (verdict, { blocked, view, now }) =>
-      blocked === null ? verdict : { ...verdict, ...explainVolumeWait(blocked, view, now) },
+    refineVerdict,
     warnAboutNodeRemoval,
-    adviseOnBlockedNode: adviseDrain,
+    adviseOnBlockedNode,
     explainTask: (task, view) => [
       ...listVolumeNotices(task, view),
       ...sharedWriterNotices(task, view),

@@ -9,6 +9,8 @@ export const retryDelayMs = 15_000;
 export const retryDelayMsMax: number = 10 * 60_000;
 /** The number of failed transfers that a row keeps. */
 export const failuresMax = 8;
+/** How long the failure of a transfer that a user has started is shown, if the volume is usable. */
+export const manualFailureShownMs: number = 10 * 60_000;
 /** How long a move waits for another task of the same service to start before it stops its own. */
 export const siblingStartMsMax: number = 5 * 60_000;
 /** How long a finished copy may wait for its turn to stop the tasks. */

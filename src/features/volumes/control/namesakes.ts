@@ -30,5 +30,5 @@ export function namesakeNotice(volume: ManagedVolume, view: View): string | null
 }
 
 export function describeForcedAdoption({ name }: ManagedVolume, node: string): string {
-  return `run "shoal volume adopt --force ${name} ${node}" to switch to the data on ${node} and keep the current data as a copy`;
+  return `run "shoal volume adopt --force ${name} ${node}" to switch to the data on ${node}, which gives up the writes that it lacks and keeps the current data as a copy`;
 }

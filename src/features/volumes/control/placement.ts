@@ -2,7 +2,7 @@
 
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
-import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
+import { findVolume, isOnNode, taskVolumes } from "../../../manager/common/task-volumes.ts";
 import type { PlacementPass } from "../../../manager/hooks.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Task, VolumeBinding } from "../../../model/task.ts";
@@ -54,6 +54,13 @@ export function planVolumePlacement(task: Task, view: View): VolumePlacement | n
     const reason = unavailableReason(volume, view) ?? describeActivation(volume, view);
     if (reason !== null) return { kind: "wait", reason };
   }
+  const stopping = volumes.find((volume) => isStoppingOnRemovedNode(volume, task, view));
+  if (stopping !== undefined) {
+    return {
+      kind: "wait",
+      reason: `waiting for a removed node to stop the task that writes to volume ${stopping.name}`,
+    };
+  }
   const [first, ...others] = volumes.filter(({ nodeId }) => nodeId !== null);
   const distant = others.find(({ nodeId }) => nodeId !== first?.nodeId);
   if (first !== undefined && distant !== undefined) {
@@ -66,6 +73,18 @@ export function planVolumePlacement(task: Task, view: View): VolumePlacement | n
   }
   const bound = { ...task, nodeId: first?.nodeId ?? task.nodeId, volumes: toBindings(volumes) };
   return { kind: "bind", task: bound, volumes };
+}
+
+/** An adoption or a reset does not wait for the previous task, as a transfer does. */
+function isStoppingOnRemovedNode(
+  { generation }: ManagedVolume,
+  { serviceId, slot }: Task,
+  view: View,
+): boolean {
+  if (generation === 1) return false;
+  return [...view.table("tasks").by("slot", `${serviceId}/${slot}`)].some(
+    (task) => task.nodeRemovedAt !== undefined && isOnNode(task),
+  );
 }
 
 /**

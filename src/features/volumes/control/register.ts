@@ -1,4 +1,5 @@
 /** Creates the row for a volume that a node announces: one that a user has created there, or a kept copy. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -13,6 +14,7 @@ import { hasManagedLabel, validateManagedVolume } from "../../../model/volume-de
 import { insertRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import type { UnregisteredVolume } from "../../../wire/volumes.ts";
+import { getStack } from "../../access/model/user.ts";
 import { newManagedVolume } from "../model/managed-volume.ts";
 import { managedVolumesMax } from "./limits.ts";
 import { getVolumeStack } from "./lookup.ts";
@@ -37,7 +39,9 @@ export function registerVolume(
   const origin = keptFrom && findVolume(view, keptFrom.name);
   // The name of a kept copy says nothing about its owner.
   const inherited = keptFrom && ((origin && getVolumeStack(view, origin)) ?? "");
-  const stack = isStackName(announced.stack) ? announced.stack : inherited;
+  const stack = isStackName(announced.stack)
+    ? announced.stack
+    : (inherited ?? getStack(labels) ?? "");
   const fields = { id: random.id(), name, labels, copyId: random.id(), keptFrom, stack };
   return insertRow("volumes", newManagedVolume({ ...fields, ...location }));
 }
@@ -45,7 +49,9 @@ export function registerVolume(
 function toKeptFrom(reported: KeptFrom | undefined): KeptFrom | undefined {
   const { name, at } = reported ?? {};
   if (typeof name !== "string" || !isVolumeName(name) || typeof at !== "number") return undefined;
-  return Number.isNaN(new Date(at).getTime()) ? undefined : { name, at: at as InstantMs };
+  return Number.isNaN(new Date(at).getTime())
+    ? undefined
+    : { name, at: at as InstantMs, ...(reported?.isSpare === true && { isSpare: true }) };
 }
 
 function areManagedLabels(labels: unknown): labels is Labels {

@@ -1,7 +1,7 @@
 /** Decides whether `shoal volume rm` may delete a volume, and on which node. */
 
 import { failure } from "../../../lib/errors.ts";
-import { lookUp } from "../../../manager/common/lookup.ts";
+import { lookUp, nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
 import { byObject } from "../../../model/mentions.ts";
@@ -13,6 +13,7 @@ import { findSpareCopy } from "../model/copies.ts";
 import { isInDoubt, type ManagedVolume } from "../model/managed-volume.ts";
 import { createDataNodeLookup } from "./existing-data.ts";
 import { hostnameOf, servicesUsing } from "./lookup.ts";
+import { findNamesakeNodeIds } from "./namesakes.ts";
 import { findListedCopies } from "./node-lists.ts";
 import { unavailableReason } from "./status.ts";
 import { refusal, refuseToDropSpareCopy, requireNoTransfer } from "./volumes.ts";
@@ -84,6 +85,38 @@ export function checkLoss(
     name,
     `its data on ${location}${size} ${describeLoss(volume)}; ${advice}`,
   );
+}
+
+/** Returns what a completed removal has done or left, where the name alone would mislead. */
+export function describeRemoval(
+  { name, node: chosen }: RemovalRequest,
+  { volume, node }: Removal,
+  view: View,
+  isVisible: (stack: string) => boolean,
+): readonly string[] {
+  if (volume === undefined) {
+    return node === undefined || chosen !== null
+      ? []
+      : [
+          `${name} is not a managed volume; the ordinary volume of this name on ${hostnameOf(node)} was deleted`,
+        ];
+  }
+  const isUntouched = node === undefined && volume.nodeId !== null;
+  const namesakes = findListedCopies(view, name)
+    .filter(
+      ({ nodeId, stack }) => isVisible(stack) && findNamesakeNodeIds(volume, view).includes(nodeId),
+    )
+    .map(({ nodeId }) => nodeName(view, nodeId));
+  return [
+    ...(isUntouched
+      ? [
+          `only the record of volume ${name} was removed; any data on ${volume.nodeName} is still there`,
+        ]
+      : []),
+    ...(namesakes.length > 0
+      ? [`an ordinary volume named ${name} remains on ${namesakes.slice(0, 10).join(", ")}`]
+      : []),
+  ];
 }
 
 /** The error is the same for a volume that the caller may not know of. */

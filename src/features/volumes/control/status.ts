@@ -6,20 +6,21 @@ import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
 import { ofService } from "../../../model/mentions.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
-import { findSpareCopy, type ListedCopy } from "../model/copies.ts";
+import { findCopy, type ListedCopy } from "../model/copies.ts";
 import {
   isActivating,
   isClosedForTransfer,
   isInDoubt,
+  listOpenFailures,
   type ManagedVolume,
 } from "../model/managed-volume.ts";
 import { isStoppedForBackup } from "../model/volume-backup.ts";
 import { stoppedMsMax } from "./backups/limits.ts";
-import { backupNotices, directoryCaveat } from "./backups/status.ts";
+import { backupNotices } from "./backups/status.ts";
 import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
 import { awaitsVolumeMove, canGoBack, servicesUsing, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
-import { findSilentNodes } from "./node-lists.ts";
+import { adoptionAdvice, describeSearch, recoveryAdvice, rejoinAdvice } from "./recovery-advice.ts";
 import { imageNotice } from "./standby-images.ts";
 import { sourceProblem } from "./targets.ts";
 
@@ -41,11 +42,16 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   if (volume.transfer !== null && isTransferNeeded) return describeTransfer(volume, view);
   if (state === "locating") return describeSearch(volume, view);
   if (state === "ambiguous") {
-    return `volume ${name} ${problem}; choose one with "shoal volume adopt ${name} NODE"`;
+    return `volume ${name} ${problem}; choose one with "shoal volume adopt ${name} NODE", which gives up the writes that only the others have`;
   }
   if (state === "unplaced") return null;
   if (nodeId === null) return `volume ${name} has no data; ${recoveryAdvice(volume, view)}`;
   const node = view.table("nodes").get(nodeId);
+  if (volume.keptFrom !== undefined && (node === undefined || node.state === "down")) {
+    return node === undefined
+      ? `the kept copy ${name} was on ${holder}, which was removed from the swarm; if it joins again, run "shoal volume adopt ${name} NODE"; otherwise, run "shoal volume forget ${name}" to remove the record`
+      : `the kept copy ${name} is on ${holder}, which is down`;
+  }
   if (node === undefined) {
     return `volume ${name} was on ${holder}, which was removed from the swarm; ${rejoinAdvice(volume, view)}`;
   }
@@ -54,7 +60,7 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
     if (node.silence?.hasLeft === true) {
       return `volume ${name} is on ${holder}, which has left the swarm; remove its entry with "docker node rm ${nodeId}"; ${rejoinAdvice(volume, view)}`;
     }
-    return `volume ${name} is on ${holder}, which is down; if the node does not return, ${recoveryAdvice(volume, view)}`;
+    return `volume ${name} is on ${holder}, which is down; if the node does not return, make sure that it is off, and ${recoveryAdvice(volume, view)}`;
   }
   if (isBelowLevel(node, featureLevels.storage)) {
     return `volume ${name} is on ${holder}, which runs an earlier release; upgrade that node`;
@@ -63,7 +69,7 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
     return `the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; "shoal volume abort ${name}" ends it`;
   }
   if (state === "missing") {
-    return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run "shoal volume adopt ${name} NODE"; otherwise, ${recoveryAdvice(volume, view)}`;
+    return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run ${adoptionAdvice(volume, view)}; otherwise, ${recoveryAdvice(volume, view)}`;
   }
   return null;
 }
@@ -97,10 +103,9 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   }
   if (isActivating(volume))
     return unavailableReason(volume, view) ?? describeActivation(volume, view);
-  const notices = [
-    unavailableReason(volume, view),
-    drainNotice(volume, view) ?? constraintNotice(volume, view),
-  ];
+  const reason = unavailableReason(volume, view);
+  const departure = drainNotice(volume, view) ?? constraintNotice(volume, view);
+  const notices = [reason, departure];
   const { name, state, problem, nodeName: holder, standbyRuns } = volume;
   if (problem !== null && state !== "missing" && state !== "ambiguous") {
     notices.push(`volume ${name} on ${holder}: ${problem}`);
@@ -109,12 +114,10 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (standbyRuns.error !== null) {
     notices.push(`the standby copy of volume ${name} was not updated: ${standbyRuns.error}`);
   }
-  notices.push(
-    imageNotice(volume, view),
-    ...backupNotices(volume, view),
-    keptCopyNotice(volume, view),
-  );
-  if (unavailableReason(volume, view) === null) notices.push(namesakeNotice(volume, view));
+  notices.push(imageNotice(volume, view), ...backupNotices(volume, view));
+  // The choice between copies would distract from an outage or a drain.
+  if (reason === null && departure === null) notices.push(keptCopyNotice(volume, view));
+  if (reason === null) notices.push(namesakeNotice(volume, view));
   return notices.filter((text) => text !== null).join("; ") || null;
 }
 
@@ -132,13 +135,24 @@ function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
   if (pending !== undefined) {
     return `the former data of volume ${volume.name} is being set aside on ${nodeName(view, pending.nodeId)}`;
   }
-  const [newest, ...older] = listKeptCopies(volume, view);
+  // A kept copy whose node is away has its own notice.
+  const [newest, ...older] = listKeptCopies(volume, view).filter((kept) =>
+    isDataAvailable(kept, view),
+  );
   if (newest === undefined) return null;
   const others = older.length === 0 ? "" : ` (and ${older.length} more)`;
+  const subject =
+    newest.keptFrom?.isSpare === true
+      ? `a spare copy of volume ${volume.name} from before its recovery`
+      : `the former data of volume ${volume.name}, which may have writes that it lacks,`;
   return (
-    `the former data of volume ${volume.name}, which may have writes that it lacks, is kept on ${newest.nodeName} as ${newest.name}${others}; ` +
-    `run "shoal volume adopt --copy ${newest.name} ${volume.name}" to switch back, or "shoal volume rm --force ${newest.name}" to delete it`
+    `${subject} is kept on ${newest.nodeName} as ${newest.name}${others}; ` +
+    `run ${describeSwitchBack(volume, newest)}, or "shoal volume rm --force ${newest.name}" to delete it with the writes that only it has`
   );
+}
+
+export function describeSwitchBack({ name }: ManagedVolume, kept: ManagedVolume): string {
+  return `"shoal volume adopt --copy ${kept.name} ${name}" to switch to it, which gives up the writes that it lacks`;
 }
 
 function drainNotice(volume: ManagedVolume, view: View): string | null {
@@ -147,7 +161,8 @@ function drainNotice(volume: ManagedVolume, view: View): string | null {
   if (node?.spec.availability !== "drain" || node.state === "down") return null;
   const { name, nodeName: holder } = volume;
   const problem = sourceProblem(volume, view);
-  if (problem !== null) return `volume ${name} and its running tasks stay, because ${problem}`;
+  if (problem !== null)
+    return `volume ${name} stays on ${holder} with any running tasks, because ${problem}`;
   return followsTasks(volume.labels)
     ? `volume ${name} waits to leave ${holder} until another node can take it${describeExclusion(volume, view)}`
     : `volume ${name} is pinned to ${holder}, so its tasks stay there; move it with "shoal volume move ${name} NODE"`;
@@ -194,13 +209,14 @@ function describeTransfer(volume: ManagedVolume, view: View): string {
   const target = nodeName(view, transfer.nodeId);
   const subject = {
     move: `volume ${name} is moving to ${target}`,
-    promote: `volume ${name} is switching to its standby copy on ${target}`,
+    promote: `volume ${name} is switching to its ${findCopy(volume, "standby")?.copyId === transfer.copyId ? "standby" : "spare"} copy on ${target}`,
     restore: `volume ${name} is being restored on ${target}`,
   }[transfer.kind];
   if (transfer.phase === "stopping")
     return `${subject}: stopping its tasks; ${describeWayOut(volume)}`;
   if (transfer.phase === "last-pass")
     return `${subject}: copying the last changes; ${describeWayOut(volume)}`;
+  if (transfer.isPhaseDone && transfer.kind !== "move") return `${subject}: the copy is complete`;
   if (transfer.isPhaseDone) return `${subject}: waiting for other tasks of its services to start`;
   if (transfer.progress === null || transfer.progress.pass === 0) {
     // An attempt that cannot connect is repeated at once, and never gets beyond this step.
@@ -218,59 +234,12 @@ function describeTransfer(volume: ManagedVolume, view: View): string {
   return `${subject}: copying, pass ${pass}, ${formatMebibytes(bytes)}${total}`;
 }
 
-function describeLastFailure({ name, failures }: ManagedVolume, view: View): string | null {
-  const failure = failures.at(-1);
+function describeLastFailure(volume: ManagedVolume, view: View): string | null {
+  const { name } = volume;
+  const failure = listOpenFailures(volume).at(-1);
   if (failure === undefined) return null;
   const target = nodeName(view, failure.nodeId);
   return `the last transfer of volume ${name}, to ${target}, failed: ${failure.reason}`;
-}
-
-function describeSearch(volume: ManagedVolume, view: View): string {
-  const { name, nodeId } = volume;
-  const [silent, ...others] = findSilentNodes(volume, view);
-  const search =
-    nodeId === null
-      ? `looking for existing data of volume ${name} on all nodes`
-      : `the swarm was recovered, and is asking all nodes for the newest copy of volume ${name}`;
-  if (silent === undefined) return search;
-  const silentName = nodeName(view, silent.id);
-  const more =
-    others.length === 0
-      ? ""
-      : ` (as ${others.length === 1 ? "is 1 other" : `are ${others.length} others`})`;
-  const empty =
-    nodeId === null ? `, or "shoal volume forget ${name}" to start without the data` : "";
-  return (
-    `${search}: ${silentName} may have it, and is down${more}; if the node does not return, ` +
-    `run "docker node rm ${silentName}", or "shoal volume adopt ${name} NODE" to use the data on another node${empty}`
-  );
-}
-
-/** A node that joins again has a new ID, so the managers do not recognize its copy. */
-function rejoinAdvice(volume: ManagedVolume, view: View): string {
-  return `if it joins again, run "shoal volume adopt ${volume.name} NODE"; otherwise, ${recoveryAdvice(volume, view)}`;
-}
-
-function recoveryAdvice(volume: ManagedVolume, view: View): string {
-  const { name, backup } = volume;
-  const spare = findSpareCopy(volume);
-  const formatTime = (at: number) => new Date(at).toISOString().replace(/\.\d+/, "");
-  // A node that only lacks the volume can still read its own directory.
-  const isHolderReady = view.table("nodes").get(volume.nodeId ?? "")?.state === "ready";
-  const caveat = isHolderReady ? "" : directoryCaveat(volume, view);
-  const commands = [
-    ...(spare === null
-      ? []
-      : [`"shoal volume promote ${name}" for the copy of ${formatTime(spare.takenAt)}`]),
-    ...(backup?.last == null
-      ? []
-      : [
-          `"shoal volume restore ${name}" for the backup of ${formatTime(backup.last.snapshot.time)}${caveat}`,
-        ]),
-  ];
-  const recovery = commands.length === 0 ? "" : `${commands.join(" or ")}, or `;
-  const unknownBackup = backup?.last == null ? " (or restore a backup, if it has one)" : "";
-  return `run ${recovery}"shoal volume forget ${name}" to start without the data${unknownBackup}`;
 }
 
 function formatMebibytes(bytes: number): string {

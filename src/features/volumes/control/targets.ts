@@ -76,7 +76,7 @@ export function sourceProblem(
 ): string | null {
   const conditions = conditionsOf(view.table("nodes").get(nodeId ?? ""));
   if (!conditions.some(({ kind }) => kind === "read-only-disk")) return null;
-  return `the disk of ${holder} is read-only, and a move has to write to it; repair the disk first`;
+  return `the disk of ${holder} is read-only, and a move has to write to it; repair the disk first, or power the node off and recover the volume`;
 }
 
 /** Returns the reason why a transfer cannot count on a node, or null. */
@@ -143,7 +143,11 @@ export function chooseTarget(
   const holderId = group.volumes[0]?.nodeId;
   const isSuitable = (id: string) =>
     id !== holderId && isAllowed(id) && targetProblem(group, id, view, now) === null;
-  return ranked.find(isSuitable) ?? null;
+  // A node with a condition, such as a disk that is low on space, is the last choice.
+  const isHealthy = (id: string) => conditionsOf(view.table("nodes").get(id)).length === 0;
+  return (
+    [...ranked.filter(isHealthy), ...ranked.filter((id) => !isHealthy(id))].find(isSuitable) ?? null
+  );
 }
 
 /** Returns the services that sleep or have no replicas, and mount a volume that would have to move to the node. */

@@ -4,7 +4,7 @@ import { healthyPlan } from "../../../manager/testing/cluster-fixture.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { TaskSpec } from "../../../model/task.ts";
-import type { Transfer } from "../model/managed-volume.ts";
+import { countPendingFailures, type Transfer } from "../model/managed-volume.ts";
 import { volumeAssignments } from "./assignments.ts";
 import { siblingStartMsMax, stalledMsMax, turnMsMax } from "./limits.ts";
 import { displayState, volumeNotice } from "./status.ts";
@@ -472,5 +472,42 @@ describe("a standby run", () => {
     expect(cluster.volume("db").pauses?.map(({ durationMs }) => durationMs)).toEqual([
       9, 250, 250, 250, 250, 250,
     ]);
+  });
+});
+
+describe("failed moves", () => {
+  function fail(cluster: TransferCluster): void {
+    const { id: volumeId, transfer } = cluster.volume("db");
+    if (transfer === null) return;
+    const report = { kind: "target", volumeId, transferId: transfer.id, isFinal: false } as const;
+    cluster.report(transfer.nodeId, { ...report, error: "check its disk" });
+  }
+  const observe = (cluster: TransferCluster) => [
+    countPendingFailures(cluster.volume("db"), cluster.fixture.clock.now()),
+    volumeNotice(cluster.volume("db"), cluster.view),
+  ];
+
+  test("are history once the drain has ended", async () => {
+    const cluster = await createDatabase();
+    const { spec } = cluster.fixture.node("n1");
+    cluster.hangs = () => true;
+    cluster.drain("n1");
+    await cluster.run(5_000, () => fail(cluster));
+    expect(observe(cluster)).toEqual([2, expect.stringContaining("check its disk")]);
+    cluster.fixture.setNode("n1", { spec });
+    await cluster.run(1_000);
+    expect([...observe(cluster), cluster.volume("db").failures.length]).toEqual([0, null, 2]);
+  });
+
+  test("of a user are shown for ten minutes, and a cancellation is none", async () => {
+    const cluster = await createDatabase();
+    await hangIn("copying", cluster);
+    cluster.cancel("db");
+    expect(observe(cluster)).toEqual([0, null]);
+    cluster.move("db", "n2");
+    await cluster.run(1_000, () => fail(cluster));
+    expect(observe(cluster)).toEqual([0, expect.stringContaining("check its disk")]);
+    await cluster.fixture.clock.advance(10 * 60_000);
+    expect(observe(cluster)).toEqual([0, null]);
   });
 });

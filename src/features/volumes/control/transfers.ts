@@ -76,10 +76,18 @@ export function failTransfer(
   volumes: readonly TransferredVolume[],
   reason: string,
   at: InstantMs,
+  isCanceled = false,
 ): ActionGroup {
   return volumes.map((volume) => {
-    const { id: transferId, nodeId } = volume.transfer;
-    const failures = withFailure(volume, { transferId, nodeId, reason, at });
+    const { id: transferId, nodeId, isAutomatic } = volume.transfer;
+    const failures = withFailure(volume, {
+      transferId,
+      nodeId,
+      reason,
+      at,
+      isAutomatic,
+      ...(isCanceled && { isCanceled }),
+    });
     const pauses = withDowntime(volume, volume.transfer, at);
     return updateRow("volumes", volume, { transfer: null, failures, pauses });
   });
@@ -198,12 +206,14 @@ function newDowntime(
 }
 
 /**
- * Returns true if no task uses the volume. The tasks of a lost node count as stopped, except for a
- * move, which fails in that case.
+ * Returns true if no task uses the volume. The tasks of a lost node count as stopped, unless a
+ * removed node is still stopping them. A move fails in that case.
  */
 function isReleased(volume: TransferredVolume, view: View): boolean {
   const node = view.table("nodes").get(volume.nodeId ?? "");
-  return node === undefined || node.state === "down" || tasksOnVolume(volume, view).length === 0;
+  if (node === undefined)
+    return tasksOnVolume(volume, view).every(({ nodeRemovedAt }) => nodeRemovedAt === undefined);
+  return node.state === "down" || tasksOnVolume(volume, view).length === 0;
 }
 
 function enterPhase(

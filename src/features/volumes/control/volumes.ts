@@ -1,7 +1,7 @@
 /** The operations that users perform on managed volumes. Each returns the actions to commit. */
 
 import type { InstantMs } from "../../../lib/clock.ts";
-import { failure, type ShoalError } from "../../../lib/errors.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { lookUp, nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -10,6 +10,7 @@ import type { Service, ServiceSpec } from "../../../model/service.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import {
   declaresVolumes,
+  followsTasks,
   hasManagedLabel,
   mountedVolumes,
 } from "../../../model/volume-declarations.ts";
@@ -27,12 +28,18 @@ import { cancelJobs } from "./backups/jobs.ts";
 import { startMove } from "./controller.ts";
 import { requireVolume, servicesUsing, serviceVolumes } from "./lookup.ts";
 import { describeForcedAdoption, findNamesakeNodeIds } from "./namesakes.ts";
-import { isDataAvailable, listKeptCopies, unavailableReason } from "./status.ts";
+import {
+  describeSwitchBack,
+  isDataAvailable,
+  listKeptCopies,
+  unavailableReason,
+} from "./status.ts";
 import { withNewCopy } from "./switch.ts";
 import {
   chooseTarget,
   findGroup,
   findVolumeUsers,
+  nodeProblem,
   sourceProblem,
   targetProblem,
 } from "./targets.ts";
@@ -87,7 +94,7 @@ export function cancelTransfer(view: View, name: string, now: InstantMs): Volume
   const members = [...view.table("volumes").by("node", transfer.nodeId)]
     .filter(isTransferred)
     .filter((volume) => volume.transfer.id === transfer.id);
-  return { group: failTransfer(members, "it was canceled", now) };
+  return { group: failTransfer(members, "it was canceled", now, true) };
 }
 
 /** Starts the switch to the standby copy. It is refused while the current copy is usable. */
@@ -108,6 +115,29 @@ export function promoteStandby(view: View, name: string, random: Random): Volume
   const transfer = newTransfer({ id: random.id(), kind: "promote", nodeId, copyId }, []);
   const standbyRuns = withoutStandbyRun(volume);
   return { group: [updateRow("volumes", volume, { transfer, standbyRuns })] };
+}
+
+/** Returns what would keep a promotion from happening, or its tasks from starting on the copy's node. */
+export function findPromotionObstacles(
+  view: View,
+  name: string,
+  random: Random,
+): readonly string[] {
+  try {
+    promoteStandby(view, name, random);
+  } catch (error) {
+    if (error instanceof ShoalError && error.code === "failed-precondition") return [error.message];
+    throw error;
+  }
+  const volume = requireVolume(view, name);
+  const node = view.table("nodes").get(findSpareCopy(volume)?.nodeId ?? "");
+  const problem = nodeProblem(node);
+  if (node === undefined || problem === null) return [];
+  const remedy =
+    followsTasks(volume.labels) && node.spec.availability === "drain"
+      ? "the volume moves on first"
+      : "they wait until that changes, or you move the volume";
+  return [`the tasks cannot start on ${nodeName(view, node.id)}, because ${problem}; ${remedy}`];
 }
 
 /** Makes the volume of this name on a node the valid copy. Replacing data that is available needs force. */
@@ -261,11 +291,15 @@ export function refuseToDropSpareCopy(volume: ManagedVolume, verb: string, view:
 /** Refuses to replace a copy that is in use, because its latest writes would be left behind. */
 function requireUnusable(volume: ManagedVolume, verb: string, view: View): void {
   if (volume.nodeId === null || !isDataAvailable(volume, view)) return;
-  const [kept] = listKeptCopies(volume, view);
+  const kept =
+    verb === "adopt"
+      ? listKeptCopies(volume, view).find((copy) => isDataAvailable(copy, view))
+      : undefined;
   const advice =
-    kept === undefined
+    sourceProblem(volume, view) ??
+    (kept === undefined
       ? `to change its node without losing writes, run "shoal volume move ${volume.name} NODE"`
-      : `to switch to its former data, run "shoal volume adopt --copy ${kept.name} ${volume.name}"`;
+      : `its former data is kept on ${kept.nodeName}; run ${describeSwitchBack(volume, kept)}`);
   throw refusal(verb, volume.name, `its data is available on ${volume.nodeName}; ${advice}`);
 }
 

@@ -16,14 +16,19 @@ export function keptCopyName(name: string, copyId: string): string {
 }
 
 /** Returns the record of a kept copy. It has no copy ID, so its node announces it to the managers. */
-export function asKeptCopy(volume: Volume, name: string, at: InstantMs): Volume {
+export function asKeptCopy(volume: Volume, name: string, at: InstantMs, isSpare = false): Volume {
   const { copyId: _copyId, isSealed: _isSealed, ...rest } = volume;
   const hasOneWriter = declaredWriters(volume.labels) === "one";
   const labels = {
     [shoalLabels.volume.key]: "pinned",
     ...(hasOneWriter && { [shoalLabels.volumeWriters.key]: "one" }),
   };
-  return { ...rest, labels, stack: getVolumeOwner(volume), keptFrom: { name, at } };
+  return {
+    ...rest,
+    labels,
+    stack: getVolumeOwner(volume),
+    keptFrom: { name, at, ...(isSpare && { isSpare }) },
+  };
 }
 
 /**
@@ -32,5 +37,7 @@ export function asKeptCopy(volume: Volume, name: string, at: InstantMs): Volume 
  */
 export function completeKeptCopy(volume: Volume, renamedAt: InstantMs): Volume {
   const { name = keptName.exec(volume.name)?.[1], at = renamedAt } = volume.keptFrom ?? {};
-  return name !== undefined && volume.copyId === null ? asKeptCopy(volume, name, at) : volume;
+  return name !== undefined && volume.copyId === null
+    ? asKeptCopy(volume, name, at, volume.keptFrom?.isSpare)
+    : volume;
 }

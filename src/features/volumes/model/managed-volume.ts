@@ -84,6 +84,7 @@ export interface Activation
   /** The time of the switch. */
   readonly progressAt: InstantMs;
   readonly downtime: Downtime;
+  readonly isAutomatic?: boolean | undefined;
   /** The copy to go back to, if it was usable until the switch and is on another node. */
   readonly previous: (VolumeCopy & { readonly lineage?: string | undefined }) | null;
   /** The failures before the switch. They count again if the volume goes back. */
@@ -113,6 +114,11 @@ export interface TransferFailure {
   readonly nodeId: string;
   readonly reason: string;
   readonly at: InstantMs;
+  /** False if a user started the transfer. Absent in the records of earlier releases. */
+  readonly isAutomatic?: boolean | undefined;
+  readonly isCanceled?: true;
+  /** Set once nobody waits for a transfer any longer. The failure is then only history. */
+  readonly isPast?: true;
 }
 
 /** The runs of `shoal.volume.standby`. Two copies alternate, so that one is always complete. */
@@ -247,4 +253,19 @@ export function involvedNodeIds(volume: ManagedVolume): readonly string[] {
 export function findImageError(volume: ManagedVolume): ManagedVolume["imageFailure"] {
   const { imageFailure } = volume;
   return imageFailure && isStandbyNode(volume, imageFailure.nodeId) ? imageFailure : undefined;
+}
+
+/** Returns the failures that still say something about the volume, oldest first. */
+export function listOpenFailures({ failures }: ManagedVolume): readonly TransferFailure[] {
+  return failures.filter(({ isCanceled, isPast }) => isCanceled !== true && isPast !== true);
+}
+
+/** Counts the failures of the last hour that keep a transfer from happening which is still wanted. */
+export function countPendingFailures(volume: ManagedVolume, now: InstantMs): number {
+  const open = listOpenFailures(volume).filter(({ at }) => now - at < 3_600_000);
+  const isWanted =
+    volume.transfer !== null ||
+    volume.state !== "ready" ||
+    open.some(({ isAutomatic }) => isAutomatic !== false);
+  return isWanted ? open.length : 0;
 }

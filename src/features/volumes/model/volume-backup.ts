@@ -8,6 +8,8 @@ export interface BackupJob {
   readonly id: string;
   readonly kind: "backup" | "maintenance" | "verification";
   readonly secretId: string;
+  /** The name in the volume's label. Absent in the records of earlier releases. */
+  readonly secretName?: string | undefined;
   readonly copyId: string;
   readonly mode: BackupMode;
   /** True if the schedule started the job. Only such a job is retried. */
@@ -75,6 +77,7 @@ export interface Verification {
 export interface CompletedBackup {
   readonly jobId: string;
   readonly secretId: string;
+  readonly secretName?: BackupJob["secretName"];
   /** The node that made the backup. Absent in the records of 0.1.0. */
   readonly nodeId?: string;
   readonly snapshot: BackupSnapshot;

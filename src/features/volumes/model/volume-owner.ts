@@ -15,7 +15,9 @@ export function getVolumeOwner({
 }: Pick<Volume, "stack" | "labels">): string | undefined {
   // The volumes of the Compose project `shop_eu` have names that look like those of the stack `shop`.
   const project = labels[composeProjectLabel];
-  return (stack ?? getStack(labels) ?? (project?.includes("_") ? project : undefined)) || undefined;
+  // A volume that a user's mount has created has the mount's stacks, with the one in its name last.
+  const creator = readLabel(shoalLabels.volumeStacks, labels)?.split(",").at(-1);
+  return (stack ?? getStack(labels) ?? (project?.includes("_") ? project : creator)) || undefined;
 }
 
 /**

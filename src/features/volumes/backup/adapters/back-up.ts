@@ -126,7 +126,7 @@ async function listOrCreate(
     if (!createsRepository) {
       throw failure(
         "not-found",
-        'the repository that holds the earlier backups does not exist; mount it again, move the volume to the node that has it (see "shoal volume ls"), or create a new one with "restic -r REPOSITORY init"',
+        'the repository that holds the earlier backups does not exist; correct RESTIC_REPOSITORY if you have changed the secret, mount the repository again, move the volume to the node that has it (see "shoal volume ls"), or create a new one with "restic -r REPOSITORY init"',
         error,
       );
     }

@@ -9,7 +9,7 @@ import { testCluster, testDescription, testNode } from "../../../../manager/test
 import { backupFamilies } from "../../../../metrics/backups.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
 import { aMount, aServiceSpec } from "../../../../model/testing/rows.ts";
-import { insertRow, updateRow } from "../../../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../../../store/actions.ts";
 import { createStore } from "../../../../store/store.ts";
 import type { ActionGroup } from "../../../../store/types.ts";
 import type { BackupOutcome } from "../../../../wire/backups.ts";
@@ -88,6 +88,11 @@ function setUp(...names: string[]) {
     },
     change: (name: string, changes: Partial<ManagedVolume>) =>
       commit([updateRow("volumes", volume(name), changes)]),
+    replaceSecret(name: string) {
+      const old = lookUp(store.view(), "secrets", "s1");
+      commit([removeRow("secrets", old)]);
+      commit([insertRow("secrets", { id: "s2", spec: { ...old.spec, name } })]);
+    },
     downgradeNode() {
       const description = testDescription({ featureLevel: featureLevels.delivery });
       commit([updateRow("nodes", lookUp(store.view(), "nodes", "n1"), { description })]);
@@ -114,6 +119,22 @@ test("volumes that share a repository are backed up one after another, on schedu
   advance(dayMs);
   expect(job("a")).toMatchObject({ kind: "backup", createsRepository: false });
 });
+
+test.for([
+  ["offsite", false],
+  ["other", true],
+] as const)(
+  "a secret that is created again as %s may create a repository: %s",
+  ([name, createsRepository]) => {
+    const { request, finish, replaceSecret, change, job } = setUp("a");
+    request("a");
+    finish("a");
+    replaceSecret(name);
+    change("a", { labels: { "shoal.backup": name } });
+    request("a");
+    expect(job("a")).toMatchObject({ kind: "backup", createsRepository });
+  },
+);
 
 test("a canceled backup ends, whether it runs or waits, and is not tried again", () => {
   const { advance, job, request, cancel, notice } = setUp("a", "b");

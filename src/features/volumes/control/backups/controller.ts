@@ -197,7 +197,7 @@ function newJob(
   kind: BackupJob["kind"],
   requestId: string | null,
   secretId: string,
-  { mode }: BackupPolicy,
+  { mode, secretName }: BackupPolicy,
   { now, random, busy }: Context,
 ): BackupJob {
   busy[kind].add(secretId);
@@ -206,6 +206,7 @@ function newJob(
     id: requestId ?? random.id(),
     kind,
     secretId,
+    secretName,
     copyId,
     mode,
     isScheduled: false,

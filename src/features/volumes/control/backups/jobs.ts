@@ -51,10 +51,19 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
   };
 }
 
-/** Returns true if the last backup of any volume went to the secret's repository. */
+/**
+ * Returns true if the last backup of any volume used this secret, or an earlier one with its name.
+ * Users change a secret by creating it again, and a mistyped path must not start a new repository.
+ */
 function hasBackups({ id }: Secret, view: View): boolean {
-  for (const { backup } of view.table("volumes").all()) {
-    if (backup?.last?.secretId === id) return true;
+  for (const { backup, labels } of view.table("volumes").all()) {
+    if (backup?.last == null) continue;
+    const { secretId, secretName } = backup.last;
+    if (secretId === id) return true;
+    // An earlier release did not record the name. If its secret still exists, the label has changed.
+    const isRemoved = view.table("secrets").get(secretId) === undefined;
+    const name = secretName ?? (isRemoved ? readBackupPolicy(labels)?.secretName : undefined);
+    if (name !== undefined && findSecret(view, name)?.id === id) return true;
   }
   return false;
 }
@@ -185,7 +194,14 @@ function finishJob(
     job: null,
     failure: null,
     overdueAt: computeOverdueTime(backup.schedule, now),
-    last: { jobId: job.id, secretId: job.secretId, nodeId, snapshot, warning },
+    last: {
+      jobId: job.id,
+      secretId: job.secretId,
+      secretName: job.secretName,
+      nodeId,
+      snapshot,
+      warning,
+    },
   };
 }
 

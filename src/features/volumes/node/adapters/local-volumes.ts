@@ -139,7 +139,12 @@ export class LocalVolumes {
       if (action === "remove") return await copies.remove(copyId);
       if (volume?.copyId !== copyId) {
         if (action !== "rename" || !(await copies.isComplete(copyId))) return;
-        return await this.#keep(name, copyId, (keptName) => copies.activate(copyId, keptName));
+        return await this.#keep(
+          name,
+          copyId,
+          (keptName) => copies.activate(copyId, keptName),
+          true,
+        );
       }
       await setSealed(volume, true);
       if (action === "seal") return;
@@ -228,6 +233,7 @@ export class LocalVolumes {
     name: string,
     copyId: string,
     takeName: (keptName: string) => Promise<void>,
+    isSpare = false,
   ): Promise<void> {
     const { store, copies, clock, log } = this.#options;
     const keptName = keptCopyName(name, copyId);
@@ -236,7 +242,7 @@ export class LocalVolumes {
       const volume = await this.#read(keptName);
       await copies.finishActivation(keptName);
       await setSealed(volume, false);
-      await store.updateRecord(asKeptCopy(volume, name, clock.now()));
+      await store.updateRecord(asKeptCopy(volume, name, clock.now(), isSpare));
     });
     log.warn({ volume: name, keptAs: keptName }, "a replaced copy of a volume was renamed");
   }

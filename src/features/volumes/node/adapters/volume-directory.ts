@@ -1,7 +1,9 @@
 /** Examines and seals the directory of a local volume. */
+import { link, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { sealName } from "../../../../engine/adapters/containers/volume-store.ts";
-import { setMarker } from "../../../../io/files/atomic-files.ts";
+import { recordName, sealName } from "../../../../engine/adapters/containers/volume-store.ts";
+import { setMarker, syncDirectory } from "../../../../io/files/atomic-files.ts";
+import { isDiskFull } from "../../../../io/files/disk-full.ts";
 import { mountsBelow } from "../../../../io/files/mount.ts";
 import { pathExists } from "../../../../io/files/own-files.ts";
 import {
@@ -25,7 +27,15 @@ export function isPlainDirectory(volume: Volume): boolean {
 
 export async function setSealed(volume: Volume, isSealed: boolean): Promise<void> {
   const marker = join(dirname(volume.mountpoint), sealName);
-  if ((await pathExists(marker)) !== isSealed) await setMarker(marker, isSealed);
+  if ((await pathExists(marker)) === isSealed) return;
+  await setMarker(marker, isSealed).catch(async (error: unknown) => {
+    if (!isSealed || !isDiskFull(error)) throw error;
+    // A volume must be able to leave a disk without inodes, and a hard link needs none.
+    await link(join(dirname(marker), recordName), marker);
+    // The time of the seal is shown as the age of the copy.
+    await utimes(marker, new Date(), new Date());
+    await syncDirectory(dirname(marker));
+  });
 }
 
 export async function requireData({ mountpoint }: Volume): Promise<void> {
