@@ -119,7 +119,7 @@ const hostConfig: readonly Group[] = [
     UsernsMode: "host",
     Annotations: { a: "b" },
   }),
-  refused("storage-opt", { StorageOpt: { size: "1g" } }),
+  carriedOut({ StorageOpt: { size: "1g" } }),
   carriedOut({ Runtime: "other" }),
   refused("isolation", { Isolation: "hyperv" }),
 ];

@@ -77,6 +77,7 @@ export function createWorkerOpener(dependencies: {
   readonly engine: Engine;
   readonly native: NativeCore;
   readonly images: TaskImages;
+  readonly hasFilledDisk: (taskId: string) => Promise<boolean>;
   readonly findImageId: (reference: string) => string | null;
   readonly sockets: TaskSocketProvider;
   readonly logs: NodeLogs;
@@ -158,6 +159,7 @@ export function createWorkerOpener(dependencies: {
           engine,
           images: dependencies.images,
           sockets: dependencies.sockets,
+          hasFilledDisk: dependencies.hasFilledDisk,
           logArchive: dependencies.logs.archive,
           memoryBytes: dependencies.conditions.containerMemoryBytes,
           clock,

@@ -140,6 +140,8 @@ export interface Engine {
   blockStarts(): Promise<void>;
   /** Stops a running task's container, so that the task fails with `error`. */
   stopWithError(id: string, error: string): Promise<void>;
+  /** Kills a running container, which then has `error`. Its restart policy does not start it again. */
+  killWithError(id: string, error: string): Promise<void>;
   /** Kills the container immediately and waits for it to exit. */
   kill(id: string): Promise<void>;
   /**
@@ -357,6 +359,13 @@ class NativeEngine implements Engine {
     if (entry?.container.state !== "running" || entry.container.error !== "") return;
     this.#table.change(entry, { error });
     await this.stop(id, null);
+  }
+
+  async killWithError(id: string, error: string): Promise<void> {
+    const entry = this.#table.find(id);
+    if (entry?.container.state !== "running") return;
+    this.#table.change(entry, { error });
+    await this.control.kill(id, "SIGKILL");
   }
 
   blockStarts(): Promise<void> {

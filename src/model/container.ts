@@ -79,6 +79,8 @@ export interface Container {
   readonly logPath: string;
   /** The directory into which the monitor links the files of a task's log. */
   readonly logArchiveDirectory?: string;
+  /** The limit of a task's writable layer. Use `getLayerLimit`, which covers all containers. */
+  readonly layerBytesMax?: number;
   /**
    * The directory for the container's files, such as `hosts`. Defaults to the directory of
    * `logPath`.

@@ -179,3 +179,12 @@ export const runtimeName: LabelParser<string> = {
   expected: "the name of an OCI runtime, such as crun",
   parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,127}$/.test(text) ? text : undefined),
 };
+
+export const mebibytesOrMore: LabelParser<number> = {
+  expected: "a size of at least 1m, such as 500m or 2g",
+  parse(text) {
+    const [, number, unit = "b"] = /^(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/i.exec(text) ?? [];
+    const bytes = Math.trunc(Number(number) * 1024 ** "bkmgt".indexOf(unit.toLowerCase()));
+    return bytes >= 1024 ** 2 ? bytes : undefined;
+  },
+};

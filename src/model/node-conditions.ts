@@ -107,6 +107,8 @@ export function waitsForBlockedNode({ status }: Pick<Task, "status">): boolean {
 /** Returns the node without the causes of its conditions. */
 export function withoutCauses(node: Node): Node {
   if (node.description?.conditions === undefined) return node;
-  const conditions = node.description.conditions.map(({ cause: _, ...rest }) => rest);
+  const conditions = node.description.conditions.map(
+    ({ cause: _, filledBy: _id, ...rest }) => rest,
+  );
   return { ...node, description: { ...node.description, conditions } };
 }

@@ -39,6 +39,8 @@ export interface NodeCondition {
    * objects, so users do not see it.
    */
   readonly cause?: string;
+  /** The ID of the task that has used up the disk's space or inodes, if one has. */
+  readonly filledBy?: string;
 }
 /** The description that a node sends in its session. */
 export interface NodeDescription {

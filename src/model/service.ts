@@ -209,6 +209,14 @@ export function nextJobStatus(
  */
 export const specVersionOfThisWrite = -1;
 
+/** Records that a task has filled a node's disk. See manager/common/disk-hold.ts. */
+export interface DiskHold {
+  readonly taskId: string;
+  readonly nodeName: string;
+  /** The versions of the spec that are known to make such tasks. */
+  readonly specVersions: readonly number[];
+}
+
 export interface Service extends Stored {
   readonly spec: ServiceSpec;
   /**
@@ -254,6 +262,8 @@ export interface Service extends Stored {
   readonly updatedBy?: string | null;
   /** True while a rebalance that a user requested still has tasks to move. */
   readonly isRebalancing?: boolean;
+  /** Use `findDiskHold` to read this field, because it can remain set after an update. */
+  readonly diskHold?: DiskHold | null;
   /** Use `readSleep` to read this field, because it can remain set after an update. */
   readonly sleep?: SleepState | null;
   /** `cause` completes the sentence "It was woken by ...". */

@@ -12,6 +12,8 @@ export const taskReasonKinds: readonly TaskReason["kind"][] = [
   "ended-with-node",
   "task-out-of-memory",
   "node-out-of-memory",
+  "filled-disk",
+  "disk-hold",
 ];
 
 export type TaskReason =
@@ -27,7 +29,11 @@ export type TaskReason =
   | { readonly kind: "ended-with-node" }
   /** The kernel killed the task at its own memory limit. */
   | { readonly kind: "task-out-of-memory" }
-  | { readonly kind: "node-out-of-memory" };
+  | { readonly kind: "node-out-of-memory" }
+  /** The task has ended after it filled its node's disk. */
+  | { readonly kind: "filled-disk" }
+  /** The task is not placed, because another task of its service has filled a node's disk. */
+  | { readonly kind: "disk-hold" };
 
 /** The fields of a task's status that say why it waits or has failed. */
 export interface TaskError {
@@ -93,6 +99,10 @@ export function volumeNodeError(volume: string, node: string, cause: TaskError):
 
 export function notReadyError(detail: string): TaskError {
   return taskError(`not ready: ${detail}`, { kind: "not-ready" });
+}
+
+export function filledDiskError(exit: string): TaskError {
+  return taskError(`${exit}; it filled the disk of its node`, { kind: "filled-disk" });
 }
 
 export type ExitCause =

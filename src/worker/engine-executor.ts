@@ -51,6 +51,8 @@ export interface EngineExecutorOptions {
     register(task: AssignedTask): Promise<string | null>;
     beforeRemoval(taskId: string): Promise<void>;
   };
+  /** Tells whether a task that has just exited has filled the disk. It never rejects. */
+  readonly hasFilledDisk?: (taskId: string) => Promise<boolean>;
   readonly clock: Clock;
   /** The memory that all containers may use together. */
   readonly memoryBytes: number;
@@ -75,6 +77,7 @@ export interface EngineExecutorOptions {
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
   const { engine, images, sockets, clock, waitForDrain, corePath } = options;
   return {
+    ...(options.hasFilledDisk && { hasFilledDisk: options.hasFilledDisk }),
     leases: {
       now: () => engine.deadlines.bootTimeMs(),
       renew: (taskId, deadlineMs, graceMs) =>
@@ -246,6 +249,7 @@ function toContainerRequest(
   const reservedDevices = listAssignedDevices(task.genericResources);
   const devices = resolveTaskDevices(serviceLabels, reservedDevices);
   const runtime = readLabel(shoalLabels.runtime, serviceLabels);
+  const layerBytesMax = readLabel(shoalLabels.storageSize, serviceLabels);
   const volumeUse = {
     stack: getStack(serviceLabels) ?? null,
     isExclusive: isExclusive(serviceLabels),
@@ -269,6 +273,7 @@ function toContainerRequest(
     hostNetwork: networking.host,
     ports: networking.ports,
     ...(runtime !== null && { runtime }),
+    ...(layerBytesMax !== null && { layerBytesMax }),
     ...(devices !== null && { devices }),
     ...(reservedDevices.length > 0 && { reservedDevices }),
     ...(task.spec.container.mounts.length > 0 && { volumeUse }),

@@ -91,6 +91,8 @@ export interface Executor {
    * "not-found" if there is no container.
    */
   wait(taskId: string, signal: AbortSignal): Promise<TaskExit>;
+  /** Tells whether a task that has just exited has filled the node's disk. It never rejects. */
+  hasFilledDisk?(taskId: string): Promise<boolean>;
   /**
    * Starts watching a started task until `signal` aborts. `onChange` receives null when the task
    * becomes ready, and otherwise the reason why it is not. If absent, readiness is not supported.

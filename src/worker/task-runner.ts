@@ -16,6 +16,7 @@ import { readReadinessProbe } from "../model/probes.ts";
 import { type TaskStatus, taskName } from "../model/task.ts";
 import {
   exitError,
+  filledDiskError,
   notReadyError,
   type TaskError,
   taskError,
@@ -227,14 +228,18 @@ export class TaskRunner {
         );
         this.#report("starting", "starting", {});
         if (!(await this.#runAbortable((signal) => this.#waitUntilUsable(signal)))) {
-          return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
+          return await this.#reportExit(
+            await this.#runAbortable((signal) => executor.wait(id, signal)),
+          );
         }
         const exit = await this.#waitUntilReady();
-        if (exit !== null) return this.#reportExit(exit);
+        if (exit !== null) return await this.#reportExit(exit);
         return this.#report("running", "started", containerStatus);
       }
       case "wait":
-        return this.#reportExit(await this.#runAbortable((signal) => this.#waitForExit(signal)));
+        return await this.#reportExit(
+          await this.#runAbortable((signal) => this.#waitForExit(signal)),
+        );
       case "shutdown": {
         const graceMs = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
         const isHurried = this.#options.hooks.some((hooks) => hooks.hurriesStop?.(this.#task));
@@ -326,20 +331,27 @@ export class TaskRunner {
     return { containerId, pid, ...(ports.length > 0 && { ports }) };
   }
 
-  #reportExit(exit: TaskExit): void {
+  async #reportExit(exit: TaskExit): Promise<void> {
     this.#options.networks.release(this.#task.id);
     if (exit.leaseExpired) {
       // The task did not fail or complete, so it is replaced like a task whose node was lost.
       this.#report("shutdown", "shutdown", { error: exit.error, exitCode: exit.exitCode, pid: 0 });
       return;
     }
+    // The leader must learn this with the exit, before it places the successor.
+    const { executor } = this.#options;
+    const hasFilledDisk =
+      executor.hasFilledDisk !== undefined && (await executor.hasFilledDisk(this.#task.id));
+    if (this.#stopped) return;
     if (exit.exitCode === 0 && exit.known && exit.error === "") {
-      this.#report("complete", "finished", { exitCode: 0, pid: 0 });
+      const warning = hasFilledDisk && filledDiskError("task: exit (0)");
+      this.#report("complete", "finished", { ...warning, exitCode: 0, pid: 0 });
       return;
     }
     const oomKill = exit.oomKilled ? classifyOomKill(this.#task, exit.atMemoryLimit) : null;
     const cause = exit.known ? oomKill : ({ kind: "ended-with-node" } as const);
-    const failed = exit.error === "" ? exitError(exit.exitCode, cause) : taskError(exit.error);
+    const ending = exit.error === "" ? exitError(exit.exitCode, cause) : taskError(exit.error);
+    const failed = hasFilledDisk ? filledDiskError(ending.error) : ending;
     const { error } = failed;
     const names = { task: this.#task.id, taskName: taskName(this.#task) };
     this.#options.log.warn({ ...names, exitCode: exit.exitCode, error }, "task failed");

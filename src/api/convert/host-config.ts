@@ -2,8 +2,10 @@
  * Parses the `HostConfig` of a standalone container and validates it as dockerd does. See runconfig
  * and daemon/container.go in moby.
  */
+
 import { failure } from "../../lib/errors.ts";
 import type { ContainerRestart, HostConfig } from "../../model/host-config.ts";
+import { findStorageOptionProblem } from "../../model/layer-limit.ts";
 import { readConsoleSize } from "../terminal-size.ts";
 import { isContainerMode, readEndpoints, readNetworkMode } from "./endpoints.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
@@ -44,6 +46,7 @@ export function readHostConfig(
   // docker-py sends this field at the top level instead of in HostConfig.
   const runtime = hostFields.text("Runtime") || config.text("Runtime");
   const storageOptions = hostFields.textMap("StorageOpt");
+  const storageProblem = findStorageOptionProblem(storageOptions);
   throwFirstFailure([
     [
       autoRemove && restart.name !== "no",
@@ -54,10 +57,7 @@ export function readHostConfig(
       "invalid Annotations: the empty string is not permitted as an annotation key",
     ],
     [hostFields.number("ShmSize") < 0, "SHM size can not be less than 0"],
-    [
-      Object.keys(storageOptions).length > 0,
-      "--storage-opt is supported only for overlay over xfs with 'pquota' mount option.",
-    ],
+    [storageProblem !== null, storageProblem ?? ""],
     [
       !["", "default"].includes(hostFields.text("Isolation").toLowerCase()),
       `invalid --isolation: ${JSON.stringify(hostFields.text("Isolation"))} - linux only supports 'default'`,
@@ -103,10 +103,16 @@ export function readHostConfig(
     ...readRequested(config, hostFields, effectivePorts),
   };
   const discardWarning = "Published ports are discarded when using host network mode";
+  const sizeWarning =
+    "The container is killed shortly after it exceeds --storage-opt size. Its writes do not fail at that size.";
   return {
     host: parsed,
     limits,
-    warnings: discardsPorts ? [...warnings, discardWarning] : warnings,
+    warnings: [
+      ...warnings,
+      ...(discardsPorts ? [discardWarning] : []),
+      ...("size" in storageOptions ? [sizeWarning] : []),
+    ],
   };
 }
 

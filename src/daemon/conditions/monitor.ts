@@ -29,6 +29,8 @@ export interface MonitorOptions {
   readonly supplies: HostSupplies;
   readonly reserve: MemoryReserve;
   readonly causes: CauseFinders;
+  /** Returns the ID of the task that has filled the disk, or null. */
+  readonly findFiller: () => string | null;
   readonly nodeClock: NodeClock;
   readonly clock: Clock;
   readonly log: Log;
@@ -162,7 +164,10 @@ export class ConditionMonitor implements ConditionSource {
     }
     const before = this.current();
     this.#tracker.update(
-      [...findings.map((finding) => this.#withCause(finding)), ...this.#findOthers()],
+      [
+        ...findings.map((finding) => this.#withFiller(this.#withCause(finding))),
+        ...this.#findOthers(),
+      ],
       this.#clock.now(),
     );
     const conditions = this.current();
@@ -173,6 +178,12 @@ export class ConditionMonitor implements ConditionSource {
       log.warn({ conditions: conditions.map(describeCondition) }, "the node's conditions changed");
     }
     for (const listener of this.#listeners) listener();
+  }
+
+  #withFiller(finding: Finding): Finding {
+    const isFull = finding.kind === "disk-full" || finding.kind === "inodes";
+    const filledBy = isFull ? this.#options.findFiller() : null;
+    return filledBy === null ? finding : { ...finding, filledBy };
   }
 
   /** Adds the cause that is known, and searches for it in the background when that is due. */

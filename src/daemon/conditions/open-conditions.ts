@@ -23,17 +23,19 @@ export async function openConditions(options: {
   readonly config: Config;
   readonly engine: Engine;
   readonly disk: DiskCauses;
+  readonly findFiller: () => string | null;
   readonly nodeClock: NodeClock;
   readonly clock: Clock;
   readonly log: Log;
 }): Promise<ConditionMonitor> {
-  const { config, engine, disk, nodeClock, clock, log } = options;
+  const { config, engine, disk, findFiller, nodeClock, clock, log } = options;
   const supplies = new HostSupplies(config.cgroupParent);
   const monitor = new ConditionMonitor({
     dataRoot: config.dataRoot,
     supplies,
     reserve: new MemoryReserve(supplies, config, log),
     causes: createCauseFinders(engine, supplies, disk),
+    findFiller,
     nodeClock,
     clock,
     log,

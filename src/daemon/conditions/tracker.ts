@@ -48,7 +48,8 @@ export class ConditionTracker {
     if (change < 0 && now - entry.confirmedAt < recoveryMs) return;
     entry.confirmedAt = now;
     const hasFirstCause = shown?.cause === undefined && condition.cause !== undefined;
-    if (change === 0 && !hasFirstCause && now - entry.shownAt < refreshMs) return;
+    const hasNews = hasFirstCause || shown?.filledBy !== condition.filledBy;
+    if (change === 0 && !hasNews && now - entry.shownAt < refreshMs) return;
     entry.shown = condition;
     entry.shownAt = now;
   }

@@ -21,6 +21,7 @@ import { askForNeeds } from "./ask-for-needs.ts";
 import { GarbageCollector } from "./collector.ts";
 import { cacheMountGarbage, downloadGarbage, imageGarbage } from "./image-garbage.ts";
 import { layerGarbage } from "./layer-garbage.ts";
+import { LayerWatch } from "./layer-watch.ts";
 import { logGarbage, ownLogGarbage } from "./log-garbage.ts";
 
 /** How long a task waits for garbage collection before it fetches its image anyway. */
@@ -38,6 +39,7 @@ export interface HousekeepingOptions {
 
 export class Housekeeping {
   readonly cacheMounts: CacheMounts;
+  readonly layers: LayerWatch;
   readonly #options: HousekeepingOptions;
   readonly #collector: GarbageCollector;
   #unwatch: () => void = () => {};
@@ -46,6 +48,13 @@ export class Housekeeping {
     const { config, nodeEngine, swarm, releaseBlobs, clock, log } = options;
     this.#options = options;
     this.cacheMounts = new CacheMounts(join(config.dataRoot, "images", "build-mounts"));
+    this.layers = new LayerWatch({
+      dataRoot: config.dataRoot,
+      engine: nodeEngine.engine,
+      onKilled: () => void this.#collector.check(),
+      clock,
+      log,
+    });
     const images = imageGarbage({
       images: nodeEngine.images.collection,
       isManager: () => swarm().managerOrNull() !== null,
@@ -81,10 +90,12 @@ export class Housekeeping {
   start(): void {
     this.#options.nodeEngine.images.collection.onImageStored(() => void this.#collector.check());
     this.#collector.start();
+    this.layers.start();
   }
 
   stop(): void {
     this.#collector.stop();
+    this.layers.stop();
   }
 
   /** Notes the images that are deployed while this node is a manager. Null stops that. */

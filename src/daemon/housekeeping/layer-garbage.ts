@@ -28,8 +28,7 @@ export function layerGarbage(
     if (tasks.length === 0) return;
     const result = await measure({
       root: dataRoot,
-      // The walk enters only directories that are requested.
-      paths: [...tasks.map(layerPath), "containers"],
+      paths: tasks.map(layerPath),
       skipped: [],
       durationMsMax: measurementMsMax,
     }).then(undefined, (error: unknown) => {

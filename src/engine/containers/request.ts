@@ -48,6 +48,7 @@ export interface ContainerRequest {
   readonly limits: Limits | null;
   readonly logDriver: TaskSpec["logDriver"];
   readonly logArchiveDirectory?: string;
+  readonly layerBytesMax?: number;
   readonly networks: Container["networks"];
   /**
    * Returns the secrets and configs when the container is created. This is a function so that a
@@ -219,6 +220,7 @@ export function buildContainerRecord(
     directory: records.containerDirectory(request.id),
     declared: { exposedPorts: image.config.exposedPorts, volumes: image.config.volumes },
     logPath: keepsLog ? `${records.containerDirectory(request.id)}/${request.id}-json.log` : "",
+    ...(request.layerBytesMax !== undefined && { layerBytesMax: request.layerBytesMax }),
     ...(request.logArchiveDirectory && { logArchiveDirectory: request.logArchiveDirectory }),
     logDriver: {
       name: request.logDriver?.name || "json-file",

@@ -200,7 +200,7 @@ function isConditions(value: unknown): boolean {
         /^[a-z-]{1,32}$/.test(item["kind"]) &&
         conditionEffects.includes(item["effect"] as ConditionEffect) &&
         typeof item["message"] === "string" &&
-        ["undefined", "string"].includes(typeof item["cause"]),
+        [item["cause"], item["filledBy"]].every((text) => typeof (text ?? "") === "string"),
     )
   );
 }

@@ -10,6 +10,7 @@ import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { findHoldReason } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
+import { adviseOnDiskHold, describeDiskHold, findDiskHold } from "../common/disk-hold.ts";
 import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
@@ -60,9 +61,10 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
       ? Math.max(0, (isAsleep(service) ? 0 : mode.replicas) - survey.completed)
       : survey.live + survey.abandonedSlots;
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
-  const { awaitsCondition, ...verdict }: Judgement = isJob(service.spec)
+  const judgement: Judgement = isJob(service.spec)
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
     : judgeService(service, survey, wanted, view, now);
+  const { awaitsCondition, ...verdict } = withDiskHold(judgement, service, survey, view);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
   const blocked = verdict.state === "waiting" ? survey.blocked : null;
   const context = { service, blocked, view, now };
@@ -84,6 +86,28 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   };
   verdicts.set(service, { stamp, at: now, health });
   return health;
+}
+
+/** The hold explains a task or an update that waits. Otherwise it is only mentioned. */
+function withDiskHold(
+  judgement: Judgement,
+  service: Service,
+  survey: TaskSurvey,
+  view: View,
+): Judgement {
+  const hold = findDiskHold(service, view);
+  if (hold === null || judgement.state === "update-failed") return judgement;
+  const [error, advice] = [describeDiskHold(hold), adviseOnDiskHold(service.spec.name)];
+  const isUpdating = ["updating", "rollback_started"].includes(service.updateStatus?.state ?? "");
+  if (survey.blocked?.status.reason?.kind !== "disk-hold" && !isUpdating) {
+    return {
+      ...judgement,
+      summary: `${judgement.summary}; ${error}`,
+      advice: judgement.advice ?? advice,
+    };
+  }
+  const summary = `no task starts on another node, ${survey.running} of ${survey.live} tasks running`;
+  return { state: "waiting", summary, error, advice };
 }
 
 /** A held update does not replace a task that fails or waits because of an earlier spec. */

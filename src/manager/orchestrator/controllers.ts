@@ -1,5 +1,7 @@
 /** The orchestrator's controllers, in the order in which a pass runs them. */
+
 import type { Controller } from "../common/controller.ts";
+import { diskHoldController } from "./disk-hold-controller.ts";
 import { enforcerController } from "./enforcer.ts";
 import { globalController } from "./global.ts";
 import { jobTimeoutController } from "./job-timeout.ts";
@@ -10,7 +12,9 @@ import { replicatedController } from "./replicated.ts";
 import { scheduleController } from "./schedule.ts";
 
 export const orchestratorControllers: readonly Controller[] = [
-  // The enforcer runs first, so that a task that no longer fits its node is rejected with a reason
+  // A hold is stored before the successor that it must keep from being placed.
+  diskHoldController,
+  // The enforcer runs next, so that a task that no longer fits its node is rejected with a reason
   // before it is replaced.
   enforcerController,
   replicatedController,

@@ -28,6 +28,7 @@ import {
 } from "../../model/update-reason.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { findDiskHold } from "../common/disk-hold.ts";
 import { blockedSlotPollMs, progressDeadlineMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
@@ -158,6 +159,11 @@ function* withoutBlockedSlots(
   candidates: readonly SlotProgress[],
   slots: readonly Slot[],
 ): Steps<readonly SlotProgress[]> {
+  // The next task would be held, or would fill its node too.
+  if (findDiskHold(service, view) !== null) {
+    builder.requeueAt(after(now, blockedSlotPollMs));
+    return [];
+  }
   const blocked = candidates.length === 0 ? null : findBlockedSlots(service, view, now);
   if (blocked === null) return candidates;
   const isBeingPlaced = (task: Task) =>

@@ -1,4 +1,4 @@
-/** Decides whether a pending task waits for a silent node, or for the previous task of its slot. */
+/** Decides whether a pending task waits for a silent node, for the previous task of its slot, or for its service's hold. */
 
 import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
@@ -13,6 +13,7 @@ import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
+import { describeDiskHold, findDiskHold } from "../common/disk-hold.ts";
 import { describeLostData, findLostData } from "../common/lost-data.ts";
 import { isLive } from "../common/slots.ts";
 import { writerWaitReason } from "../common/writers.ts";
@@ -34,6 +35,13 @@ export function findHold(task: Task, view: View): Hold | null {
   const lostHold = holdForLostData(task, service, view);
   if (lostHold !== null || task.slot === 0) return lostHold;
   const { spec } = service;
+  // A task that returns to its own node or to its data endangers no further node.
+  const isFree = task.nodeId === null && task.data === undefined;
+  const diskHold = isFree ? findDiskHold(service, view, task) : null;
+  if (diskHold !== null) {
+    const text = `${describeDiskHold(diskHold)}; see "shoal service explain ${spec.name}"`;
+    return { kind: "wait", cause: taskError(text, { kind: "disk-hold" }) };
+  }
   const mount = singleWriterMount(spec);
   // A task that was created by scaling has no relevant predecessor. This is the common case.
   if (task.startNotBefore === null && task.data === undefined && mount === null) return null;

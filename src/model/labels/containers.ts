@@ -52,6 +52,22 @@ export const runtime: LabelDefinition<string | null> = label({
     "Runs the tasks with [this runtime](containers.md#other-oci-runtimes), on nodes that have it.",
 });
 
+export const storageSize: LabelDefinition<number | null> = label({
+  ...common,
+  key: "shoal.storage-opt.size",
+  parser: parse.mebibytesOrMore,
+  default: null,
+  change: "replaces-task",
+  level: featureLevels.recovery,
+  withOlderManager: "refused",
+  nodeLevel: featureLevels.recovery,
+  access: "free",
+  soakValue: "1g",
+  values: "a size of at least `1m`, such as `10g`",
+  effect:
+    "Kills a task whose [writable layer](../operate/disk-space.md#limit-what-a-task-writes) grows beyond this size.",
+});
+
 export const publish: LabelDefinition<"nat" | "keep" | "local"> = label({
   ...common,
   key: "shoal.publish",

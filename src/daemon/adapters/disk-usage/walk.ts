@@ -29,11 +29,12 @@ export function walkDirectory({ root, paths, skipped, durationMsMax }: WalkReque
   const deadline = performance.now() + durationMsMax;
   const indexes = new Map(paths.map((path, index) => [path, index]));
   const skippedPaths = new Set(skipped);
+  const ancestors = new Set(paths.flatMap(listAncestors));
   const bytes = paths.map(() => 0);
   const inodes = paths.map(() => 0);
   const linkedFiles = new Set<number>();
   const { dev: device } = lstatSync(root);
-  let level: { readonly prefix: string; readonly index?: number }[] = [{ prefix: "" }];
+  let level: { readonly prefix: string; readonly index?: number | undefined }[] = [{ prefix: "" }];
   while (level.length > 0) {
     const parents = level;
     level = [];
@@ -43,7 +44,7 @@ export function walkDirectory({ root, paths, skipped, durationMsMax }: WalkReque
         const path = parent.prefix + name;
         const index =
           indexes.get(path) ?? indexes.get(path.replace(/\.log\.[^/]*$/, ".log")) ?? parent.index;
-        if (index === undefined || skippedPaths.has(path)) continue;
+        if ((index === undefined && !ancestors.has(path)) || skippedPaths.has(path)) continue;
         const stats = readStats(`${root}/${path}`);
         if (stats === null) continue;
         if (stats.isDirectory()) {
@@ -52,12 +53,18 @@ export function walkDirectory({ root, paths, skipped, durationMsMax }: WalkReque
           if (linkedFiles.has(stats.ino)) continue;
           if (linkedFiles.size < linkedFilesMax) linkedFiles.add(stats.ino);
         }
+        if (index === undefined) continue;
         bytes[index] = (bytes[index] ?? 0) + stats.blocks * blockBytes;
         inodes[index] = (inodes[index] ?? 0) + 1;
       }
     }
   }
   return { bytes, inodes, isComplete: true };
+}
+
+function listAncestors(path: string): string[] {
+  const parts = path.split("/");
+  return parts.slice(1).map((_, index) => parts.slice(0, index + 1).join("/"));
 }
 
 function* readNames(path: string): Generator<string> {

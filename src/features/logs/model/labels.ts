@@ -6,20 +6,9 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import { type LabelDefinition, label } from "../../../model/label-definition.ts";
 import * as parse from "../../../model/label-parsers.ts";
 
-const spaceBytesMin = 1024 * 1024;
-
 const retention: parse.LabelParser<number> = {
   ...parse.durationMs,
   expected: "a duration such as 12h or 30d",
-};
-
-const space: parse.LabelParser<number> = {
-  expected: "a size of at least 1m, such as 500m or 2g",
-  parse(text) {
-    const [, number, unit = "b"] = /^(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/i.exec(text) ?? [];
-    const bytes = Math.trunc(Number(number) * 1024 ** "bkmgt".indexOf(unit.toLowerCase()));
-    return bytes >= spaceBytesMin ? bytes : undefined;
-  },
 };
 
 const constraints: parse.LabelParser<readonly string[]> = {
@@ -92,7 +81,7 @@ export const logRetention: LabelDefinition<number> = label({
 export const logSpace: LabelDefinition<number | null> = label({
   ...common,
   key: "shoal.logs.space",
-  parser: space,
+  parser: parse.mebibytesOrMore,
   default: null,
   access: "admin",
   flag: "log-space",

@@ -1,5 +1,6 @@
 /** Decides whether a service that has had no client for its idle time may go to sleep. */
 
+import { findDiskHold } from "../../../manager/common/disk-hold.ts";
 import { publishesIngress } from "../../../model/endpoint.ts";
 import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
 import { mayStillRoute, type Node } from "../../../model/node.ts";
@@ -41,6 +42,7 @@ export function findUnfinishedWork(service: Service, view: View): string | null 
   const tasks = listLiveTasks(service, view);
   const isServing = ({ status }: Task) => status.state === "running" && status.isUnready !== true;
   if (tasks.length === 0 || !tasks.every(isServing)) return "not all of its tasks are running";
+  if (findDiskHold(service, view) !== null) return "it has filled a disk, and might not wake";
   const dependent = findWaitingDependent(service, view);
   if (dependent !== null) return `service ${dependent.spec.name} depends on it, and waits to start`;
   const isCopied = tasks

@@ -224,6 +224,7 @@ const serviceKeys: Record<string, Schema> = {
   secrets: since(1, fileReferences),
   stdin_open: castableBoolean,
   stop_grace_period: duration,
+  storage_opt: record({ size: stringified }),
   stop_signal: string,
   sysctls: listOrMap,
   tty: castableBoolean,
