@@ -22,6 +22,8 @@ export type FlagKind =
   /** A duration that may also be given in days and weeks. */
   | "long-duration"
   | "bytes"
+  /** A size, or -1. */
+  | "swap-bytes"
   | "list"
   | "filter"
   | "map";
@@ -141,7 +143,8 @@ function normalizeValue(kind: FlagKind, text: string): string {
       parseDuration(text);
       return text;
     case "bytes":
-      parseSize(text);
+    case "swap-bytes":
+      if (kind === "bytes" || text !== "-1") parseSize(text);
       return text;
     case "filter":
       if (text.includes("=")) return text;

@@ -3,10 +3,12 @@
  * against the same engine, and all mutating requests are compared. The recordings in shared/data
  * are also compared if they are available.
  */
+
 import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import type { ServiceSpecJson } from "../specs/engine-types.ts";
 import { Flags } from "./flag.ts";
 import { createSpec } from "./service-spec.ts";
 import { updateSpec } from "./service-update.ts";
@@ -128,6 +130,18 @@ describe.skipIf(!existsSync(recordings))(
       const image = recorded.TaskTemplate.ContainerSpec.Image;
       const context = { ids: noIds, env: {} };
       expect(createSpec(image, ["sleep", "1000"], flags, context)).toEqual(recorded);
+    });
+
+    it("service update sets the swap, which the Docker CLI has from version 29", () => {
+      const update = (values: Record<string, string[]>, spec: ServiceSpecJson = webService.Spec) =>
+        updateSpec(spec, new Flags(values), { ids: noIds, env: {} });
+      const first = update({ "memory-swap": ["1m"], "memory-swappiness": ["0"] });
+      expect(first.TaskTemplate.Resources).toMatchObject({
+        SwapBytes: 1024 ** 2,
+        MemorySwappiness: 0,
+      });
+      const second = update({ "memory-swap": ["-1"] }, first);
+      expect(second.TaskTemplate.Resources).toMatchObject({ SwapBytes: -1, MemorySwappiness: 0 });
     });
 
     it("service update modifies the spec that the daemon returned", () => {

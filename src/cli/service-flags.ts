@@ -75,6 +75,8 @@ const sharedFlags: readonly FlagRow[] = [
     "uint",
     "Number of job tasks to run concurrently (default equal to --replicas)",
   ],
+  ["memory-swap", "swap-bytes", "Swap Bytes (-1 for unlimited)"],
+  ["memory-swappiness", "int", "Tune memory swappiness (0-100), -1 to reset to default"],
   ["no-healthcheck", "bool", "Disable any container-specified HEALTHCHECK"],
   [
     "no-resolve-image",

@@ -96,14 +96,18 @@ export function createSpec(
   };
 }
 
-/** Applies the --limit-* and --reserve-* flags to the current resources. */
+/** Applies the --limit-*, --memory-* and --reserve-* flags to the current resources. */
 export function resources(
   flags: Flags,
   current: TaskTemplateJson["Resources"],
 ): NonNullable<TaskTemplateJson["Resources"]> {
   const { Limits: limits, Reservations: reservations } = current ?? {};
+  const swapBytes = flags.text("memory-swap") === "-1" ? -1 : flags.bytes("memory-swap");
+  const swappiness = flags.number("memory-swappiness");
   return {
     ...current,
+    ...(swapBytes !== null && { SwapBytes: swapBytes }),
+    ...(swappiness !== null && { MemorySwappiness: swappiness }),
     Limits: omitEmpty({
       ...limits,
       NanoCPUs: flags.nanoCpus("limit-cpu") ?? limits?.NanoCPUs ?? 0,

@@ -205,7 +205,15 @@ function updateCapabilities(container: ContainerSpecJson, flags: Flags): void {
 }
 
 function updateResources(task: TaskTemplateJson, flags: Flags): void {
-  const names = ["limit-cpu", "limit-memory", "limit-pids", "reserve-cpu", "reserve-memory"];
+  const names = [
+    "limit-cpu",
+    "limit-memory",
+    "limit-pids",
+    "memory-swap",
+    "memory-swappiness",
+    "reserve-cpu",
+    "reserve-memory",
+  ];
   if (names.some((name) => flags.has(name))) task.Resources = resources(flags, task.Resources);
   if (!isChanged(flags, "generic-resource")) return;
   const reservations = { ...task.Resources?.Reservations };

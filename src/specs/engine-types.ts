@@ -100,6 +100,8 @@ export interface TaskTemplateJson {
   ContainerSpec?: ContainerSpecJson;
   Resources?: {
     Limits?: { NanoCPUs?: number; MemoryBytes?: number; Pids?: number };
+    SwapBytes?: number;
+    MemorySwappiness?: number;
     Reservations?: {
       NanoCPUs?: number;
       MemoryBytes?: number;

@@ -94,4 +94,14 @@ export const fixedRows: readonly Row[] = [
   ),
   row({ OomScoreAdj: 123 }, "cat /proc/self/oom_score_adj", /^123$/),
   row({ ShmSize: 8 * mebibyte }, "grep /dev/shm /proc/mounts", /size=8192k/),
+  row(
+    { StorageOpt: { size: "1m" } },
+    async ({ sh, inspect }) => {
+      await sh("(sleep 0.1; head -c 4000000 /dev/zero >/big) >/dev/null 2>&1 &");
+      await inspect("State.Status", (status) => status === '"exited"');
+      return await inspect("State.Error");
+    },
+    /exceeds its limit of 1 MiB/,
+    { noControl: true },
+  ),
 ];
