@@ -130,3 +130,15 @@ function splitDomain(name: string): { readonly domain: string; readonly path: st
 function invalid(message: string): Error {
   return failure("invalid", message);
 }
+
+/** Returns true if two texts name the same image, such as `library/busybox` and `busybox:latest`. */
+export function isSameReference(a: string, b: string): boolean {
+  try {
+    const [first, second] = [a, b].map((text) =>
+      familiarReference(withDefaultTag(parseReference(text))),
+    );
+    return first === second;
+  } catch {
+    return a === b;
+  }
+}

@@ -424,7 +424,7 @@ test("an export does not warn about the label that restricts a deployer's mount"
   expect((await swarm.backend.stacks.file("st", true)).Warnings).toEqual([]);
 });
 
-test.for(["docker.io/library/busybox", "busybox", "docker.io/shop/web:1"])(
+test.for(["docker.io/library/busybox", "library/busybox", "busybox", "docker.io/shop/web:1"])(
   "an export spells the image %s as the file did, until it is changed",
   async (image) => {
     const swarm = new StackFixture();
@@ -442,6 +442,8 @@ test.for(["docker.io/library/busybox", "busybox", "docker.io/shop/web:1"])(
     };
     await swarm.deploy(`services: {web: {image: ${image}}}`);
     expect(await exportWith((stored) => stored)).toBe(image);
+    // The Docker CLI stores the shortest name.
+    expect(await exportWith((stored) => stored.replace("library/", ""))).toBe(image);
     const digest = `@sha256:${"1".repeat(64)}`;
     expect(await exportWith((stored) => stored + digest)).toMatch(
       new RegExp(`^${image}(:latest)?${digest}$`),

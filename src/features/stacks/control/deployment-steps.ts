@@ -30,6 +30,7 @@ import {
 } from "../../../model/service.ts";
 import { isEquivalentSpec, keepEquivalentParts } from "../../../model/spec-comparison.ts";
 import type { FileReference } from "../../../model/task.ts";
+import { isSameReference } from "../../../specs/image/reference.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import {
@@ -325,15 +326,18 @@ function withNetworkIds(view: View, spec: ServiceSpec): ServiceSpec {
 
 /**
  * Keeps the values that a stack file cannot contain: the counter of `service update --force`, and
- * the platforms of an unchanged image.
+ * the platforms and the spelling of an unchanged image.
  */
 function withStoredValues(spec: ServiceSpec, { task: stored }: ServiceSpec): ServiceSpec {
   const { task } = spec;
-  const isSameImage = task.container.image === stored.container.image;
+  const isSameImage = isSameReference(task.container.image, stored.container.image);
+  const container = isSameImage
+    ? { ...task.container, image: stored.container.image }
+    : task.container;
   const keepsPlatforms = isSameImage && task.placement?.platforms.length === 0;
   const placement =
     keepsPlatforms && task.placement !== null
       ? { ...task.placement, platforms: stored.placement?.platforms ?? [] }
       : task.placement;
-  return { ...spec, task: { ...task, placement, forceUpdate: stored.forceUpdate } };
+  return { ...spec, task: { ...task, container, placement, forceUpdate: stored.forceUpdate } };
 }

@@ -7,7 +7,7 @@ import { readScalePolicy } from "../../../model/scale-policy.ts";
 import type { ServiceSpec, UpdateConfig } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { ContainerSpec, FileReference, Mount } from "../../../model/task.ts";
-import { normalizeImageReference } from "../../../specs/service-values.ts";
+import { isSameReference } from "../../../specs/image/reference.ts";
 import { imageLabel, stackLabel } from "./stack.ts";
 import { type Dict, isDict } from "./yaml-node.ts";
 
@@ -141,11 +141,11 @@ export class StackExport {
 /** Spells the image as the deployed file did, because a deployment stores that text in a label. */
 function spellImage({ labels, task: { container } }: ServiceSpec): string {
   const written = labels[imageLabel] ?? "";
-  const normalized = normalizeImageReference(written);
-  if (normalized === container.image) return written;
-  if (!container.image.startsWith(`${normalized}@`)) return container.image;
-  const tag = normalized.endsWith(":latest") && !written.endsWith(":latest") ? ":latest" : "";
-  return `${written}${tag}${container.image.slice(normalized.length)}`;
+  if (isSameReference(written, container.image)) return written;
+  const [name = "", digest] = container.image.split("@");
+  if (digest === undefined || !isSameReference(written, name)) return container.image;
+  const tag = name.endsWith(":latest") && !written.endsWith(":latest") ? ":latest" : "";
+  return `${written}${tag}@${digest}`;
 }
 
 function describeContainer(container: ContainerSpec): Dict {
