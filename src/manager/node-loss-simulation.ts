@@ -11,7 +11,7 @@ import { isTerminal } from "../model/task-state.ts";
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
 import { isLive, serviceSlots } from "./common/slots.ts";
-import { taskVolumes } from "./common/task-volumes.ts";
+import { findVolumeNodeId, taskVolumes } from "./common/task-volumes.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
 import { heartbeatScale, silenceTimeoutMs } from "./dispatcher/session.ts";
 import { hasSlept, wakeService } from "./orchestrator/sleep.ts";
@@ -78,14 +78,21 @@ export function* simulateNodeLoss(
   );
 }
 
-/** Returns the last task of the slot with which each sleeping service wakes. */
+/**
+ * Returns the last task of the slot with which each sleeping service wakes. If its managed volume
+ * has moved since, the task names the volume's node.
+ */
 function* listSleptTasks(view: View): Steps<readonly Task[]> {
   const services = yield* filterInSteps(view.table("services").by("scaled", "yes"), isAsleep);
-  const tasks = yield* mapInSteps(services, ({ id }) =>
-    [...serviceSlots(view, id).values()]
+  const tasks = yield* mapInSteps(services, (service) =>
+    [...serviceSlots(view, service.id).values()]
       .filter(hasSlept)
       .flatMap(({ newest }) => newest ?? [])
-      .slice(0, 1),
+      .slice(0, 1)
+      .map((task) => ({
+        ...task,
+        nodeId: findVolumeNodeId(service, task.slot, view) ?? task.nodeId,
+      })),
   );
   return tasks.flat();
 }

@@ -258,6 +258,26 @@ test.for<[string, Partial<ServiceSpec>, string | null]>([
   expect(current()?.nodeId).toBe("w1");
 });
 
+test.for<[string, Partial<ServiceSpec>, boolean]>([
+  ["needs the node", { task: onWorker }, true],
+  ["needs the node, but allows it", { task: onWorker, labels: allow }, false],
+  ["can wake elsewhere", {}, false],
+])("the verdict on the node of a sleeping service that %s", async ([, spec, isRefused]) => {
+  const { reboot, current, fixture, clock } = start();
+  const labels = { ...spec.labels, "shoal.scale": "0-1" };
+  fixture.createService("shop", testServiceSpec({ name: "shop", ...spec, labels }));
+  await clock.advance(1_000);
+  const [service, nodeId] = [fixture.service("shop"), fixture.running("shop")[0]?.nodeId ?? ""];
+  const { specVersion } = service;
+  const sleep = { id: "s", phase: "asleep", since: clock.now(), specVersion } as const;
+  fixture.proposer.commit([updateRow("services", service, { sleep })]);
+  await clock.advance(1_000);
+  expect(fixture.running("shop")).toEqual([]);
+  if (isRefused) expect(() => reboot(nodeId)).toThrow("shop sleeps, and could not wake");
+  reboot(nodeId, isRefused);
+  expect(current()?.nodeId).toBe(nodeId);
+});
+
 test("a reboot is refused for the quorum, autolock, an absent node, an update and a shared host", async () => {
   expect(() => start(["m1", "m2"]).reboot("m2")).toThrow("1 of 2 managers would remain");
   const { fixture, clock, report, view, reboot, addService } = start();

@@ -1,4 +1,5 @@
 /** Decides whether a node can be rebooted now. Each function returns the reason against it, or null. */
+
 import type { LossForecast } from "../../../backend/nodes.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../../lib/steps.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
@@ -6,6 +7,7 @@ import { ofService } from "../../../model/mentions.ts";
 import type { Node } from "../../../model/node.ts";
 import { usesStartFirstOnShutdown } from "../../../model/placement-labels.ts";
 import { isJob, type Service } from "../../../model/service.ts";
+import { canSleep } from "../../../model/sleep.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
@@ -108,9 +110,15 @@ function* judgeService(
   }
   if (allowsReboot(service)) return null;
   const serving = yield* filterInSteps(view.table("tasks").by("service", service.id), isServing);
-  if (serving.length === 0) return null;
   const waiting = outcomes.filter(({ toNodeId }) => toNodeId === null).length;
   const remedy = `add the label ${shoalLabels.reboot.key}=allow to the service if that is acceptable`;
+  if (serving.length === 0) {
+    // A service that is down loses nothing, but one that sleeps can get a client at any time.
+    const needsNode = waiting > 0 && canSleep(service.spec.labels);
+    return needsNode
+      ? `service ${name} sleeps, and could not wake without this node; ${remedy}`
+      : null;
+  }
   const isHandedOver = waiting === 0 && usesStartFirstOnShutdown(service.spec);
   if (!isHandedOver && serving.every(({ nodeId }) => nodeId === node.id)) {
     return `service ${name} runs only on this node, and would be interrupted; ${remedy}`;

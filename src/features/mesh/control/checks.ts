@@ -1,4 +1,5 @@
 /** Refuses the requests that would leave nodes without a network. */
+
 import { failure } from "../../../lib/errors.ts";
 import { parseCidr, parseIpv4 } from "../../../lib/ipv4.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
@@ -7,6 +8,7 @@ import { isEncrypted } from "../../../model/encryption.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { sendsInMesh } from "../../../model/mesh.ts";
 import type { Node } from "../../../model/node.ts";
+import { isAsleep } from "../../../model/sleep.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { isMeshAddress, meshNodesMax, meshSubnet } from "../model/addresses.ts";
@@ -87,11 +89,15 @@ function findObstacleToOff(node: Node, view: View, hidden: ReadonlySet<string>):
   if (hidden.has(node.id))
     return `does not answer outside the mesh, at ${node.clusterAddress}; make that address reachable, or remove the node`;
   if (description.encryptionProblem === null) return null;
-  for (const { attachments, status } of view.table("tasks").by("node", node.id)) {
+  for (const { attachments, status, serviceId, stopReason } of view
+    .table("tasks")
+    .by("node", node.id)) {
     const network = attachments
       .flatMap(({ networkId }) => view.table("networks").get(networkId) ?? [])
       .find(isEncrypted);
-    if (network !== undefined && !isTerminal(status.state))
+    const service = view.table("services").get(serviceId);
+    const willWake = stopReason === "sleep" && service !== undefined && isAsleep(service);
+    if (network !== undefined && (willWake || !isTerminal(status.state)))
       return `uses the encrypted network ${network.spec.name}, which it cannot encrypt without the mesh: ${description.encryptionProblem}; remove that network's services first`;
   }
   return null;
