@@ -1,7 +1,9 @@
 /** Sets up the machine store and the drivers for one CLI invocation. */
+
 import { join } from "node:path";
 import { failure } from "../lib/errors.ts";
 import { NetnsDriver } from "../tools/machine/netns/driver.ts";
+import { findHostLinkProblem, listHostSubnets } from "../tools/machine/netns/network.ts";
 import { Machines } from "../tools/machine/provision.ts";
 import { QemuDriver } from "../tools/machine/qemu/driver.ts";
 import type { MachineRecord } from "../tools/machine/record.ts";
@@ -31,7 +33,17 @@ export function openMachines(cli: Cli, flags: Flags): Machines {
     new QemuDriver(store, driverDependencies),
     new SshDriver(store, driverDependencies),
   ];
-  return new Machines({ store, drivers, api: new HttpEngineApi(store.certificates) });
+  return new Machines({
+    store,
+    drivers,
+    api: new HttpEngineApi(store.certificates),
+    host: {
+      // The driver's own check reports a host without iproute2.
+      listSubnets: () => listHostSubnets().catch(() => []),
+      findLinkProblem: (machine) => findHostLinkProblem(store.hash, machine),
+      warn: log,
+    },
+  });
 }
 
 /** Returns a machine's record. Throws `failed-precondition` if the machine is not running. */

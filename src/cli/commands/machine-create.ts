@@ -39,7 +39,7 @@ const keepOnFailureFlag: FlagSpec = {
 const subnetFlag: FlagSpec = {
   name: "subnet",
   kind: "string",
-  help: "Subnet for the machines in this storage path (default 10.77.0.0/24)",
+  help: "Subnet for the machines in this storage path (default 10.77.0.0/24, or the next free one)",
 };
 const engineOptFlag: FlagSpec = {
   name: "engine-opt",

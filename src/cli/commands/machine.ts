@@ -363,6 +363,7 @@ function queryCommand(
 const queryCommands: readonly CommandSpec[] = [
   queryCommand("ip", "Get the IP address of a machine", async (machines, name) => {
     const record = await running(machines, name);
+    await machines.warnIfUnreachable(record);
     return machines.driver(record.driver).address(record);
   }),
   queryCommand("url", "Get the URL of a machine", async (machines, name) => {

@@ -71,6 +71,15 @@ export function formatAddress(value: number): string {
   return [24, 16, 8, 0].map((shift) => Math.floor(value / 2 ** shift) % 256).join(".");
 }
 
+/** Returns the default subnet, or the first one after it that overlaps none of `taken`. */
+export function chooseSubnet(taken: readonly Subnet[]): string {
+  for (let octet = 0; octet < 256; octet++) {
+    const text = `10.77.${octet}.0/24`;
+    if (!taken.some((other) => subnetsOverlap(parseSubnet(text), other))) return text;
+  }
+  return defaultMachineSubnet;
+}
+
 /** Returns true if two subnets share an address. */
 export function subnetsOverlap(a: Subnet, b: Subnet): boolean {
   const size = 2 ** (32 - Math.min(a.prefixLength, b.prefixLength));

@@ -6,10 +6,12 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import { isTransientApiError } from "../../model/api-text.ts";
 import {
   chooseAddress,
+  chooseSubnet,
   defaultMachineSubnet,
   getGatewayAddress,
   listUsedAddresses,
   parseSubnet,
+  type Subnet,
 } from "./address-pool.ts";
 import { hasRouter } from "./behind.ts";
 import type { Driver } from "./driver.ts";
@@ -97,6 +99,13 @@ export interface MachinesDependencies {
   readonly store: MachineStore;
   readonly drivers: readonly Driver[];
   readonly api: EngineApi;
+  /** If absent, a new storage path gets the default subnet, whatever else uses it. */
+  readonly host?: {
+    listSubnets(): Promise<readonly Subnet[]>;
+    /** Returns why the host cannot reach a running netns machine at its address, or null. */
+    findLinkProblem(machine: MachineRecord): Promise<string | null>;
+    warn(line: string): void;
+  };
 }
 
 export class Machines {
@@ -104,11 +113,13 @@ export class Machines {
   readonly api: EngineApi;
   readonly faults: Faults;
   readonly #drivers: readonly Driver[];
+  readonly #host: MachinesDependencies["host"];
 
   constructor(dependencies: MachinesDependencies) {
     this.store = dependencies.store;
     this.api = dependencies.api;
     this.#drivers = dependencies.drivers;
+    this.#host = dependencies.host;
     this.faults = new Faults(
       dependencies.store,
       (name) => this.driver(name),
@@ -133,8 +144,16 @@ export class Machines {
         await this.#removeRecord(record);
         throw new PreCreateFailure(record.name, error);
       }
-      return await this.#runRemainingSteps(record, options);
+      const created = await this.#runRemainingSteps(record, options);
+      await this.warnIfUnreachable(created);
+      return created;
     });
+  }
+
+  /** Warns if the machine's address leads elsewhere from this host. */
+  async warnIfUnreachable(record: MachineRecord): Promise<void> {
+    const problem = record.driver === "netns" && (await this.#host?.findLinkProblem(record));
+    if (problem) this.#host?.warn(problem);
   }
 
   /**
@@ -345,7 +364,7 @@ export class Machines {
         );
       }
       const network = await this.store.network();
-      const subnetText = network?.subnet ?? request.subnet ?? defaultMachineSubnet;
+      const subnetText = network?.subnet ?? request.subnet ?? (await this.#chooseSubnet(request));
       if (request.subnet !== null && request.subnet !== subnetText) {
         throw failure(
           "conflict",
@@ -387,6 +406,18 @@ export class Machines {
       await this.store.save(record);
       return record;
     });
+  }
+
+  /** A fixed address refers to the default subnet, and an existing host needs none. */
+  async #chooseSubnet({ address, host }: CreateRequest): Promise<string> {
+    if (this.#host === undefined || address !== null || host) return defaultMachineSubnet;
+    const subnet = chooseSubnet(await this.#host.listSubnets());
+    if (subnet !== defaultMachineSubnet) {
+      this.#host.warn(
+        `Using the subnet ${subnet}, because ${defaultMachineSubnet} is in use on this host.`,
+      );
+    }
+    return subnet;
   }
 
   async #removeRecord(record: MachineRecord): Promise<void> {

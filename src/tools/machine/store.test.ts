@@ -10,6 +10,7 @@ import { withLock } from "../../io/host/lock.ts";
 import { shellQuote } from "../../io/ssh/shell-quote.ts";
 import {
   chooseAddress,
+  chooseSubnet,
   getGatewayAddress,
   getHostAddress,
   parseAddress,
@@ -169,4 +170,9 @@ it("parses copy locations, mountinfo and identities, and quotes shell words", ()
   expect(parseIdentity(`boot\n${stat}\n`)).toEqual({ bootId: "boot", pid: 7, startTicks: "4242" });
   expect(parseIdentity("boot\n")).toBeNull();
   expect(isAlive({ bootId: "another boot", pid: process.pid, startTicks: "1" })).toBe(false);
+});
+
+it("a new storage path gets a subnet that the host does not use", () => {
+  expect(chooseSubnet([parseSubnet("10.0.0.0/24")])).toBe("10.77.0.0/24");
+  expect(chooseSubnet([parseSubnet("10.77.0.0/23")])).toBe("10.77.2.0/24");
 });

@@ -140,16 +140,7 @@ async function createSwitch(name: string, subnet: Subnet): Promise<void> {
  */
 async function connectHost(switchNetns: string, device: string, subnet: Subnet): Promise<void> {
   const operation = `connecting this host to ${switchNetns}`;
-  const routes = await runOrThrow(operation, ["ip", "-4", "-o", "route", "show", "table", "all"]);
-  const overlapsHostRoute = routes.split("\n").some((line) => {
-    const target = /^(?:local |broadcast |unreachable )?([\d.]+)(?:\/(\d+))?/.exec(line);
-    if (target?.[1] === undefined) return false;
-    return subnetsOverlap(subnet, {
-      base: parseAddress(target[1]),
-      prefixLength: Number(target[2] ?? 32),
-    });
-  });
-  if (overlapsHostRoute) return;
+  if ((await listHostSubnets()).some((route) => subnetsOverlap(subnet, route))) return;
   await runOrThrow(operation, [
     ...["ip", "link", "add", "name", device, "type", "veth"],
     ...["peer", "name", hostPort, "netns", netnsFile(switchNetns)],
@@ -164,6 +155,29 @@ async function connectHost(switchNetns: string, device: string, subnet: Subnet):
     device,
   ]);
   await runOrThrow(operation, ["ip", "link", "set", device, "up"]);
+}
+
+/** Returns the destinations of the host's routes, apart from the default route. */
+export async function listHostSubnets(): Promise<readonly Subnet[]> {
+  const command = ["ip", "-4", "-o", "route", "show", "table", "all"];
+  const routes = await runOrThrow("listing this host's routes", command);
+  return routes.split("\n").flatMap((line) => {
+    const [, address, length = 32] =
+      /^(?:local |broadcast |unreachable )?([\d.]+)(?:\/(\d+))?/.exec(line) ?? [];
+    return address === undefined
+      ? []
+      : { base: parseAddress(address), prefixLength: Number(length) };
+  });
+}
+
+/** Returns a warning if the host has no link to the machines of a storage path, or null. */
+export async function findHostLinkProblem(
+  storageHash: string,
+  machine: MachineRecord,
+): Promise<string | null> {
+  if ((await run(["ip", "link", "show", "dev", hostInterface(storageHash)])).code === 0)
+    return null;
+  return `From this host, ${machine.address} does not lead to machine ${machine.name}, because another storage path or route uses its subnet. Create the machines with another --subnet.`;
 }
 
 /** Removes the host's link, if it exists. */
