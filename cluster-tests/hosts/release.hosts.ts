@@ -156,7 +156,7 @@ test("rpm: dnf installs, upgrades and removes the package, and containers keep r
   await guest.sh(
     `printf '%s\\n' '${spec}' > base.spec; rpmbuild --quiet -bb base.spec; rpm --force-debian -i rpmbuild/RPMS/*/base-*.rpm`,
   );
-  const dnf = (words: string) => guest.sh(`dnf --releasever 9 -y ${words}`);
+  const dnf = (words: string) => guest.sh(`dnf --releasever 9 -y --enablerepo shoal ${words}`);
   const daemon = () => guest.sh("systemctl show --value -p MainPID shoal");
 
   await dnf("install shoal");

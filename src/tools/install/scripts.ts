@@ -10,6 +10,8 @@ const directory = "/var/cache/shoal-package";
 /** A new server often runs its own package updates for some minutes. */
 const lockWaitSeconds = 600;
 const connectSeconds = 15;
+/** An earlier release wrote a repository that fails every transaction if its server is gone. */
+const skipUnavailable = "--setopt='*.skip_if_unavailable=1'";
 
 /** Stores the package on standard input, and prints the findings of its `shoal doctor` as JSON. */
 export function checkScript(format: PackageFormat): string {
@@ -17,7 +19,8 @@ export function checkScript(format: PackageFormat): string {
   const unpack =
     format === "deb"
       ? `dpkg-deb --extract ${file} "$tree"`
-      : `rpm2archive - < ${file} | tar -xz -C "$tree"`;
+      : `command -v tar > /dev/null || { echo 'tar is not installed; run "dnf install tar" on the server' >&2; exit 1; }
+rpm2archive - < ${file} | tar -xz -C "$tree"`;
   return `set -e
 mkdir -p ${directory}
 cat > ${file}
@@ -43,33 +46,46 @@ until output=$(apt-get -q update 2>&1); do
   case $output in *"Could not get lock"*) [ "$(date +%s)" -lt $deadline ] || break; sleep 5 ;; *) break ;; esac
 done
 apt-get -q -y -o DPkg::Lock::Timeout=${lockWaitSeconds} --no-remove --no-install-recommends install ${directory}/shoal.deb iptables ca-certificates`;
-  const dnf = `dnf -y install ${directory}/shoal.rpm`;
+  const dnf = `dnf -y ${skipUnavailable} install ${directory}/shoal.rpm`;
   return `(${format === "deb" ? apt : dnf}) > ${directory}/log 2>&1 < /dev/null || { tail -n 12 ${directory}/log >&2; exit 1; }`;
 }
 
-/** Adds the repository at `url`, whose key is on standard input, unless the server has one for Shoal. */
-export function repositoryScript(format: PackageFormat, url: string): string {
+/**
+ * Adds the repository at `url`, whose key is on standard input, unless the server has one for Shoal.
+ * `root` replaces the server's root directory.
+ */
+export function repositoryScript(format: PackageFormat, url: string, root = ""): string {
   const [key, source] =
     format === "deb"
-      ? ["/etc/apt/keyrings/shoal.asc", "/etc/apt/sources.list.d/shoal.sources"]
-      : ["/etc/pki/rpm-gpg/RPM-GPG-KEY-shoal", "/etc/yum.repos.d/shoal.repo"];
-  const lines =
-    format === "deb"
-      ? ["Types: deb", `URIs: ${url}`, "Suites: ./", `Signed-By: ${key}`]
-      : [
-          "[shoal]",
-          "name=Shoal",
-          `baseurl=${url}`,
-          "gpgcheck=1",
-          "repo_gpgcheck=1",
-          `gpgkey=file://${key}`,
-        ];
-  return `set -e
+      ? [`${root}/etc/apt/keyrings/shoal.asc`, `${root}/etc/apt/sources.list.d/shoal.sources`]
+      : [`${root}/etc/pki/rpm-gpg/RPM-GPG-KEY-shoal`, `${root}/etc/yum.repos.d/shoal.repo`];
+  const print = (lines: readonly string[]) => `printf '%s\\n' ${lines.map(shellQuote).join(" ")}`;
+  const addKey = `mkdir -p "$(dirname ${key})" "$(dirname ${source})"
+[ -e ${key} ] || cat > ${key}`;
+  if (format === "deb") {
+    return `set -e
 umask 022
 [ ! -e ${source} ] || exit 0
-mkdir -p "$(dirname ${key})" "$(dirname ${source})"
-[ -e ${key} ] || cat > ${key}
-printf '%s\\n' ${lines.map(shellQuote).join(" ")} > ${source}`;
+${addKey}
+${print(["Types: deb", `URIs: ${url}`, "Suites: ./", `Signed-By: ${key}`])} > ${source}`;
+  }
+  const earlier = [
+    "[shoal]",
+    "name=Shoal",
+    `baseurl=${url}`,
+    "gpgcheck=1",
+    "repo_gpgcheck=1",
+    `gpgkey=file://${key}`,
+  ];
+  // dnf-automatic upgrades from every enabled repository, on all nodes within the same hour. A file
+  // is replaced only if it is exactly what an earlier release wrote.
+  return `set -e
+umask 022
+[ ! -e ${source} ] || [ "$(cat ${source})" = "$(${print(earlier)})" ] || exit 0
+${addKey}
+rpm --import ${key}
+${print([...earlier, "enabled=0", "skip_if_unavailable=1"])} > ${source}
+timeout ${connectSeconds} dnf -q -y makecache --repo shoal < /dev/null || true`;
 }
 
 /** Prints a problem unless a packet gets to the address and back. A closed port is an answer too. */

@@ -67,7 +67,7 @@ case $mode-$format in
   check-deb) run $apt --simulate ./shoal.deb || report apt-get ;;
   check-rpm) run rpm --checksig --nosignature shoal.rpm || report rpm ;;
   install-deb) run $apt ./shoal.deb || { run apt-get update; run $apt ./shoal.deb; } || report apt-get ;;
-  install-rpm) run dnf --assumeyes upgrade ./shoal.rpm || report dnf ;;
+  install-rpm) run dnf --assumeyes --setopt='*.skip_if_unavailable=1' upgrade ./shoal.rpm || report dnf ;;
 esac
 # The package restarts the daemon, unless it was already installed or the host's policy forbids that.
 [ "$mode" = check ] || [ "$(daemon)" != "$before" ] || run systemctl restart shoal.service || report systemctl
