@@ -16,7 +16,13 @@ const firstSeed = Number(process.env["SERVICE_FLAGS_SEED"] ?? 1);
 const caseCount = Number(process.env["SERVICE_FLAGS_CASES"] ?? (isLong ? 3_000 : 60));
 const longTimeoutMs = 3_600_000;
 const dockerVersion = dockerMajorVersion();
-const ourFlags = { create: serviceCreateFlags, update: serviceUpdateFlags };
+/** The comparison uses API 1.50, for which the Docker CLI does not offer these flags. */
+const laterFlags = ["memory-swap", "memory-swappiness"];
+const isCompared = ({ name }: { readonly name: string }) => !laterFlags.includes(name);
+const ourFlags = {
+  create: serviceCreateFlags.filter(isCompared),
+  update: serviceUpdateFlags.filter(isCompared),
+};
 const verbs = ["create", "update"] as const;
 
 const pair = new Pair();
