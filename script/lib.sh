@@ -12,7 +12,8 @@ node_pinned=$(cat .node-version)
 node_cache=$ROOT/node_modules/.cache/node-$node_pinned
 # Holds the clients that only conda-forge has.
 conda_clients=$ROOT/node_modules/.cache/conda-clients
-PATH=$node_cache/path:$docker_cache/path:$PATH:$conda_clients/path
+minio_cache=$ROOT/node_modules/.cache/minio
+PATH=$node_cache/path:$docker_cache/path:$PATH:$conda_clients/path:$minio_cache/path
 
 # In CI and in a release, a missing program is a failure.
 case ${CI:-} in '' | 0 | false) ;; *) export SHOAL_STRICT=1 ;; esac

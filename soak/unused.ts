@@ -15,6 +15,7 @@ export const unusedCommands: Readonly<Record<string, string>> = {
   "swarm restore":
     "It replaces a swarm that has lost all managers, and the promises assume that a quorum survives.",
   "system dial-stdio": "Clients run it over SSH, which the nodes of the harness do not have.",
+  "system survey-backup": "It is a step of `shoal swarm create`, which runs it over SSH.",
 };
 
 /** The labels that Shoal sets itself need no entry. */

@@ -147,6 +147,20 @@ groups:
         annotations:
           summary: The swarm has no leader
           description: Start or reconnect the other managers. Only if they are gone for good, run "shoal swarm recover".
+      - alert: SwarmBackupFails
+        expr: shoal_alert_firing{rule="SwarmBackupFails"} and on (instance) swarm_manager_leader == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: A backup of the swarm has failed or is incomplete
+          description: Remove the cause, and run "shoal swarm backup".
+      - alert: SwarmBackupOverdue
+        expr: shoal_alert_firing{rule="SwarmBackupOverdue"} and on (instance) swarm_manager_leader == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: The swarm has missed two scheduled backups
+          description: Remove the cause, and run "shoal swarm backup".
       - alert: VolumeStandbyStale
         expr: shoal_volume_standby_age_seconds > 3 * shoal_volume_standby_interval_seconds and on (instance) swarm_manager_leader == 1
         for: 10m

@@ -21,6 +21,7 @@ import { rebootRoutes } from "../features/maintenance/api/reboots.ts";
 import { meshRoutes } from "../features/mesh/api/mesh.ts";
 import { wakeRoutes } from "../features/sleep/api/wake.ts";
 import { serviceRevisionRoutes, stackRoutes } from "../features/stacks/api/stacks.ts";
+import { swarmBackupRoutes } from "../features/swarm-backups/api/swarm-backups.ts";
 import { managedVolumeRoutes } from "../features/volumes/api/managed-volumes.ts";
 import { volumeBackupRoutes } from "../features/volumes/api/volume-backups.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
@@ -88,6 +89,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   volumeBackupRoutes,
   meshRoutes,
   rebootRoutes,
+  swarmBackupRoutes,
   httpRoutes,
   logRoutes,
   taskRoutes,

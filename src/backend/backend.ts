@@ -32,6 +32,7 @@ import type {
 } from "./services.ts";
 import type { StackBackend } from "./stacks.ts";
 import type { SwarmBackend } from "./swarm.ts";
+import type { SwarmBackupBackend } from "./swarm-backups.ts";
 import type { DashboardBackend, SystemBackend } from "./system.ts";
 import type { VolumeBackupBackend } from "./volume-backups.ts";
 import type { VolumeBackend } from "./volumes.ts";
@@ -43,6 +44,7 @@ import type { VolumeBackend } from "./volumes.ts";
 export interface Backend {
   readonly system: SystemBackend;
   readonly swarm: SwarmBackend;
+  readonly swarmBackups: SwarmBackupBackend;
   readonly nodes: NodeBackend;
   readonly nodeDisks: NodeDiskBackend;
   readonly mesh: MeshBackend;

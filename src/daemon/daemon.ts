@@ -78,6 +78,7 @@ import { followWithIssuer } from "./open-issuer.ts";
 import { openLogs } from "./open-logs.ts";
 import { removeLeftoverMesh } from "./open-mesh.ts";
 import { openRegistry } from "./open-registry.ts";
+import { openSwarmBackups } from "./open-swarm-backups.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
 import { serveUsedImages } from "./retained-images.ts";
 
@@ -337,6 +338,7 @@ async function openNode(
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
+    restoreHost: openSwarmBackups({ config, swarm, images, sources, clock, random, log }),
     alerts: openAlerts({ swarm, config, clock: corrected(clock), random, log }),
     builtInRoutes,
     conditions,
@@ -408,6 +410,7 @@ async function createBackend(
     swarm,
     userListener,
     alerts: node.alerts,
+    restoreHost: node.restoreHost,
     clock: corrected(clock),
     random,
     logs,

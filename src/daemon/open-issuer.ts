@@ -4,6 +4,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { Proxies } from "../model/proxies.ts";
+import { whileLeader } from "./while-leader.ts";
 
 export interface IssuerEnvironment {
   readonly proxies: Proxies;
@@ -15,17 +16,8 @@ export interface IssuerEnvironment {
 export function followWithIssuer(
   environment: IssuerEnvironment,
 ): (manager: Manager | null) => void {
-  let stop = (): void => {};
-  return (manager) => {
-    stop();
-    stop = manager === null ? () => {} : runWhileLeader(manager, environment);
-  };
-}
-
-function runWhileLeader(manager: Manager, environment: IssuerEnvironment): () => void {
-  const { store, raft } = manager;
-  let running: { readonly term: number; readonly abort: AbortController } | null = null;
-  const start = async (term: number, signal: AbortSignal) => {
+  const start = async (manager: Manager, term: number, signal: AbortSignal) => {
+    const { store, raft } = manager;
     const { startIssuer } = await import("../features/http/issuer/issuer.ts");
     const { proxies, clock, log } = environment;
     startIssuer({
@@ -45,24 +37,10 @@ function runWhileLeader(manager: Manager, environment: IssuerEnvironment): () =>
       admits: (group) => raft.admits(group),
     });
   };
-  const update = () => {
-    const term = raft.isLeader() ? raft.status().term : null;
-    if (running?.term === term) return;
-    running?.abort.abort();
-    running = null;
-    if (term === null || store.view().table("httpHosts").size === 0) return;
-    running = { term, abort: new AbortController() };
-    start(term, running.abort.signal).catch((error: unknown) =>
-      environment.log.error({ error }, "starting the certificate issuer failed"),
-    );
-  };
-  const unsubscribe = raft.onLeadership(update);
-  const unwatch = store.watch(({ changes }) => {
-    if (running === null && changes.some(({ table }) => table === "httpHosts")) update();
+  return whileLeader({
+    table: "httpHosts",
+    isNeeded: (view) => view.table("httpHosts").size > 0,
+    start,
+    onError: (error) => environment.log.error({ error }, "starting the certificate issuer failed"),
   });
-  return () => {
-    unsubscribe();
-    unwatch();
-    running?.abort.abort();
-  };
 }

@@ -10,10 +10,12 @@ import { meshFeature } from "./mesh/control/feature.ts";
 import { policyFeature } from "./policy/control/feature.ts";
 import { scalingFeature } from "./scaling/control/feature.ts";
 import { sleepFeature } from "./sleep/control/feature.ts";
+import { swarmBackupsFeature } from "./swarm-backups/control/feature.ts";
 import { volumesFeature } from "./volumes/control/feature.ts";
 
 export const controlFeatures: readonly ControlFeature[] = [
   accessFeature,
+  swarmBackupsFeature,
   volumesFeature,
   policyFeature,
   distanceFeature,

@@ -43,7 +43,7 @@ import {
 import { firstManagerState, prepareNewCluster } from "./init-cluster.ts";
 import { findReachableManager, joinCluster } from "./join.ts";
 import type { BackupContent } from "./recovery/backup-content.ts";
-import { initializeAsOnlyManager, readManagerLog } from "./recovery/manager-log.ts";
+import { initializeAsOnlyManager, type Rebuild, readManagerLog } from "./recovery/manager-log.ts";
 import { resolveRejoinAddresses } from "./rejoin-addresses.ts";
 import { resolveSingleManagerAddresses } from "./single-manager-addresses.ts";
 import { type MembershipOptions, SwarmMembership } from "./swarm-membership.ts";
@@ -89,10 +89,14 @@ export interface SwarmNode {
   /** Creates a swarm and returns this node's ID. */
   init(request: InitRequest): Promise<string>;
   /**
-   * Restores a backup, taking over the identity of the manager that created it. Returns that node
-   * ID.
+   * Restores a backup, taking over the identity of the manager that created it. With `rebuild`, this
+   * node gets a new identity instead. Returns the node's ID.
    */
-  restore(backup: BackupContent, addresses: AdvertisedAddresses): Promise<string>;
+  restore(
+    backup: BackupContent,
+    addresses: AdvertisedAddresses,
+    rebuild?: Rebuild,
+  ): Promise<string>;
   join(request: JoinSwarmRequest): Promise<void>;
   leave(force: boolean): Promise<void>;
   /** Unlocks a locked manager. Throws Docker's error if the key is wrong. */
@@ -268,20 +272,29 @@ class DefaultSwarmNode implements SwarmNode {
     return state.nodeId;
   }
 
-  restore(backup: BackupContent, addresses: AdvertisedAddresses): Promise<string> {
+  restore(
+    backup: BackupContent,
+    addresses: AdvertisedAddresses,
+    rebuild?: Rebuild,
+  ): Promise<string> {
     return this.#changes.run(async () => {
       if (this.#membership !== null) throw failure("unavailable", alreadyInSwarmText);
       const { files, random } = this.#options;
       const { id: clusterId, dataPathPort } = requireCluster(backup.store.view());
       const initialState = await firstManagerState({ ...addresses, dataPathPort }, random);
-      const state = { ...initialState, nodeId: backup.nodeId, clusterId };
+      const state = {
+        ...initialState,
+        ...(rebuild === undefined && { nodeId: backup.nodeId }),
+        clusterId,
+      };
       await files.erase();
       try {
         const hosts = {
-          isReplaced: (nodeId: string) => nodeId === backup.nodeId,
-          hasVolume: (_nodeId: string, name: string) => this.#hasVolume(name),
+          isReplaced: (nodeId: string) => rebuild !== undefined || nodeId === backup.nodeId,
+          hasVolume: (nodeId: string, name: string) =>
+            nodeId === state.nodeId && this.#hasVolume(name),
         };
-        await initializeAsOnlyManager({ ...backup, hosts }, state, {}, this.#options);
+        await initializeAsOnlyManager({ ...backup, hosts, rebuild }, state, {}, this.#options);
         const membership = await this.#resumeSaved();
         await membership?.untilReady();
       } catch (error) {

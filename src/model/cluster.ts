@@ -100,6 +100,8 @@ export interface Cluster extends Stored {
    * swarm may still be running with the same cluster ID.
    */
   readonly recoveryId?: string;
+  /** Set if the swarm was restored as a drill beside its original, so that it must not act on the world. */
+  readonly isDrill?: true | undefined;
   /** The IDs of removed nodes. Their certificates are rejected. */
   readonly removedNodes: readonly string[];
 }

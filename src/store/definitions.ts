@@ -190,6 +190,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.alertSilences,
     name: (row) => row.name,
   },
+  swarmBackups: {
+    noun: "backup settings",
+    level: featureLevels.recovery,
+    feature: "scheduled backups of the swarm",
+    indexes: tableIndexes.swarmBackups,
+    name: (row) => row.id,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

@@ -193,6 +193,7 @@ export const tableIndexes: TableIndexes = {
     },
   },
   reboots: {},
+  swarmBackups: {},
   http: {},
   alerts: {
     key: { unique: "stale", indexValues: ({ key, endedAt }) => (endedAt === null ? [key] : []) },

@@ -7,6 +7,7 @@ import type { HttpHost } from "../features/http/model/host.ts";
 import type { HttpState } from "../features/http/model/settings.ts";
 import type { RebootState } from "../features/maintenance/model/reboots.ts";
 import type { ServiceRevision, StackRevision } from "../features/stacks/model/revision.ts";
+import type { SwarmBackupState } from "../features/swarm-backups/model/state.ts";
 import type { ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 import type { NodeVolumes } from "../features/volumes/model/node-volumes.ts";
 import type { InstantMs } from "../lib/clock.ts";
@@ -43,6 +44,7 @@ export interface Tables {
   alerts: Alert;
   alertReceivers: Receiver;
   alertSilences: Silence;
+  swarmBackups: SwarmBackupState;
 }
 export type TableName = keyof Tables;
 
@@ -135,6 +137,7 @@ export interface Indexes {
   /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
   registryLogins: "key" | "host" | "stack";
   reboots: never;
+  swarmBackups: never;
   http: never;
   httpHosts: "name";
   /** Only open alerts have a `key`. The `state` is "open" or "resolved". */

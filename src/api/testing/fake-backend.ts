@@ -19,6 +19,7 @@ import { fakeReboots } from "./fake-reboots.ts";
 import { fakeRegistry } from "./fake-registry.ts";
 import { fakeStacks } from "./fake-stacks.ts";
 import { type FakeState, ids, now } from "./fake-state.ts";
+import { fakeSwarmBackups } from "./fake-swarm-backups.ts";
 
 /** Creates a backend that reads from `state`. Later changes to `state` are visible. */
 export function fakeBackend(state: FakeState): ServerBackend {
@@ -59,6 +60,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
         (state.paths ?? []).filter(({ NodeID }) => ids.length === 0 || ids.includes(NodeID)),
     },
     reboots: fakeReboots,
+    swarmBackups: fakeSwarmBackups,
     nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),
     dashboard: {

@@ -1,5 +1,6 @@
 /** `shoal node df` and `shoal system prune` show and free the disk space of the swarm's nodes. */
 
+import { surveyBackup } from "../../features/swarm-backups/cli/survey-command.ts";
 import { failure } from "../../lib/errors.ts";
 import { type DiskUseKind, diskUseKinds, type NamedDiskUse } from "../../model/disk-usage.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
@@ -107,7 +108,7 @@ const prune: CommandSpec = {
 export const systemGroup: GroupSpec = {
   name: "system",
   summary: "Manage Shoal",
-  commands: [dialStdio, prune],
+  commands: [dialStdio, surveyBackup, prune],
 };
 
 function wantsJson(flags: Flags): boolean {

@@ -1,6 +1,8 @@
 /** Connects `shoal swarm create` to the terminal, the servers and the operator's contexts. */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { describeRestoredSwarm, formatPlan } from "../../features/swarm-backups/cli/report.ts";
+import { beginRestore, finishRestore } from "../../features/swarm-backups/cli/restore.ts";
 import { findProgramPaths } from "../../io/programs/program-paths.ts";
 import {
   defaultSocketPath,
@@ -9,7 +11,13 @@ import {
 } from "../../io/ssh/ssh-destination.ts";
 import { failure } from "../../lib/errors.ts";
 import { applyPlan } from "../../tools/install/apply.ts";
-import { type CheckedPlan, checkServers, type Installation } from "../../tools/install/check.ts";
+import {
+  type CheckedPlan,
+  checkServers,
+  connectionTo,
+  findFirstManager,
+  type Installation,
+} from "../../tools/install/check.ts";
 import { openPackageSource, type PackageSource } from "../../tools/install/packages.ts";
 import type { Remark } from "../../tools/install/plan.ts";
 import { cleanUpScript } from "../../tools/install/scripts.ts";
@@ -20,13 +28,15 @@ import {
   loginOptions,
   type Server,
 } from "../../tools/install/server.ts";
-import { type Cli, printLine, warn } from "../cli.ts";
+import { type Cli, printLine, printLines, warn } from "../cli.ts";
 import { EngineClient } from "../client.ts";
 import type { CommandContext } from "../command.ts";
 import { checkContextName, findContext, writeContext } from "../context-store.ts";
 import type { Flags } from "../flag.ts";
 import { packageFile } from "../machine-package.ts";
+import { escapeValues } from "../output/escape.ts";
 import { renderTable } from "../output/table.ts";
+import { checkRestore, type RestoreRequest, readRestoreFlags } from "./swarm-create-restore.ts";
 
 /**
  * @limit Services and the swarm: Servers in one `shoal swarm create`.
@@ -44,6 +54,7 @@ interface ConnectedServer extends Server {
 
 export async function createSwarm({ cli, args, flags }: CommandContext): Promise<number> {
   checkUsage(cli, args, flags);
+  const restore = await readRestoreFlags(flags);
   // The path of a control socket is limited to about 100 bytes, so TMPDIR is not used.
   const directory = mkdtempSync("/tmp/shoal-create-");
   const removeDirectory = () => rmSync(directory, { recursive: true, force: true });
@@ -55,7 +66,7 @@ export async function createSwarm({ cli, args, flags }: CommandContext): Promise
     ),
   );
   try {
-    return await run(cli, flags, servers, directory);
+    return await run(cli, flags, servers, directory, restore);
   } finally {
     for (const { api } of servers) api.close();
     await Promise.all(servers.flatMap(({ login }) => (login === null ? [] : closeLogin(login))));
@@ -115,8 +126,12 @@ async function run(
   flags: Flags,
   servers: readonly ConnectedServer[],
   directory: string,
+  restore: RestoreRequest | null,
 ): Promise<number> {
-  const name = flags.text("name") ?? "shoal";
+  const isDrill = restore?.isDrill === true;
+  const name = flags.text("name") ?? (isDrill ? "shoal-drill" : "shoal");
+  // A drill has the ID of its original, whose context it must not replace.
+  const toContextId = (swarmId: string) => (isDrill ? `${swarmId}-drill` : swarmId);
   const installsOnly = flags.isEnabled("install-only");
   const report: Installation["report"] = (server, line) =>
     printLine(cli, server === null ? line : `${server.name}: ${line}`);
@@ -129,45 +144,80 @@ async function run(
     advertise: list("advertise-addr"),
     pools: list("default-addr-pool"),
     packages: findPackages(cli, flags, directory),
-    findContextProblem: (swarmId) => (needsContext ? findContextProblem(cli, name, swarmId) : null),
+    findContextProblem: (swarmId) =>
+      needsContext && restore === null ? findContextProblem(cli, name, swarmId) : null,
     report,
   };
   report(null, `Checking ${servers.length === 1 ? "1 server" : `${servers.length} servers`}`);
   const plan = await checkServers(installation);
   try {
+    const checked =
+      restore === null || plan.problems.length > 0
+        ? null
+        : await checkRestore(installation, plan, restore, directory);
+    const restorePlan = checked?.plan ?? null;
+    const contextProblem =
+      needsContext && restorePlan !== null
+        ? findContextProblem(cli, name, toContextId(restorePlan.clusterId))
+        : null;
+    const found = [...plan.problems, ...(checked?.problems ?? [])];
+    if (contextProblem !== null) found.push({ server: null, text: contextProblem });
     // Ctrl-C also ends ssh, which would be reported as a server that cannot be reached.
     if (cli.signal.aborted) return reportInterruption(cli);
-    printRemarks(cli, "Warning", plan.warnings);
-    if (plan.problems.length > 0) {
-      printRemarks(cli, "Error", plan.problems);
-      const hasUnknownKey = plan.problems.some(({ isHostKeyUnknown }) => isHostKeyUnknown);
+    printRemarks(cli, "Warning", [...plan.warnings, ...(checked?.warnings ?? [])]);
+    if (found.length > 0) {
+      printRemarks(cli, "Error", found);
+      const hasUnknownKey = found.some(({ isHostKeyUnknown }) => isHostKeyUnknown);
       if (hasUnknownKey)
         warn(cli, "To trust new host keys without comparing them, add --accept-host-keys.");
       warn(cli, "No server was changed.");
       return 1;
     }
-    cli.out.write(`\n${renderPlan(plan, installsOnly)}\n`);
+    cli.out.write(`\n${renderPlan(plan, installsOnly, restore !== null)}\n`);
+    if (restorePlan !== null)
+      cli.out.write(`${formatPlan(escapeValues(restorePlan), cli.now())}\n`);
     if (flags.isEnabled("dry-run")) return 0;
+    const origin = restore &&
+      restorePlan && {
+        dataPathPort: restorePlan.dataPathPort,
+        create: (manager: Server, address: string) =>
+          beginRestore(manager.api, { file: restore.file, plan: restorePlan, address }, (line) =>
+            report(manager, line),
+          ),
+      };
 
     let host: string | null = null;
-    const problems = await applyPlan(installation, plan, (manager, swarmId) => {
-      const login = servers.find((server) => server === manager)?.login ?? null;
-      if (login === null) return;
-      host = formatSshUrl(login.destination);
-      writeContext(cli.env, { name, host, swarmId, description: "Shoal swarm" });
-    });
+    const problems = await applyPlan(
+      { ...installation, ...(origin && { origin }) },
+      plan,
+      (manager, swarmId) => {
+        const login = servers.find((server) => server === manager)?.login ?? null;
+        if (login === null) return;
+        host = formatSshUrl(login.destination);
+        writeContext(cli.env, {
+          name,
+          host,
+          swarmId: toContextId(swarmId),
+          description: isDrill ? "Shoal drill" : "Shoal swarm",
+        });
+      },
+    );
     if (problems.length > 0) {
       if (cli.signal.aborted) return reportInterruption(cli);
       printRemarks(cli, "Error", problems);
       warn(cli, "The work is not complete. Run the same command again to continue it.");
       return 1;
     }
-    printLine(cli, installsOnly ? "\nShoal is installed." : "\nThe swarm is ready.");
+    const isComplete =
+      restorePlan === null ||
+      (await finishRestore(cli, connectionTo(installation, findFirstManager(plan.servers)).api));
+    if (restorePlan !== null) printLines(cli, describeRestoredSwarm(restorePlan, isComplete));
+    else printLine(cli, installsOnly ? "\nShoal is installed." : "\nThe swarm is ready.");
     if (host !== null) {
       printLine(cli, `The context "${name}" connects to it through ${host}. To select it, run:\n`);
       printLine(cli, `    shoal context use ${name}`);
     }
-    return 0;
+    return isComplete ? 0 : 1;
   } finally {
     const uploads = plan.servers.filter(({ install }) => install !== null).map(({ name }) => name);
     const visited = servers.filter((server) => uploads.includes(server.name));
@@ -216,11 +266,13 @@ function findPackages(cli: Cli, flags: Flags, directory: string): PackageSource 
   };
 }
 
-function renderPlan({ servers }: CheckedPlan, installsOnly: boolean): string {
+function renderPlan({ servers }: CheckedPlan, installsOnly: boolean, isRestore: boolean): string {
   const rows = servers.map(({ name, facts, address, role, install, step }) => {
     const steps = [
       ...(install === null ? [] : ["install"]),
-      ...(step === "keep" ? [] : [step === "init" ? "create the swarm" : step]),
+      ...(step === "keep"
+        ? []
+        : [step === "init" ? `${isRestore ? "restore" : "create"} the swarm` : step]),
     ];
     const place = installsOnly ? [] : [address, role];
     return [name, facts.hostname, ...place, steps.join(", ") || "none"];

@@ -21,6 +21,11 @@ export const create: CommandSpec = {
       help: 'Network between the nodes (format: "<interface|subnet|host=ip>"); the default is a private network that all servers have',
     },
     {
+      name: "at",
+      kind: "list",
+      help: "With --restore, ID of a snapshot of the swarm or of a volume to use in place of the newest",
+    },
+    {
       name: "default-addr-pool",
       kind: "list",
       help: "Address pool of overlay networks in CIDR format; the default avoids the servers' networks",
@@ -29,6 +34,11 @@ export const create: CommandSpec = {
           throw failure("invalid", "use the form 10.200.0.0/16");
         }
       },
+    },
+    {
+      name: "drill",
+      kind: "bool",
+      help: "With --restore, make a test copy that runs no jobs, sends no alerts, orders no certificates and writes no backups",
     },
     {
       name: "dry-run",
@@ -54,6 +64,17 @@ export const create: CommandSpec = {
       },
     },
     { name: "name", kind: "string", help: "Name of the context for the swarm", default: "shoal" },
+    {
+      name: "restore",
+      kind: "string",
+      shown: "FILE",
+      help: "Restore a lost swarm, with its images and volumes, from the restic repository that this file describes",
+    },
+    {
+      name: "without",
+      kind: "list",
+      help: "With --restore, volume or image to leave out",
+    },
   ],
   // The implementation is loaded here, so that other commands start without it.
   run: async (context) => await (await import("./swarm-create-run.ts")).createSwarm(context),

@@ -6,13 +6,14 @@
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Readable } from "node:stream";
+import { backUpToRepository } from "../../features/swarm-backups/cli/backup.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { classifyInfoWarning } from "../../model/api-text.ts";
 import type { InfoJson, RecoveryJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine, printLines, warn } from "../cli.ts";
 import { type CommandContext, CommandError, type CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
-import { escapeValues } from "../output/escape.ts";
+import { escapeLine, escapeValues } from "../output/escape.ts";
 import { awaitedVolumesText, backupText, recoveryText } from "../output/recovery.ts";
 
 /** The exit code if nothing was changed because --yes was not specified. */
@@ -75,9 +76,15 @@ export const recover: CommandSpec = {
     printLine(cli, "\nThis node is the swarm's only manager. Add or promote more managers soon.");
     if (savedStatePath !== undefined)
       printLine(cli, `The previous state is saved in ${savedStatePath} on this manager.`);
+    await printAwaitedVolumes(cli);
     return 0;
   },
 };
+
+async function printAwaitedVolumes(cli: Cli): Promise<void> {
+  const state = await cli.engine().unversionedJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery");
+  cli.out.write(awaitedVolumesText(escapeValues(state)));
+}
 
 /** Returns the address fields of a `swarm init` request. */
 function addressBody({ flags }: Pick<CommandContext, "flags">): object {
@@ -97,15 +104,21 @@ const passphraseFlag: FlagSpec = {
 
 export const backup: CommandSpec = {
   name: "backup",
-  usage: "[OPTIONS] FILE | inspect FILE | unlock-key FILE",
-  summary: "Back up the swarm's state and keys to a file, or inspect a backup",
-  arguments: [1, 2],
+  usage: "[OPTIONS] [FILE] | inspect FILE | unlock-key FILE",
+  summary: "Back up the swarm to its repository or to a file, or inspect such a file",
+  arguments: [0, 2],
   flags: [
     passphraseFlag,
     { name: "format", kind: "string", help: "Format output of inspect: 'text' or 'json'" },
   ],
   run: async (context) => {
-    const [first = "", second] = context.args;
+    const [first, second] = context.args;
+    if (first === undefined) {
+      const flag = ["passphrase-file", "format"].find((name) => context.flags.has(name));
+      if (flag !== undefined) throw new CommandError(`--${flag} needs a FILE`, 1);
+      await backUpToRepository(context.cli);
+      return 0;
+    }
     if (second === undefined) return await writeBackup(context, first);
     if (first === "unlock-key") return await printUnlockKey(context, second);
     if (first !== "inspect") {
@@ -173,7 +186,8 @@ export const restore: CommandSpec = {
     const [path = ""] = args;
     const content = await readBackup(path, flags.text("passphrase-file"));
     const { summarizeBackup } = await import("../../membership/recovery/backup.ts");
-    cli.out.write(backupText(escapeValues(summarizeBackup(content)), cli.now()));
+    const summary = summarizeBackup(content);
+    cli.out.write(backupText(escapeValues(summary), cli.now()));
     await postRestore(cli, content, {
       "listen-addr": flags.text("listen-addr"),
       "advertise-addr": flags.text("advertise-addr"),
@@ -185,10 +199,11 @@ export const restore: CommandSpec = {
       cli,
       "Nodes that can reach it at the old address reconnect automatically. On all other nodes, run the command that `docker swarm join-token` prints.",
     );
-    const state = await cli
-      .engine()
-      .unversionedJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery");
-    cli.out.write(awaitedVolumesText(escapeValues(state)));
+    printLine(
+      cli,
+      `It has taken the identity of ${escapeLine(summary.Node)}. The old managers were not checked, so make sure that they stay off.`,
+    );
+    await printAwaitedVolumes(cli);
     return 0;
   },
 };

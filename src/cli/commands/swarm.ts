@@ -26,6 +26,11 @@ import {
   waitForMesh,
   withMeshLabel,
 } from "../../features/mesh/cli/switch.ts";
+import { backUpToRepository } from "../../features/swarm-backups/cli/backup.ts";
+import {
+  backupSettingFlags,
+  withBackupSettings,
+} from "../../features/swarm-backups/cli/settings-flags.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { classifyApiError } from "../../model/api-text.ts";
@@ -303,6 +308,7 @@ const updateFlags: readonly FlagSpec[] = [
     default: "1m0s",
   },
   ...logSettingFlags,
+  ...backupSettingFlags,
   meshUpdateFlag,
 ];
 
@@ -327,6 +333,8 @@ const update: CommandSpec = {
       if (http !== null) await updateHttpSettings(cli, http);
       if (mesh !== null) await waitForMesh(cli, mesh);
       printLine(cli, "Swarm updated.");
+      // A mistake in the secret shows now, and not in an alert.
+      if (flags.text("backup")) await backUpToRepository(cli);
     } finally {
       if (isNewlyLocked) await printUnlockKey(cli);
     }
@@ -344,7 +352,7 @@ async function updateSpec(cli: Cli, flags: Flags): Promise<boolean> {
     const label = `shoal.${name.replace("alert-", "alert.")}`;
     if (ns !== null) spec.Labels = { ...spec.Labels, [label]: formatGoDuration(ns) };
   }
-  spec.Labels = withLogSettings(spec.Labels ?? {}, flags);
+  spec.Labels = withBackupSettings(withLogSettings(spec.Labels ?? {}, flags), flags);
   const mesh = readMeshFlag(flags);
   if (mesh !== null) spec.Labels = withMeshLabel(spec.Labels, mesh);
   if (flags.has("autolock"))

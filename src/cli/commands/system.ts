@@ -1,5 +1,6 @@
 /** `shoal version`, `shoal info` and `shoal events`. */
 
+import { readBackupLines } from "../../features/swarm-backups/cli/backup.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import { shoalVersion } from "../../lib/version.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
@@ -98,7 +99,11 @@ const info: CommandSpec = {
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson(value));
     else if (format !== null) printLines(cli, parseTemplate(format)(value));
-    else cli.out.write(infoText(value, cli.selectedContext?.() ?? "default"));
+    else {
+      const isManager = value.Swarm?.ControlAvailable === true && !value.Swarm.Error;
+      const backupLines = isManager ? await readBackupLines(cli) : [];
+      cli.out.write(infoText(value, cli.selectedContext?.() ?? "default", backupLines));
+    }
     return 0;
   },
 };

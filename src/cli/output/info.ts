@@ -9,7 +9,12 @@ import { bytesSize, humanDuration } from "./units.ts";
 /** Starts each further line of a warning. */
 const continuation = "\n         ";
 
-export function infoText(response: InfoJson, context: string): string {
+/** `backupLines` end the section about the swarm. */
+export function infoText(
+  response: InfoJson,
+  context: string,
+  backupLines: readonly string[] = [],
+): string {
   const info = escapeValues(response);
   const text = (key: string): string => {
     const value = info[key];
@@ -42,7 +47,7 @@ export function infoText(response: InfoJson, context: string): string {
   for (const kind of ["Volume", "Network", "Log"]) {
     lines.push(`  ${kind}: ${(plugins[kind] ?? []).join(" ")}`);
   }
-  lines.push(...swarmLines(info.Swarm ?? {}));
+  lines.push(...swarmLines(info.Swarm ?? {}), ...backupLines);
   addIfSet(lines, " Kernel Version: ", text("KernelVersion"));
   addIfSet(lines, " Operating System: ", text("OperatingSystem"));
   addIfSet(lines, " OSType: ", text("OSType"));

@@ -33,7 +33,7 @@ export function recoveryText(preview: RecoveryJson, nowMs: number): string {
   );
   const reachableWarning = otherManagers.some((manager) => manager.Answers)
     ? "\nSome of these managers are reachable. If possible, restore quorum instead. Otherwise, stop them before you recover.\n"
-    : "";
+    : "\nNone of them answers this manager, which does not prove that they are off. If they are only cut off, they go on as a second swarm, and their tasks keep writing.\n";
   return `${summaryTable}\nThese managers become workers:\n${table}${reachableWarning}${leaderWarning}`;
 }
 
@@ -84,5 +84,5 @@ export function awaitedVolumesText({ AwaitedVolumes: volumes = [] }: RecoveryJso
         : `copy its data to this host if you have it, and then run "docker service update --force ${Service}"`,
     ]),
   );
-  return `\nThe backup contains no volumes. The tasks of these volumes wait:\n${table}`;
+  return `\nThe managers have not confirmed where these volumes are, so their new tasks wait:\n${table}`;
 }

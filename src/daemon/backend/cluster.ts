@@ -16,6 +16,10 @@ import { createRebootBackend } from "../../features/maintenance/backend/reboots.
 import { createMeshBackend } from "../../features/mesh/backend/mesh.ts";
 import { checkMeshEnd, checkPromotion } from "../../features/mesh/backend/reachability.ts";
 import { createStackBackend } from "../../features/stacks/backend/stacks.ts";
+import {
+  createSwarmBackupBackend,
+  type RestoreHost,
+} from "../../features/swarm-backups/backend/swarm-backups.ts";
 import { createManagedVolumeBackend } from "../../features/volumes/backend/managed-volumes.ts";
 import {
   createVolumeBackupBackend,
@@ -68,6 +72,7 @@ export interface ClusterBackendOptions {
   readonly localNetworks: LocalNetworks;
   readonly userListener: Pick<UserListener, "requireAddress">;
   readonly alerts: NodeAlerts;
+  readonly restoreHost?: RestoreHost;
   readonly listSnapshots?: SnapshotLister;
   readonly askNode?: VolumeRequester;
   readonly readAccessLog?: NodeLogReader;
@@ -85,6 +90,7 @@ export function createClusterBackend(
   | "swarm"
   | "nodes"
   | "reboots"
+  | "swarmBackups"
   | "mesh"
   | "services"
   | "placement"
@@ -234,6 +240,7 @@ export function createClusterBackend(
     nodes,
     mesh: createMeshBackend(swarm, view),
     reboots: createRebootBackend(store, clock, random),
+    swarmBackups: createSwarmBackupBackend(store, options),
     services,
     placement,
     stacks: createStackBackend({ store, clock, random, localNetworks, networks }),

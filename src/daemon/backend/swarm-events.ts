@@ -96,6 +96,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "stackRevisions":
     case "registryLogins":
     case "reboots":
+    case "swarmBackups":
     case "http":
     case "httpHosts":
     case "hostedManifests":

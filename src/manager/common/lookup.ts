@@ -69,3 +69,9 @@ export function findCluster(view: View): Cluster | null {
 export function nodeName(view: View, nodeId: string): string {
   return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
 }
+
+/** Returns true if the swarm must run no job, order no certificate and write to no repository. */
+export function isDrill(view: View): boolean {
+  const [cluster] = view.table("clusters").all();
+  return cluster?.isDrill === true;
+}

@@ -62,6 +62,7 @@ function isRelevantChange(change: Change, view: View): boolean {
     change.table === "volumes" ||
     change.table === "quotas" ||
     (change.table === "services" && change.before?.diskHold != null) ||
+    change.table === "swarmBackups" ||
     (change.table === "services" && priorityDiffers(change.before, change.after)) ||
     (change.table === "services" && hasAllowFrom(change.before?.spec.labels ?? {})) ||
     (change.table === "services" &&

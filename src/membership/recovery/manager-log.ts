@@ -24,7 +24,7 @@ import { hooksOf } from "../../manager/hooks.ts";
 import { loadSnapshot } from "../../manager/raft-node.ts";
 import type { ClusterSpec } from "../../model/cluster.ts";
 import { createStore } from "../../store/store.ts";
-import type { ActionGroup, Store } from "../../store/types.ts";
+import type { ActionGroup, Store, View } from "../../store/types.ts";
 import { decodeBody, encodeStore } from "../../wire/codec.ts";
 import { requireLogFiles } from "../open-manager.ts";
 import type { SwarmFiles, SwarmState } from "../swarm-state.ts";
@@ -35,7 +35,10 @@ export interface SavedCluster {
   readonly term: number;
   /** Set if the rows come from a backup, and not from this manager's own log. */
   readonly hosts?: RestoredHosts;
+  readonly rebuild?: Rebuild | undefined;
 }
+/** Returns the writes that remove all nodes from a backup, and prepare it for new ones. */
+export type Rebuild = (view: View) => readonly ActionGroup[];
 interface Dependencies {
   readonly features: readonly ControlFeature[];
   readonly files: SwarmFiles;
@@ -80,7 +83,7 @@ export async function initializeAsOnlyManager(
   spec: Partial<ClusterSpec>,
   { files, clock, random, log }: Dependencies,
 ): Promise<void> {
-  const { store, term, hosts } = savedCluster;
+  const { store, term, hosts, rebuild } = savedCluster;
   const write = (group: ActionGroup): void => {
     if (group.length === 0) return;
     const body = { proposalId: random.id(), at: clock.now(), groups: [group] };
@@ -88,6 +91,7 @@ export async function initializeAsOnlyManager(
     assert(result?.ok === true, "rows that were just read have not changed");
   };
   if (hosts !== undefined) write(correctRestoredRows(store.view(), hosts, clock.now()));
+  for (const group of rebuild?.(store.view()) ?? []) write(group);
   const recovered = store.view();
   write([
     ...makeSoleManager(recovered, state),

@@ -45,7 +45,9 @@ export async function applyPlan(
   const first = findFirstManager(plan.servers);
   const manager = connectionTo(installation, first);
   const [swarm] = await onEach([first], problems, async () => {
-    if (first.step === "init") {
+    if (first.step === "init" && installation.origin !== undefined) {
+      await installation.origin.create(manager, first.address);
+    } else if (first.step === "init") {
       const pool =
         plan.pools.length === 0 ? "" : `, with the address pool ${plan.pools.join(", ")}`;
       installation.report(manager, `Creating the swarm at ${first.address}${pool}`);
@@ -129,7 +131,8 @@ async function openFirewall(
   if (firewall === null || peers.length === 0) return;
   const server = connectionTo(installation, planned);
   installation.report(server, `Opening ${firewall} for the other nodes`);
-  const script = firewallScript(firewall, peers, swarm?.ports ?? defaultPorts);
+  const dataPath = installation.origin?.dataPathPort ?? defaultPorts.dataPath;
+  const script = firewallScript(firewall, peers, swarm?.ports ?? { ...defaultPorts, dataPath });
   await server.run(`Opening ${firewall}`, script, { timeoutMs: firewallTimeoutMs });
 }
 

@@ -27,6 +27,11 @@ export interface Installation extends PlanOptions {
   readonly pools: readonly string[];
   /** Returns why the operator's context cannot be written for this swarm, or for a new one. */
   findContextProblem(swarmId: string | null): string | null;
+  /** Takes the place of `swarm init`, for a swarm that is restored. */
+  readonly origin?: {
+    readonly dataPathPort: number;
+    create(manager: Server, address: string): Promise<void>;
+  };
   report(server: Server | null, line: string): void;
 }
 

@@ -6,7 +6,7 @@ import { getFamily } from "../../lib/host-port.ts";
 import type { PackageFormat, ServerFacts } from "./facts.ts";
 
 /** Holds the package between the check and the installation. /tmp often does not allow programs to run. */
-const directory = "/var/cache/shoal-package";
+export const directory = "/var/cache/shoal-package";
 /** A new server often runs its own package updates for some minutes. */
 const lockWaitSeconds = 600;
 const connectSeconds = 15;
@@ -16,19 +16,23 @@ const skipUnavailable = "--setopt='*.skip_if_unavailable=1'";
 /** Stores the package on standard input, and prints the findings of its `shoal doctor` as JSON. */
 export function checkScript(format: PackageFormat): string {
   const file = `${directory}/shoal.${format}`;
-  const unpack =
-    format === "deb"
-      ? `dpkg-deb --extract ${file} "$tree"`
-      : `command -v tar > /dev/null || { echo 'tar is not installed; run "dnf install tar" on the server' >&2; exit 1; }
-rpm2archive - < ${file} | tar -xz -C "$tree"`;
   return `set -e
 mkdir -p ${directory}
 cat > ${file}
 tree=$(mktemp -d ${directory}/unpacked.XXXXXX)
 trap 'rm -rf "$tree"' EXIT
-${unpack}
+${unpackScript(format)}
 XDG_CACHE_HOME=$tree "$tree/usr/bin/shoal" doctor --format json > "$tree/findings" || [ -s "$tree/findings" ]
 cat "$tree/findings"`;
+}
+
+/** Unpacks the stored package into the directory `$tree`. */
+export function unpackScript(format: PackageFormat): string {
+  const file = `${directory}/shoal.${format}`;
+  return format === "deb"
+    ? `dpkg-deb --extract ${file} "$tree"`
+    : `command -v tar > /dev/null || { echo 'tar is not installed; run "dnf install tar" on the server' >&2; exit 1; }
+rpm2archive - < ${file} | tar -xz -C "$tree"`;
 }
 
 export const doctorScript =

@@ -65,6 +65,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
   // Each part is named, so that the compiler demands a decision about a new one.
   return {
     swarm: reserveForAdmins(user, "the swarm", backend.swarm),
+    swarmBackups: reserveForAdmins(user, "the backups of the swarm", backend.swarmBackups),
     nodeDisks: reserveForAdmins(user, "the disks of nodes", backend.nodeDisks),
     mesh: reserveForAdmins(user, "the mesh", backend.mesh),
     reboots: reserveForAdmins(user, "reboots", backend.reboots),

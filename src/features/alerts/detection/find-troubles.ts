@@ -12,6 +12,7 @@ import { listEntryOutages, listHostOutages } from "./down-services.ts";
 import { addImpact } from "./impact.ts";
 import { findNodeTroubles, type LeaderFacts } from "./node-troubles.ts";
 import { findServiceTroubles } from "./service-troubles.ts";
+import { findSwarmBackupTroubles } from "./swarm-backup-troubles.ts";
 import { Findings } from "./trouble.ts";
 import { findVolumeTroubles } from "./volume-troubles.ts";
 
@@ -21,6 +22,7 @@ const expiryWarningMs = 7 * 24 * 3_600_000;
 export function* findTroubles(view: View, facts: LeaderFacts, now: InstantMs): Steps<Findings> {
   const findings = new Findings(facts.isClockDoubted);
   yield* findNodeTroubles(findings, view, facts);
+  findSwarmBackupTroubles(findings, view, now);
   for (const receiver of view.table("alertReceivers").all())
     findReceiverTrouble(findings, receiver, view);
   for (const volume of [...view.table("volumes").all()]) {

@@ -41,6 +41,10 @@ const service = {
 const node = { recovery: "Node $name is ready again", nameLabel: "node_name" };
 const volume = { advice: 'Run "shoal volume inspect $name".', nameLabel: "volume_name" };
 const backup = { ...volume, recovery: "The backups of volume $name work again" };
+const swarmBackup = {
+  advice: 'Remove the cause, and run "shoal swarm backup".',
+  recovery: "The backups of the swarm work again",
+};
 const host = {
   advice: 'Run "shoal http ls".',
   recovery: "$name has a valid certificate",
@@ -67,6 +71,8 @@ export type RuleName =
   | "SwarmStateRestricted"
   | "SwarmStateFrozen"
   | "SwarmWithoutLeader"
+  | "SwarmBackupFails"
+  | "SwarmBackupOverdue"
   | "VolumeStandbyStale"
   | "VolumeMoveStuck"
   | "VolumeLost"
@@ -232,6 +238,20 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     recovery: "The swarm has a leader again",
     expression: "sum(swarm_manager_leader) == 0",
     nameLabel: "instance",
+  },
+  SwarmBackupFails: {
+    ...swarmBackup,
+    ...repeated("SwarmBackupFails"),
+    severity: "warning",
+    delayMs: 0,
+    summary: "A backup of the swarm has failed or is incomplete",
+  },
+  SwarmBackupOverdue: {
+    ...swarmBackup,
+    ...repeated("SwarmBackupOverdue"),
+    severity: "critical",
+    delayMs: 0,
+    summary: "The swarm has missed two scheduled backups",
   },
   VolumeStandbyStale: {
     ...volume,

@@ -93,6 +93,8 @@ export const volumeWriters: LabelDefinition<"one" | "many" | null> = label({
 export const backup: LabelDefinition<string | null> = label({
   ...common,
   key: "shoal.backup",
+  targets: ["volume", "swarm"],
+  flag: "backup",
   parser: backupSecretName,
   default: null,
   level: featureLevels.storage,
@@ -100,7 +102,7 @@ export const backup: LabelDefinition<string | null> = label({
   access: "admin",
   values: "the name of a secret, such as `offsite`",
   effect:
-    "[Backs the volume up](../operate/backups.md) to the restic repository that the secret describes.",
+    "Backs [the volume](../operate/backups.md) or [the swarm](../operate/swarm-backups.md) up to the restic repository that the secret describes.",
 });
 
 export const backupCheck: LabelDefinition<number | null> = label({
@@ -118,12 +120,15 @@ export const backupCheck: LabelDefinition<number | null> = label({
 export const backupKeep: LabelDefinition<BackupRetention | null> = label({
   ...common,
   key: "shoal.backup.keep",
+  targets: ["volume", "swarm"],
+  flag: "backup-keep",
   parser: backupRetention,
   default: null,
   level: featureLevels.storage,
   access: "admin",
   values: "counts such as `7d,4w,6m`",
-  effect: "The [snapshots to keep](../operate/backups.md#retention). Without it, all are kept.",
+  effect:
+    "The [snapshots to keep](../operate/backups.md#retention). Without it, a volume keeps all, and the swarm `24h,7d,4w,6m`.",
 });
 
 export const backupMode: LabelDefinition<"pause" | "stop" | "live"> = label({
@@ -140,17 +145,20 @@ export const backupMode: LabelDefinition<"pause" | "stop" | "live"> = label({
 export const backupSchedule: LabelDefinition<string> = label({
   ...common,
   key: "shoal.backup.schedule",
+  targets: ["volume", "swarm"],
+  flag: "backup-schedule",
   parser: parse.textOrOff,
   default: "30 2 * * *",
   level: featureLevels.storage,
   access: "admin",
   values: "a cron expression, or `off`",
-  effect: "When the volume is backed up.",
+  effect: "When the backups are made. For the swarm, the default is every hour.",
 });
 
 export const backupTimeZone: LabelDefinition<string> = label({
   ...common,
   key: "shoal.backup.schedule.timezone",
+  targets: ["volume", "swarm"],
   parser: parse.text,
   default: "UTC",
   level: featureLevels.teams,

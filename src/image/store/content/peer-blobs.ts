@@ -6,6 +6,7 @@
 import type { ServerResponse } from "node:http";
 import { isMeshAddress } from "../../../features/mesh/model/addresses.ts";
 import { waitForDrain } from "../../../io/cluster/drained.ts";
+import { readBytes } from "../../../io/http-client/read.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { bracketHost, getHost } from "../../../lib/host-port.ts";
@@ -13,8 +14,10 @@ import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
 import type { ImageContents, ImageStore } from "../../../specs/image/image-store.ts";
 import { isFromRegistry } from "../../../specs/image/origin.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
+import type { BlobSource } from "../../../specs/image/registry.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { computeDigest } from "./content-store.ts";
+import { manifestBytesMax } from "./peer-images.ts";
 
 /**
  * Maximum number of blobs sent concurrently. Further requests are referred to nodes that already
@@ -150,6 +153,27 @@ export class PeerBlobs {
     const image = await this.#images.get(name, platform);
     const isOwn = !isFromRegistry(image, parseReference(name));
     return { id: image.id, createdAt: image.createdAt, isOwn };
+  }
+
+  /** Reads an image of this node as another node would. Returns null if it lacks that manifest or image ID. */
+  async openLocally(
+    digest: Digest,
+  ): Promise<{ readonly digest: Digest; readonly source: BlobSource } | null> {
+    const images = this.#images;
+    const isImageId = images.find(digest)?.id === digest;
+    if (!isImageId && !images.holds(digest)) return null;
+    const read = async (one: Digest) =>
+      await readBytes(await images.openBlob(one, 0), manifestBytesMax, one);
+    const root = isImageId ? await this.#loadManifest(digest) : await read(digest);
+    const rootDigest = computeDigest(root);
+    const source: BlobSource = {
+      async manifest(reference) {
+        const bytes = reference === rootDigest ? root : await read(reference);
+        return { descriptor: { mediaType: "", digest: reference, size: bytes.length }, bytes };
+      },
+      blob: (descriptor, offset) => images.openBlob(descriptor.digest, offset),
+    };
+    return { digest: rootDigest, source };
   }
 
   /** Stops retaining the blobs of an image for other nodes. A blob that is being sent is not affected. */

@@ -17,7 +17,7 @@ import { computeDigest } from "./content-store.ts";
 import { SourceBusy } from "./retry-transfer.ts";
 
 /** Maximum size of a manifest, in bytes. */
-const manifestBytesMax: number = 4 * 1024 * 1024;
+export const manifestBytesMax: number = 4 * 1024 * 1024;
 /**
  * Maximum size of a blob that even a busy node sends, so that configurations do not queue behind
  * layers.

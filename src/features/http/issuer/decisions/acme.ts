@@ -1,6 +1,8 @@
 /** Decides the next step for a host whose certificate comes from an ACME server. */
+
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { crc32c } from "../../../../lib/crc32c.ts";
+import { isDrill } from "../../../../manager/common/lookup.ts";
 import type { Service } from "../../../../model/service.ts";
 import type { View } from "../../../../store/types.ts";
 import { getHttpSettings } from "../../control/lookup.ts";
@@ -37,6 +39,7 @@ export type AcmeStep =
 
 export function getTarget(view: View, { stack, source }: HttpHost): Target | null {
   if (stack === null || (source.kind !== "acme-http" && source.kind !== "acme-dns")) return null;
+  if (isDrill(view)) return null;
   const { directory } = getHttpSettings(view).acme;
   return { directory, challenge: source.kind === "acme-http" ? "http-01" : "dns-01" };
 }

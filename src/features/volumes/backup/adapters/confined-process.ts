@@ -4,7 +4,9 @@
  * cannot direct the program to the host's files.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import { once } from "node:events";
 import type { Socket } from "node:net";
+import { PassThrough, type Readable, type Writable } from "node:stream";
 import { onLines } from "../../../../io/programs/lines.ts";
 import { errorMessage, failure } from "../../../../lib/errors.ts";
 import { formatGoDuration } from "../../../../lib/format-duration.ts";
@@ -57,7 +59,10 @@ export interface ConfinedCommand {
   readonly timeoutMs?: number;
   /** Interrupts the program when it has stalled. */
   readonly watch?: StallWatch;
-  readonly input?: string;
+  /** If the function's stream fails, the program is interrupted before it sees the end of its input. */
+  readonly input?: string | (() => AsyncIterable<Uint8Array> | Iterable<Uint8Array>);
+  /** Consumes the output, in place of `onLine`. If it rejects, the program is interrupted. */
+  readonly readOutput?: (output: Readable) => Promise<void>;
   readonly onLine?: (line: string) => void;
   readonly onErrorLine?: (line: string) => void;
   readonly onSpawn?: (pid: number) => void;
@@ -73,7 +78,7 @@ export interface ConfinedResult {
  * exits.
  */
 export async function runConfined(command: ConfinedCommand): Promise<ConfinedResult> {
-  const { argv, timeoutMs, watch, onLine, onErrorLine, onSpawn } = command;
+  const { argv, timeoutMs, watch, input, readOutput, onLine, onErrorLine, onSpawn } = command;
   const limit = new AbortController();
   const signal = AbortSignal.any([command.signal, limit.signal]);
   if (signal.aborted) return { exitCode: 1, errorOutput: errorMessage(signal.reason) };
@@ -81,7 +86,20 @@ export async function runConfined(command: ConfinedCommand): Promise<ConfinedRes
   let errorOutput = "";
   const onOverflow = () => limit.abort(`its output exceeds ${outputLineBytesMax / 1024 ** 2} MiB`);
   const lineLimit = { lengthMax: outputLineBytesMax, onOverflow };
-  onLines(child.stdout, (line) => onLine?.(line), lineLimit);
+  const errors: unknown[] = [];
+  const fail = (error: unknown) => {
+    if (signal.aborted) return;
+    errors.push(error);
+    limit.abort(error);
+  };
+  // A program that exits without reading its input reports its own error.
+  child.stdin.on("error", () => {});
+  if (typeof input === "function") feed(child.stdin, input, signal).catch(fail);
+  else child.stdin.end(input);
+  // The reader sees the end only after a success, so it cannot take a part for the whole.
+  const output = new PassThrough().on("error", () => {});
+  const reading = readOutput?.(child.stdout.pipe(output, { end: false })).catch(fail);
+  if (reading === undefined) onLines(child.stdout, (line) => onLine?.(line), lineLimit);
   const noteError = (line: string) => {
     errorOutput = `${errorOutput}${line}\n`.slice(-errorOutputLengthMax);
     onErrorLine?.(line);
@@ -98,34 +116,47 @@ export async function runConfined(command: ConfinedCommand): Promise<ConfinedRes
       (child.stdout as Socket).bytesRead + (child.stderr as Socket).bytesRead;
     if (watch !== undefined) endWatch = watchForStall(child.pid, watch, countOutputBytes, onStall);
   }
-  try {
-    const exitCode = await waitForExit(child, signal);
-    if (!signal.aborted) return { exitCode, errorOutput };
-    return { exitCode: 1, errorOutput: errorMessage(signal.reason) };
-  } catch (error) {
-    throw failure("internal", `starting ${argv[0]}: ${errorMessage(error)}`, error);
-  } finally {
-    clearTimeout(timer);
-    endWatch();
-  }
+  const exitCode = await waitForExit(child, signal)
+    .catch((error: unknown) => {
+      output.destroy();
+      throw failure("internal", `starting ${argv[0]}: ${errorMessage(error)}`, error);
+    })
+    .finally(() => {
+      clearTimeout(timer);
+      endWatch();
+    });
+  const [isInterrupted, [streamError]] = [signal.aborted, errors];
+  if (exitCode === 0 && !isInterrupted) output.end();
+  else output.destroy(new Error(`${argv[0]} has failed`));
+  await reading;
+  if (streamError !== undefined || (exitCode === 0 && !isInterrupted && errors.length > 0))
+    throw errors[0];
+  return isInterrupted
+    ? { exitCode: 1, errorOutput: errorMessage(signal.reason) }
+    : { exitCode, errorOutput };
 }
 
-function spawnConfined({
-  argv,
-  env,
-  mount,
-  input,
-}: ConfinedCommand): ChildProcessWithoutNullStreams {
+async function feed(
+  stdin: Writable,
+  open: () => AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  signal: AbortSignal,
+): Promise<void> {
+  const closed = new Promise((resolve) => stdin.once("close", resolve));
+  for await (const chunk of open()) {
+    if (stdin.destroyed || signal.aborted) return;
+    if (!stdin.write(chunk)) await Promise.race([once(stdin, "drain").catch(() => {}), closed]);
+  }
+  stdin.end();
+}
+
+function spawnConfined({ argv, env, mount }: ConfinedCommand): ChildProcessWithoutNullStreams {
   const args = [
     ...["--pdeathsig", "INT", "unshare", "--mount", "--propagation", "slave"],
     ...["sh", "-c", setupScript, "sh"],
     ...(mount === undefined ? ["", "", ""] : [mount.directory, mount.access, mount.corePath]),
     ...argv,
   ];
-  const child = spawn("setpriv", args, { cwd: "/", env: { PATH: process.env["PATH"], ...env } });
-  // A program that exits without reading its input reports its own error.
-  child.stdin.on("error", () => {}).end(input);
-  return child;
+  return spawn("setpriv", args, { cwd: "/", env: { PATH: process.env["PATH"], ...env } });
 }
 
 function waitForExit(child: ChildProcessWithoutNullStreams, signal: AbortSignal): Promise<number> {

@@ -71,6 +71,15 @@ export interface ResticBackupRequest {
   readonly onProgress: (progress: BackupProgress) => void;
 }
 
+export interface ResticStreamRequest {
+  readonly host: string;
+  /** The name of the file in the snapshot. */
+  readonly name: string;
+  readonly tags: readonly string[];
+  /** Returns the content. It is called again for each attempt. */
+  readonly open: () => AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+}
+
 export interface ResticRestoreRequest {
   readonly id: string;
   readonly directory: string;
@@ -179,6 +188,39 @@ export class Restic {
     const args = ["backup", `--host=${host}`, `--tag=${tags.join(",")}`, "--force", "--stdin"];
     const waitMs = this.#options.timeouts.exclusiveLockMs;
     await this.#runWithLock([...args, "--stdin-filename=README"], { signal, input: text }, waitMs);
+  }
+
+  /** Creates a snapshot of one file, and returns its ID, which restic 0.14 abbreviates. */
+  async backupStream(
+    { host, name, tags, open }: ResticStreamRequest,
+    signal: AbortSignal,
+  ): Promise<string> {
+    const args = [
+      "backup",
+      "--json",
+      `--host=${host}`,
+      `--tag=${tags.join(",")}`,
+      ...this.#getTimeOptions(),
+    ];
+    let id = "";
+    const onLine = (line: string) => (id = parseMessage(line).snapshot_id ?? id);
+    await this.#runWithLock(
+      [...args, "--force", "--stdin", `--stdin-filename=${name}`],
+      { signal, onLine, input: open },
+      this.#options.timeouts.exclusiveLockMs,
+    );
+    if (id === "") throw failure("internal", "restic backup did not report a snapshot");
+    return id;
+  }
+
+  /** Reads a file of a snapshot, or a directory as a tar archive. restic verifies all that it reads. */
+  async dump(
+    id: string,
+    path: string,
+    readOutput: NonNullable<RunOptions["readOutput"]>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    await this.#run(["dump", "--no-lock", id, path], { signal, readOutput });
   }
 
   /** Replaces the tags of a snapshot, which changes its ID. It fails if any other lock exists. */

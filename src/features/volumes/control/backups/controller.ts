@@ -53,7 +53,9 @@ interface Context {
 
 function isRelevantChange({ table, before, after }: Change): boolean {
   if (table === "tasks") return ((after ?? before)?.spec.container.mounts.length ?? 0) > 0;
-  return table === "volumes" || table === "nodes" || table === "secrets";
+  return (
+    table === "volumes" || table === "nodes" || table === "secrets" || table === "swarmBackups"
+  );
 }
 
 function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
@@ -65,6 +67,9 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
     verification: new Set(),
     restore: new Set(),
   };
+  // The swarm's own backup may use the same repository.
+  for (const { job } of view.table("swarmBackups").all())
+    if (job !== null) busy.backup.add(job.secretId);
   const maintenance = new MaintenancePlan(view);
   for (const volume of volumes) {
     const { backup, transfer } = volume;

@@ -1,7 +1,7 @@
 /** Describes the backups of a volume for `service explain` and `volume ls`. */
 
 import { errorMessage, failure } from "../../../../lib/errors.ts";
-import { nodeName } from "../../../../manager/common/lookup.ts";
+import { isDrill, nodeName } from "../../../../manager/common/lookup.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels, hasLevel } from "../../../../model/feature-level.ts";
 import type { Secret } from "../../../../model/secret.ts";
@@ -13,6 +13,7 @@ import { findSecret } from "./jobs.ts";
 
 /** Returns the reason why the volume's node cannot start a backup now, or null. */
 export function findBackupObstacle(volume: ManagedVolume, view: View): string | null {
+  if (isDrill(view)) return "this swarm is a drill, which never writes to a repository";
   if (volume.transfer !== null) return "the volume is being moved or restored";
   if (volume.state !== "ready") return `the volume is ${volume.state}`;
   const node = view.table("nodes").get(volume.nodeId ?? "");

@@ -1,0 +1,98 @@
+/** Describes the swarm's backups, and what the loss of all nodes would lose now. */
+import type { InstantMs } from "../../../lib/clock.ts";
+import { eachInSteps, type Steps } from "../../../lib/steps.ts";
+import { isDrill } from "../../../manager/common/lookup.ts";
+import { unmanagedVolumes } from "../../../manager/common/task-volumes.ts";
+import { readBackupPolicy } from "../../../model/backup-policy.ts";
+import type { View } from "../../../store/types.ts";
+import { findSecret } from "../../volumes/control/backups/jobs.ts";
+import { isDirectoryRepository } from "../../volumes/model/backup-repository.ts";
+import { listedExposuresMax } from "../model/limits.ts";
+import type { ExposureJson, SwarmBackupStatusJson } from "../model/status.ts";
+import { getBackupPolicy, getBackupState } from "./lookup.ts";
+
+export function* describeBackups(view: View): Steps<SwarmBackupStatusJson> {
+  const policy = getBackupPolicy(view);
+  const { last, failure, dueAt, job, requestId } = getBackupState(view);
+  return {
+    Secret: policy?.secretName ?? "",
+    Schedule: policy?.schedule ?? "",
+    NextAt: formatTime(dueAt),
+    PendingIDs: [job?.id ?? [], requestId ?? []].flat(),
+    Last: last && {
+      ID: last.jobId,
+      Snapshot: last.snapshotId,
+      At: formatTime(last.at) ?? "",
+      Images: last.imageCount,
+      Warning: last.warning ?? "",
+    },
+    Failure: failure && { ID: failure.jobId, Reason: failure.reason },
+    Exposure: [yield* describeState(view), ...limit(yield* listVolumes(view))],
+    IsDrill: isDrill(view),
+  };
+}
+
+function* describeState(view: View): Steps<ExposureJson> {
+  const { last } = getBackupState(view);
+  const Subject = "services, secrets and images";
+  if (last === null) {
+    const isOff = getBackupPolicy(view) === null;
+    const Note = isOff ? 'run "shoal swarm update --backup SECRET"' : "no backup has succeeded yet";
+    return { Subject, Since: null, Note };
+  }
+  let changed = 0;
+  yield* eachInSteps(view.table("services").all(), ({ specVersion }) => {
+    if (specVersion > last.index) changed += 1;
+  });
+  const count = changed === 1 ? "1 service has" : `${changed} services have`;
+  const notes = [changed === 0 ? [] : `${count} changed`, describeDirectory(last.secretName, view)];
+  return { Subject, Since: formatTime(last.at), Note: notes.flat().join("; ") };
+}
+
+/** The volumes without a backup come first, and then those with the oldest one. */
+function* listVolumes(view: View): Steps<readonly ExposureJson[]> {
+  const exposures: ExposureJson[] = [];
+  yield* eachInSteps(view.table("volumes").all(), ({ name, labels, backup, keptFrom, state }) => {
+    if (keptFrom !== undefined || state === "unplaced") return;
+    const [policy, Since] = [
+      readBackupPolicy(labels),
+      formatTime(backup?.last?.snapshot.time ?? null),
+    ];
+    const Note =
+      policy === null
+        ? "it has no label shoal.backup"
+        : Since === null
+          ? `run "shoal volume backup ${name}"`
+          : "";
+    exposures.push({ Subject: `volume ${name}`, Since, Note });
+  });
+  const ordinary = new Set<string>();
+  yield* eachInSteps(view.table("services").by("mounts-volumes", "yes"), (service) => {
+    for (const name of unmanagedVolumes(service, 1, view)) ordinary.add(name);
+  });
+  for (const name of ordinary) {
+    exposures.push({
+      Subject: `volume ${name}`,
+      Since: null,
+      Note: "it has no label shoal.backup",
+    });
+  }
+  return exposures.sort((a, b) => (a.Since ?? "").localeCompare(b.Since ?? ""));
+}
+
+function limit(exposures: readonly ExposureJson[]): readonly ExposureJson[] {
+  const [next, ...rest] = exposures.slice(listedExposuresMax);
+  if (next === undefined || rest.length === 0) return exposures;
+  const more = { Subject: `${rest.length + 1} more volumes`, Since: next.Since, Note: "at most" };
+  return [...exposures.slice(0, listedExposuresMax), more];
+}
+
+function describeDirectory(secretName: string, view: View): readonly string[] {
+  return isDirectoryRepository(findSecret(view, secretName)?.spec.data ?? "")
+    ? ["the repository is a directory, so it survives only if it is on another server"]
+    : [];
+}
+
+function formatTime(at: InstantMs | null): string | null {
+  return at === null ? null : new Date(at).toISOString();
+}
