@@ -8,6 +8,7 @@ import { isAsleep } from "../../../model/sleep.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
+import { getBackupPolicy, getBackupState } from "../../swarm-backups/control/lookup.ts";
 import { lineageOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import type { Alert } from "../model/alert.ts";
 import { alertRules, fillName, type RuleName } from "../model/rules.ts";
@@ -49,12 +50,21 @@ export function describeEnd(alert: Alert, view: View): string {
 /** Returns null if the rule's own text of a recovery is true. */
 function findOtherEnd(alert: Alert, view: View): string | null {
   const { kind, id } = alert.subject;
+  const isSwarmBackup = alert.rule === "SwarmBackupFails" || alert.rule === "SwarmBackupOverdue";
+  if (isSwarmBackup) return findSwarmBackupEnd(alert, view);
   const service = kind === "service" ? view.table("services").get(id) : undefined;
   if (service !== undefined) return findServiceEnd(alert, service, view);
   const node = kind === "node" ? view.table("nodes").get(id) : undefined;
   if (node !== undefined) return findNodeEnd(alert, node);
   const volume = kind === "volume" ? view.table("volumes").get(id) : undefined;
   return volume === undefined ? null : findVolumeEnd(alert, volume);
+}
+
+function findSwarmBackupEnd({ startedAt }: Alert, view: View): string | null {
+  if (getBackupPolicy(view) === null) return "The swarm is not backed up anymore";
+  const lastAt = getBackupState(view).last?.at ?? Number.NEGATIVE_INFINITY;
+  if (lastAt >= startedAt - backupLeadMs) return null;
+  return "The backups of the swarm are not failing or overdue now, but none has succeeded since";
 }
 
 function findServiceEnd({ rule }: Alert, service: Service, view: View): string | null {
