@@ -153,7 +153,7 @@ export class EngineFixture {
       unmount: async () => {},
       populate: async () => {},
       resolveSubpath: async ({ mountpoint }, subpath) => `${mountpoint}/${subpath}`,
-      isEmpty: async () => false,
+      hasOwnData: async () => true,
       diskUsage: async () => 0,
     };
   }

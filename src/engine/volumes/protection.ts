@@ -30,7 +30,7 @@ export class VolumeProtection {
     return hasPrunableKind(volume) && !this.#sleepingServiceNames.has(volume.name);
   }
 
-  async refuseRemoval(volume: Volume, isEmpty: () => Promise<boolean>): Promise<void> {
+  async refuseRemoval(volume: Volume, hasOwnData: () => Promise<boolean>): Promise<void> {
     const { name, copyId, keptFrom } = volume;
     const force = `"docker volume rm --force ${name}"`;
     if (keptFrom !== undefined) {
@@ -45,7 +45,7 @@ export class VolumeProtection {
         ? this.#serviceNames.get(copyId)
         : this.#sleepingServiceNames.get(name);
     if (service === undefined) {
-      if (hasPrunableKind(volume) || (await isEmpty())) return;
+      if (hasPrunableKind(volume) || !(await hasOwnData())) return;
       throw failure(
         "conflict",
         `remove ${name}: it is a managed volume, and has data; to delete the data, run ${force}`,

@@ -54,6 +54,6 @@ export interface VolumeStore {
   resolveSubpath(volume: Volume, subpath: string): Promise<string>;
   /** Returns the disk usage of the volume's content, or -1 if its file system does not respond. */
   diskUsage(volume: Volume): Promise<number>;
-  /** Returns false if the volume has content, or if that cannot be read. */
-  isEmpty(volume: Volume): Promise<boolean>;
+  /** Returns true if a removal may delete content. It does not delete the target of a symlink. */
+  hasOwnData(volume: Volume): Promise<boolean>;
 }

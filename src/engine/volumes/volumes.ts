@@ -155,7 +155,7 @@ export class Volumes {
       }
       refuseIfSealed(volume);
       if (!force)
-        await this.protection.refuseRemoval(volume, () => this.#options.store.isEmpty(volume));
+        await this.protection.refuseRemoval(volume, () => this.#options.store.hasOwnData(volume));
       await this.#delete(volume);
     });
   }

@@ -146,10 +146,16 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     unmount: (volume) => mounts.unmount(volume),
     populate: (volume, request) => fillVolume(root, volume.name, request),
     resolveSubpath: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
-    isEmpty: ({ mountpoint }) =>
-      userPaths
-        .isEmptyDirectory(mountpoint)
-        .catch((error: NodeJS.ErrnoException) => error.code === "ENOENT"),
+    async hasOwnData({ name, mountpoint }) {
+      try {
+        for (const path of [join(root, name), mountpoint]) {
+          if ((await userPaths.lstat(path)).isSymbolicLink()) return false;
+        }
+        return !(await userPaths.isEmptyDirectory(mountpoint));
+      } catch (error) {
+        return (error as NodeJS.ErrnoException).code !== "ENOENT";
+      }
+    },
     diskUsage: ({ mountpoint }) => userPaths.treeSize(mountpoint).catch(() => -1),
   };
 }

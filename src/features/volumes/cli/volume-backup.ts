@@ -118,6 +118,14 @@ export const restore: CommandSpec = {
     const replaced = await getVolume(cli, name).catch(() => null);
     const started = await startJob<StartedTransferJson>(cli, source, "restore", query);
     printLine(cli, `restoring ${describeSnapshot(started.Snapshot)}`);
+    if (replaced !== null && replaced.State !== "ready" && replaced.Node !== "") {
+      warn(
+        cli,
+        escapeLine(
+          `this gives up the writes that volume ${name} had on ${replaced.Node} after that time`,
+        ),
+      );
+    }
     warnAboutOldWriter(cli, replaced);
     if (replaced?.State === "ready") {
       const effect = `its tasks restart, and its current data becomes a kept copy on ${replaced.Node}`;
