@@ -243,6 +243,23 @@ for (const survivor of [0, 2]) {
   );
 }
 
+scenario("Alertmanager is reminded of the open alerts while the quorum is lost", async (scene) => {
+  await scene.addReceiver("am", "--format alertmanager");
+  await scene.create("web", "--env FLAW=crash");
+  await scene.wait(1.5);
+  for (const node of scene.site.managers.slice(1)) await scene.kill(node);
+  await scene.wait(2);
+  const start = scene.entries("am").length;
+  await scene.wait(1.1);
+  const rules = scene
+    .entries("am")
+    .slice(start)
+    .map(({ Rule }) => Rule);
+  expect(rules.slice(0, 4)).toEqual(
+    Array(2).fill(["SwarmServiceCrashLoop", "SwarmWithoutLeader"]).flat(),
+  );
+});
+
 scenario("planned work raises nothing", async (scene) => {
   const [worker = ""] = scene.site.workers;
   await scene.create("web", "--replicas 4 --update-delay 2m");

@@ -33,6 +33,8 @@ export interface Dialect {
    */
   readonly getField: (value: unknown, name: string) => unknown;
   readonly hasMethods?: boolean;
+  /** Returns the output of an action. The default is Go's format `%v`. */
+  readonly print?: (value: unknown) => string;
   /** Creates the error that the user gets for a template that cannot be parsed or run. */
   readonly createError: (text: string) => Error;
   /** The budget that is charged for parsing and for every run. */
@@ -106,7 +108,7 @@ function runNode(node: Node, scope: Scope): string {
   chargeBudget(result, budget);
   switch (node.kind) {
     case "print":
-      return formatGoValue(result);
+      return (scope.dialect.print ?? formatGoValue)(result);
     case "if":
       return run(isTrue(result) ? node.body : node.elseBody, scope);
     case "with":

@@ -74,9 +74,10 @@ function silenceRoutes(routes: RouteTable): void {
 
 function readReceiverSpec(body: unknown): ReceiverSpec {
   const fields = GoJsonReader.root(body, "alert receiver create", "Receiver");
+  const template = fields.text("Template");
   const spec = {
     name: fields.text("Name"),
-    format: (fields.text("Format") || "webhook") as ReceiverFormat,
+    format: (fields.text("Format") || (template ? "template" : "webhook")) as ReceiverFormat,
     url: fields.text("URL"),
     secretName: fields.text("Secret"),
     stacks: fields.strings("Stacks"),
@@ -84,6 +85,7 @@ function readReceiverSpec(body: unknown): ReceiverSpec {
     title: fields.text("Title") || defaultTitle,
     from: fields.text("From"),
     to: fields.strings("To"),
+    ...(template !== "" && { template }),
   };
   fields.rejectUnknownFields();
   return spec;

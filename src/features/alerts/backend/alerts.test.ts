@@ -43,6 +43,9 @@ test.for([
   ["ops --url smtp://ops:TOKEN@a.test", /needs --format mail/],
   [`o/ps ${url}`, /a name has/],
   [`ops ${url} --format teams`, /not one of webhook, slack/],
+  [`ops ${url} --format template`, /needs --template/],
+  [`ops ${url} --format slack --template {}`, /does not apply to the format slack/],
+  [`ops ${url} --template {"key":"TOKEN","a":{{.Txet}}}`, /can't evaluate field Txet/],
   [`ops ${url} --min info`, /neither warning nor critical/],
   [`ops ${url} --to a@b.test`, /need --format mail/],
   ["ops --format mail --url smtp://a.test", /needs --from and --to/],
@@ -67,6 +70,14 @@ test("the URL and the key are shown neither in lists nor in the audit log", asyn
   expect(listed.text).toContain("chat.test");
   expect(listed.text + JSON.stringify(swarm.access.audit)).not.toMatch(/TOKEN|whsec/);
   expect((await swarm.shoal(`alert receiver create OPS ${url}`)).err).toContain("already exists");
+});
+
+test("a template selects its format, and is not shown", async () => {
+  const created = await swarm.shoal(`alert receiver create ops ${url} --template {"key":"SECRET"}`);
+  expect(created).toMatchObject({ code: 0, out: "ops\n" });
+  const { text } = await swarm.access.call("root", "GET", "/shoal/v1/alerts/receivers");
+  expect(text).toContain('"Format":"template"');
+  expect(text + JSON.stringify(swarm.access.audit)).not.toContain("SECRET");
 });
 
 test("a receiver's secret cannot be removed, and cannot belong to a stack", async () => {

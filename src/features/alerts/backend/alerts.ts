@@ -15,7 +15,8 @@ import { listAlerts, listAlertWarnings } from "../control/list.ts";
 import { createMessage, recordDelivery } from "../control/messages.ts";
 import { createReceiver, describeReceiver, removeReceiver } from "../control/receivers.ts";
 import { createSilence, listSilences, removeSilence, toSilenceJson } from "../control/silences.ts";
-import { type Send, tryToSend } from "../notifier/context.ts";
+import { tryToSend } from "../notifier/channel.ts";
+import type { Send } from "../notifier/context.ts";
 import type { Notifier } from "../notifier/notifier.ts";
 
 /** The lists wait this long for the leader, because they are needed most during an outage. */
@@ -87,6 +88,9 @@ export function createAlertBackend(options: AlertBackendOptions): AlertBackend {
       const signingKey = isSigned ? `whsec_${randomBytes(32).toString("base64")}` : "";
       const { warnings } = await store.change(spec.name, (view) => {
         requireLevel(view, featureLevels.operations, "alerts");
+        if (spec.format === "alertmanager" || spec.format === "template") {
+          requireLevel(view, featureLevels.recovery, `the format ${spec.format}`);
+        }
         return createReceiver(view, { id: random.id(), spec, signingKey });
       });
       return { SigningKey: signingKey, Warnings: warnings };
@@ -104,7 +108,7 @@ export function createAlertBackend(options: AlertBackendOptions): AlertBackend {
         entries: [],
       } as const;
       const message = createMessage(view, fields);
-      const error = await tryToSend(alerts.send, view, receiver, message);
+      const error = (await tryToSend(alerts.send, view, receiver, message))?.error ?? null;
       const { store: rows, raft } = swarm.manager();
       const current = rows.view().table("alertReceivers").get(receiver.id);
       const group = recordDelivery(current, message, error, clock.now());

@@ -25,7 +25,7 @@ const create: CommandSpec = {
     {
       name: "format",
       kind: "string",
-      help: 'Kind of receiver ("webhook", "slack", "ntfy", "mail", "heartbeat")',
+      help: 'Kind of receiver ("webhook", "slack", "ntfy", "mail", "alertmanager", "template", "heartbeat")',
       default: "webhook",
     },
     { name: "from", kind: "string", help: "Address of the sender of a mail" },
@@ -38,6 +38,11 @@ const create: CommandSpec = {
     },
     { name: "secret", kind: "string", help: "Secret that contains the receiver's URL" },
     { name: "stack", kind: "list", help: "Send only the alerts of this stack" },
+    {
+      name: "template",
+      kind: "string",
+      help: 'Go template of the JSON request; it implies the format "template"',
+    },
     {
       name: "title",
       kind: "string",
@@ -52,11 +57,15 @@ const create: CommandSpec = {
     if (heartbeat !== null && (flags.has("format") || flags.has("url"))) {
       throw failure("invalid", "conflicting options: --heartbeat replaces --format and --url");
     }
+    const template = flags.text("template");
+    const isTemplate = template !== null && !flags.has("format");
+    const format = isTemplate ? "template" : flags.text("format");
+    if (template === "") throw failure("invalid", "the template is empty");
     const split = (flag: string) =>
       flags.list(flag).flatMap((text) => text.split(",").map((item) => item.trim()));
     const body = {
       Name: name,
-      Format: heartbeat === null ? flags.text("format") : "heartbeat",
+      Format: heartbeat === null ? format : "heartbeat",
       URL: heartbeat ?? flags.text("url"),
       Secret: flags.text("secret"),
       Stacks: split("stack"),
@@ -64,6 +73,8 @@ const create: CommandSpec = {
       Title: flags.text("title"),
       From: flags.text("from"),
       To: split("to"),
+      // An earlier release refuses the field.
+      ...(template !== null && { Template: template }),
     };
     const { SigningKey, Warnings } = await cli
       .engine()

@@ -7,13 +7,14 @@ import type { ActionGroup, View } from "../../../store/types.ts";
 import {
   type Alert,
   type AlertMessage,
+  formatTime,
   type MessageEntry,
   type Receiver,
   toAlertJson,
 } from "../model/alert.ts";
 import { listAdded, toDownKey } from "../model/down.ts";
 import { alertsPerMessageMax, reminderMs } from "../model/limits.ts";
-import { rankOf } from "../model/rules.ts";
+import { alertRules, type RuleName, rankOf } from "../model/rules.ts";
 import type { AlertSeverity, DownService } from "../model/status.ts";
 import { findSilenceEnd } from "./silences.ts";
 
@@ -44,7 +45,10 @@ function matchesStack(pattern: string, stack: string): boolean {
 function findNews(receiver: Receiver, alert: Alert, view: View, now: InstantMs): News | null {
   const notice = alert.notices[receiver.id];
   const news = { alert, isReminder: false };
-  if (alert.endedAt !== null && notice !== undefined) return notice.isResolved ? null : news;
+  const isOwed = notice?.isDropped === true && (receiver.deliveredAt ?? 0) > notice.at;
+  if (alert.endedAt !== null && notice !== undefined) {
+    return notice.isResolved && !isOwed ? null : news;
+  }
   if (!acceptsAlert(receiver, alert)) return null;
   // A receiver that was unreachable still learns of trouble that came and went.
   if (alert.endedAt !== null) {
@@ -54,7 +58,7 @@ function findNews(receiver: Receiver, alert: Alert, view: View, now: InstantMs):
   }
   const isCalm = alert.calmSince !== null;
   if ((isCalm && alert.wasSilenced) || findSilenceEnd(view, alert, now) !== null) return null;
-  if (notice === undefined || rankOf(alert.rule) > rankOf(notice.rule)) return news;
+  if (notice === undefined || isOwed || rankOf(alert.rule) > rankOf(notice.rule)) return news;
   if (isCalm) return null;
   if (hasMoreDown(receiver, alert, view, now)) return news;
   // A clock that was ahead must not withhold the reminders.
@@ -110,6 +114,21 @@ export function toEntry(alert: Row, isReminder: boolean): MessageEntry {
   return { ...json, State: "firing", Advice, IsReminder: isReminder };
 }
 
+function withRule(entry: MessageEntry, Rule: string): MessageEntry {
+  return { ...entry, Rule, Severity: alertRules[Rule as RuleName]?.severity ?? entry.Severity };
+}
+
+/** Returns the alerts that the receiver takes to be open, with the rules that it knows them by. */
+export function* listRepetitions(receiver: Receiver, view: View): Steps<readonly MessageEntry[]> {
+  const entries: MessageEntry[] = [];
+  for (const alert of [...view.table("alerts").by("state", "open")]) {
+    const rule = alert.notices[receiver.id]?.rule;
+    if (rule) entries.push(withRule(toEntry(restrictDown(receiver, alert), true), rule));
+    yield;
+  }
+  return entries;
+}
+
 export function createMessage(view: View, fields: Omit<AlertMessage, "swarmId">): AlertMessage {
   return { ...fields, swarmId: requireCluster(view).id };
 }
@@ -122,9 +141,15 @@ export function queueMessage(
   id: string,
   now: InstantMs,
 ): ActionGroup {
-  const entries = news.map(({ alert, isReminder }) =>
-    toEntry(restrictDown(receiver, alert), isReminder),
-  );
+  const entries = news.flatMap(({ alert, isReminder }) => {
+    const entry = toEntry(restrictDown(receiver, alert), isReminder);
+    const told = alert.notices[receiver.id]?.rule ?? alert.rule;
+    if (receiver.spec.format !== "alertmanager" || told === alert.rule) return [entry];
+    // To Alertmanager, another rule is another alert, so the earlier one has to end.
+    if (rankOf(told) > rankOf(alert.rule)) return [withRule(entry, told)];
+    const EndedAt = entry.EndedAt || formatTime(now);
+    return [{ ...withRule(entry, told), State: "resolved", EndedAt } as const, entry];
+  });
   const pending = createMessage(view, { id, kind: "alerts", createdAt: now, entries });
   const receivers = view.table("alertReceivers");
   const marks = news.map(({ alert }) => {
@@ -153,4 +178,24 @@ export function recordDelivery(
   }
   const pending = receiver.pending?.id === message.id ? null : receiver.pending;
   return [updateRow("alertReceivers", receiver, { pending, deliveredAt: now, failure: null })];
+}
+
+/** Returns the write that gives the pending message up, so that newer alerts need not wait. */
+export function dropMessage(
+  receiver: Receiver | undefined,
+  message: AlertMessage,
+  error: string,
+  view: View,
+  now: InstantMs,
+): ActionGroup {
+  if (receiver?.pending?.id !== message.id) return [];
+  const marks = [...new Set(message.entries.map(({ ID }) => ID))].flatMap((id) => {
+    const alert = view.table("alerts").get(id);
+    const notice = alert?.notices[receiver.id];
+    if (alert === undefined || notice === undefined) return [];
+    const notices = { ...alert.notices, [receiver.id]: { ...notice, at: now, isDropped: true } };
+    return updateRow("alerts", alert, { notices });
+  });
+  const failure = { since: receiver.failure?.since ?? now, error };
+  return [updateRow("alertReceivers", receiver, { pending: null, failure }), ...marks];
 }

@@ -17,6 +17,7 @@ import {
   type ReceiverJson,
   receiverFormats,
 } from "../model/status.ts";
+import { findTemplateProblem } from "../model/template.ts";
 import { toLine } from "../model/text.ts";
 
 const titleLengthMax = 64;
@@ -75,6 +76,13 @@ function findSpecProblem(spec: ReceiverSpec): string | null {
   if (title === "" || title.length > titleLengthMax || toLine(title) !== title) {
     return `the title must be one line of 1 to ${titleLengthMax} characters`;
   }
+  if ((format === "template") !== (spec.template !== undefined)) {
+    return format === "template"
+      ? "the format template needs --template"
+      : `--template does not apply to the format ${format}`;
+  }
+  const templateProblem = spec.template === undefined ? null : findTemplateProblem(spec.template);
+  if (templateProblem !== null) return templateProblem;
   const isFiltered = stacks.length > 0 || minSeverity !== "warning" || title !== defaultTitle;
   if (format === "heartbeat" && isFiltered) {
     return "a heartbeat carries no alerts, so --stack, --min and --title do not apply";

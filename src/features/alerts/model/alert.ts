@@ -38,6 +38,8 @@ export interface Notice {
   readonly isResolved: boolean;
   /** The services that the message named as down, as `toDownKey` returns them. */
   readonly down?: readonly string[];
+  /** True if the message was given up. It is repeated once the receiver accepts another. */
+  readonly isDropped?: boolean;
 }
 
 export interface Alert extends Stored, AlertText {
@@ -88,6 +90,8 @@ export interface ReceiverSpec {
   readonly title: string;
   readonly from: string;
   readonly to: readonly string[];
+  /** Only the format `template` has one. It may contain a key, so the API must not show it. */
+  readonly template?: string;
 }
 
 export interface Receiver extends Stored {

@@ -59,7 +59,11 @@ function formatBrief(entry: MessageEntry): string {
 }
 
 /** Describes as many alerts as fit, first in full and then by their headlines. */
-function formatText(message: AlertMessage, bytesMax: number, encode = (text: string) => text) {
+export function formatText(
+  message: AlertMessage,
+  bytesMax: number,
+  encode: (text: string) => string = (text) => text,
+): string {
   if (message.kind !== "alerts") return "This receiver gets the alerts of the swarm.";
   const parts: string[] = [];
   let room = bytesMax - footerBytes;

@@ -12,6 +12,19 @@ export const reminderMs: number = 24 * 3_600_000;
 export const deliveryMsMax: number = 24 * 3_600_000;
 /** @limit Alerts: Time for a receiver to answer, in milliseconds. */
 export const sendTimeoutMs = 10_000;
+/** @limit Alerts: Time for a mail server to answer a command, in milliseconds. */
+export const mailStepMs = 30_000;
+/**
+ * @limit Alerts: Time for a mail server to confirm a message, in milliseconds. A test waits only
+ * for a minute.
+ *
+ * It is that of RFC 5321, because a message that is repeated too early arrives twice.
+ */
+export const mailConfirmationMs: number = 10 * 60_000;
+/** @limit Alerts: Wait before another attempt, in milliseconds. It also limits `Retry-After`. */
+export const retryMsMax = 3_600_000;
+/** The interval at which Alertmanager is told of the open alerts, which it would otherwise end. */
+export const repetitionMs = 30_000;
 export const heartbeatMs = 60_000;
 /** The time that a host may take to return after it has announced its shutdown. */
 export const announcedAbsenceMs: number = 10 * 60_000;
@@ -42,6 +55,10 @@ export const receiversMax = 20;
 export const receiverListMax = 50;
 /** @limit Alerts: URL of a receiver, in characters. */
 export const urlLengthMax = 2_048;
+/** @limit Alerts: Template of a receiver, in characters. It gets a tenth of the template steps. */
+export const receiverTemplateLengthMax = 16_384;
+/** @limit Alerts: Request that a template produces, in bytes. */
+export const templateBodyBytesMax = 262_144;
 /** @limit Alerts: Silences. A silence lasts at most 90 days. */
 export const silencesMax = 500;
 export const silenceMsMax: number = 90 * 24 * 3_600_000;

@@ -59,7 +59,15 @@ export interface AlertList {
   readonly Warnings: readonly string[];
 }
 
-export const receiverFormats = ["webhook", "slack", "ntfy", "mail", "heartbeat"] as const;
+export const receiverFormats = [
+  "webhook",
+  "slack",
+  "ntfy",
+  "mail",
+  "alertmanager",
+  "template",
+  "heartbeat",
+] as const;
 export type ReceiverFormat = (typeof receiverFormats)[number];
 export const defaultTitle = "Shoal";
 

@@ -1,16 +1,13 @@
 /** What the notifier of one manager acts through. The simulator replaces all of it. */
 import type { Clock } from "../../../lib/clock.ts";
-import { errorMessage } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import type { RaftNode } from "../../../manager/raft-node.ts";
 import type { Node } from "../../../model/node.ts";
-import type { Store, View } from "../../../store/types.ts";
-import { resolveUrl } from "../control/receivers.ts";
+import type { Store } from "../../../store/types.ts";
 import type { Alert, AlertMessage, Receiver } from "../model/alert.ts";
 import type { OutageJson } from "../model/status.ts";
-import { toLine } from "../model/text.ts";
 
 export interface Delivery {
   readonly receiver: Pick<Receiver, "spec" | "signingKey">;
@@ -18,7 +15,7 @@ export interface Delivery {
   readonly message: AlertMessage;
 }
 
-/** Resolves once the receiver has accepted the message, and rejects within the time limit. */
+/** Resolves once the receiver has accepted the message, and rejects within the time limits. */
 export type Send = (delivery: Delivery) => Promise<void>;
 
 /** The alert of an outage, which no row can hold until the outage is over. */
@@ -43,19 +40,4 @@ export interface NotifierContext {
     read(): Promise<OutageRecord | null>;
     write(record: OutageRecord | null): Promise<void>;
   };
-}
-
-/** Returns why the message was not delivered, or null if it was. */
-export async function tryToSend(
-  send: Send,
-  view: View,
-  receiver: Receiver,
-  message: AlertMessage,
-): Promise<string | null> {
-  try {
-    await send({ receiver, url: resolveUrl(view, receiver.spec), message });
-    return null;
-  } catch (error) {
-    return toLine(errorMessage(error));
-  }
 }

@@ -3,33 +3,48 @@ import { isTrusted, monotonic } from "../../../lib/clock.ts";
 import { errorMessage } from "../../../lib/errors.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { updateRow } from "../../../store/actions.ts";
 import { readPinned } from "../../../store/pinned-reads.ts";
 import type { ActionGroup } from "../../../store/types.ts";
-import { createMessage, listNews, queueMessage, recordDelivery } from "../control/messages.ts";
+import {
+  createMessage,
+  dropMessage,
+  listNews,
+  listRepetitions,
+  queueMessage,
+  recordDelivery,
+} from "../control/messages.ts";
 import { findTroubles } from "../detection/find-troubles.ts";
 import type { LeaderFacts } from "../detection/node-troubles.ts";
 import { readTiming } from "../detection/timing.ts";
 import { AlertTracker } from "../detection/tracker.ts";
 import type { AlertMessage, Receiver } from "../model/alert.ts";
-import { deliveryMsMax, groupingMs, heartbeatMs, sendTimeoutMs } from "../model/limits.ts";
-import { type NotifierContext, tryToSend } from "./context.ts";
+import {
+  deliveryMsMax,
+  groupingMs,
+  heartbeatMs,
+  repetitionMs,
+  sendTimeoutMs,
+} from "../model/limits.ts";
+import { Channel } from "./channel.ts";
+import type { NotifierContext } from "./context.ts";
 
 const actionsPerEntryMax = 100;
-const retryMsMin = 4_000;
-const retryMsMax = 60_000;
 /** If no row changes and nothing is pending, the rules are applied only this often. */
 const idleIntervalMs = 20_000;
 /** In a large swarm, the rules may take this share of the time. */
 const busyShareMax = 0.05;
 
 /** What the leader remembers of one receiver. All times are monotonic. */
-interface Channel {
+interface Outbox {
+  readonly channel: Channel;
   /** When the receiver first had news that is in no message yet. */
   newsSince: number | null;
-  nextAttemptAt: number;
-  failureCount: number;
-  isSending: boolean;
+  /** No message is sent before this time. */
+  readonly startsAt: number;
+  /** When the next heartbeat or repetition is due. */
+  repeatsAt: number;
+  /** True from the start of an attempt until its result is stored. */
+  isBusy: boolean;
   /** A message that has arrived, but whose delivery may not be stored yet. */
   deliveredId: string | null;
 }
@@ -38,7 +53,7 @@ export class LeaderNotifier {
   readonly term: number;
   readonly #context: NotifierContext;
   readonly #tracker: AlertTracker;
-  readonly #channels = new Map<string, Channel>();
+  readonly #outboxes = new Map<string, Outbox>();
   #last = { index: -1, at: Number.NEGATIVE_INFINITY, durationMs: 0, isIdle: false };
 
   constructor(context: NotifierContext, term: number) {
@@ -52,7 +67,7 @@ export class LeaderNotifier {
     if (!managersHaveLevel(store.view(), featureLevels.operations)) return;
     await this.#evaluate();
     const ids = [...store.view().table("alertReceivers").all()].map(({ id }) => id);
-    for (const id of this.#channels.keys()) if (!ids.includes(id)) this.#channels.delete(id);
+    for (const id of this.#outboxes.keys()) if (!ids.includes(id)) this.#outboxes.delete(id);
     for (const id of ids) await this.#serve(id);
   }
 
@@ -111,76 +126,88 @@ export class LeaderNotifier {
     return this.#context.store.view().table("alertReceivers").get(id);
   }
 
-  #getChannel({ id, pending }: Receiver): Channel {
-    // The previous leader may still be delivering the pending message.
-    const nextAttemptAt = this.#elapsedMs() + (pending === null ? 0 : sendTimeoutMs);
-    const fresh = { newsSince: null, failureCount: 0, isSending: false, deliveredId: null };
-    const channel = this.#channels.get(id) ?? { ...fresh, nextAttemptAt };
-    this.#channels.set(id, channel);
-    return channel;
+  #getOutbox({ id, pending }: Receiver): Outbox {
+    const outbox = this.#outboxes.get(id) ?? {
+      channel: new Channel(this.#context),
+      newsSince: null,
+      // The previous leader may still be delivering the pending message.
+      startsAt: this.#elapsedMs() + (pending === null ? 0 : sendTimeoutMs),
+      repeatsAt: 0,
+      isBusy: false,
+      deliveredId: null,
+    };
+    this.#outboxes.set(id, outbox);
+    return outbox;
   }
 
   async #serve(id: string): Promise<void> {
-    const { store, raft, clock, random } = this.#context;
     const known = this.#getReceiver(id);
     if (known === undefined) return;
-    const channel = this.#getChannel(known);
-    const isHeartbeat = known.spec.format === "heartbeat";
-    if (!isHeartbeat && !channel.isSending) await this.#queue(known, channel);
+    const outbox = this.#getOutbox(known);
+    if (outbox.isBusy) return;
+    if (known.spec.format !== "heartbeat") await this.#queue(known, outbox);
     const receiver = this.#getReceiver(id);
-    if (receiver === undefined || channel.isSending || !raft.isLeader()) return;
-    // A test that succeeds ends the backoff.
-    const isRepaired = channel.failureCount > 0 && receiver.failure === null;
-    if (!isRepaired && this.#elapsedMs() < channel.nextAttemptAt) return;
-    if (isHeartbeat && raft.diskStatus().mode === "frozen") return;
-    const fields = { kind: "heartbeat", createdAt: clock.now(), entries: [] } as const;
-    const message = isHeartbeat
-      ? createMessage(store.view(), { id: random.id(), ...fields })
-      : receiver.pending;
-    if (message !== null) void this.#deliver(receiver, message, channel);
+    if (receiver === undefined || !this.#context.raft.isLeader()) return;
+    if (this.#elapsedMs() < outbox.startsAt || !outbox.channel.isReady(receiver)) return;
+    const message = receiver.pending ?? (await this.#createRepeated(receiver, outbox));
+    if (message !== null) void this.#deliver(receiver, message, outbox);
   }
 
-  async #queue(receiver: Receiver, channel: Channel): Promise<void> {
-    const { store, clock, random, runSteps, log } = this.#context;
+  async #queue(receiver: Receiver, outbox: Outbox): Promise<void> {
+    const { store, clock, random, runSteps } = this.#context;
+    if (receiver.pending !== null) return;
     const now = clock.now();
-    if (receiver.pending !== null) {
-      if (channel.failureCount === 0 || now - receiver.pending.createdAt < deliveryMsMax) return;
-      log.warn({ receiver: receiver.spec.name }, "dropping a message that cannot be delivered");
-      return await this.#write([[updateRow("alertReceivers", receiver, { pending: null })]]);
-    }
     const news = await runSteps(readPinned(store, (view) => listNews(receiver, view, now)));
-    channel.newsSince = news.length === 0 ? null : (channel.newsSince ?? this.#elapsedMs());
+    outbox.newsSince = news.length === 0 ? null : (outbox.newsSince ?? this.#elapsedMs());
     const waitMs = Math.min(groupingMs, readTiming(store.view()).delayMsMax);
-    if (channel.newsSince === null || this.#elapsedMs() - channel.newsSince < waitMs) return;
+    if (outbox.newsSince === null || this.#elapsedMs() - outbox.newsSince < waitMs) return;
     await this.#write([queueMessage(receiver, news, store.view(), random.id(), now)]);
-    if (this.#getReceiver(receiver.id)?.pending != null) channel.newsSince = null;
+    if (this.#getReceiver(receiver.id)?.pending != null) outbox.newsSince = null;
   }
 
-  async #deliver(receiver: Receiver, message: AlertMessage, channel: Channel): Promise<void> {
-    const { store, raft, clock, send, log } = this.#context;
-    channel.isSending = true;
-    const startedAt = this.#elapsedMs();
-    const error =
-      channel.deliveredId === message.id
-        ? null
-        : await tryToSend(send, store.view(), receiver, message);
-    if (error === null) channel.deliveredId = message.id;
-    else if (error !== receiver.failure?.error) {
-      log.warn({ receiver: receiver.spec.name, error }, "delivering an alert failed");
+  /** Returns the heartbeat or the repetition that is due, or null. Neither is stored. */
+  async #createRepeated(receiver: Receiver, outbox: Outbox): Promise<AlertMessage | null> {
+    const { store, raft, clock, random, runSteps } = this.#context;
+    if (this.#elapsedMs() < outbox.repeatsAt) return null;
+    const create = (kind: AlertMessage["kind"], entries: AlertMessage["entries"]) =>
+      createMessage(store.view(), { id: random.id(), kind, createdAt: clock.now(), entries });
+    const { format } = receiver.spec;
+    if (format === "heartbeat") {
+      return raft.diskStatus().mode === "frozen" ? null : create("heartbeat", []);
     }
-    channel.failureCount = error === null ? 0 : channel.failureCount + 1;
-    const retryMs = Math.min(retryMsMax, retryMsMin * 2 ** (channel.failureCount - 1));
-    channel.nextAttemptAt =
-      error !== null
-        ? this.#elapsedMs() + retryMs
-        : startedAt + (message.kind === "heartbeat" ? heartbeatMs - 2_000 : 0);
+    if (format !== "alertmanager") return null;
+    const entries = await runSteps(readPinned(store, (view) => listRepetitions(receiver, view)));
+    return entries.length === 0 ? null : create("alerts", entries);
+  }
+
+  async #deliver(receiver: Receiver, message: AlertMessage, outbox: Outbox): Promise<void> {
+    const { store, raft, clock, log } = this.#context;
+    outbox.isBusy = true;
+    const [startedAt, isQueued] = [this.#elapsedMs(), receiver.pending !== null];
+    const refusal =
+      outbox.deliveredId === message.id ? null : await outbox.channel.deliver(receiver, message);
+    if (refusal === null && isQueued) outbox.deliveredId = message.id;
+    if (refusal === null && !isQueued) {
+      outbox.repeatsAt =
+        startedAt + (message.kind === "heartbeat" ? heartbeatMs - 2_000 : repetitionMs);
+    }
+    const [current, now] = [this.#getReceiver(receiver.id), clock.now()];
+    const isExpired = isTrusted(clock) && now - message.createdAt >= deliveryMsMax;
+    const isDropped = isQueued && refusal !== null && (refusal.kind === "content" || isExpired);
+    if (isDropped) {
+      log.warn({ receiver: receiver.spec.name }, "dropping a message that cannot be delivered");
+    }
+    const group = isDropped
+      ? dropMessage(current, message, refusal.error, store.view(), now)
+      : recordDelivery(current, message, refusal?.error ?? null, now);
+    // A repetition is not worth a write, unless it ends a failure.
+    const isRoutine = !isQueued && message.kind === "alerts" && !refusal && !current?.failure;
     try {
-      const group = recordDelivery(this.#getReceiver(receiver.id), message, error, clock.now());
       // It is not bound to the term, so that the next leader does not repeat a delivered message.
-      if (group.length > 0 && raft.admits(group)) await raft.propose([group]);
+      if (!isRoutine && group.length > 0 && raft.admits(group)) await raft.propose([group]);
     } catch (cause) {
       log.debug({ error: errorMessage(cause) }, "recording the delivery of an alert failed");
     }
-    channel.isSending = false;
+    outbox.isBusy = false;
   }
 }

@@ -5,6 +5,7 @@
  */
 import { monotonic } from "../../../lib/clock.ts";
 import { errorMessage } from "../../../lib/errors.ts";
+import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { restrictionText } from "../../../manager/raft-disk/messages.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
@@ -12,7 +13,13 @@ import type { Node } from "../../../model/node.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { readPinned } from "../../../store/pinned-reads.ts";
 import { hostnameOf } from "../../volumes/control/lookup.ts";
-import { acceptsAlert, createMessage, hasMoreDown, toEntry } from "../control/messages.ts";
+import {
+  acceptsAlert,
+  createMessage,
+  hasMoreDown,
+  listRepetitions,
+  toEntry,
+} from "../control/messages.ts";
 import { findSilenceEnd } from "../control/silences.ts";
 import { listDownWithoutLeader } from "../detection/down-services.ts";
 import { readTiming } from "../detection/timing.ts";
@@ -23,7 +30,8 @@ import { reminderMs, sendTimeoutMs } from "../model/limits.ts";
 import { alertRules } from "../model/rules.ts";
 import type { OutageJson } from "../model/status.ts";
 import { toLine } from "../model/text.ts";
-import { type NotifierContext, type OutageRecord, tryToSend } from "./context.ts";
+import { Channel } from "./channel.ts";
+import type { NotifierContext, OutageRecord } from "./context.ts";
 
 const outageKey = "swarm/state";
 /** Each manager leaves this time to each one before it. */
@@ -36,6 +44,8 @@ const workingMsMin = 6_000;
 
 export class OutageWatch {
   readonly #context: NotifierContext;
+  readonly #channels = new Map<string, Channel>();
+  readonly #saves = new SerialQueue();
   #record: OutageRecord | null = null;
   #isLoaded = false;
   /** The times are monotonic. */
@@ -74,6 +84,7 @@ export class OutageWatch {
     if (this.#isWorking()) {
       if (elapsedMs - this.#lastSeenAt < workingMsMin) return;
       [this.#outageSince, this.#nextAttemptAt] = [null, 0];
+      this.#channels.clear();
       return await this.#storeAlert();
     }
     this.#lastSeenAt = elapsedMs;
@@ -133,12 +144,21 @@ export class OutageWatch {
     if (!isRaised) this.#context.log.error({ cause }, alert.summary);
     this.#record = { swarmId, alert: { ...alert, id: stored?.id ?? alert.id, notices } };
     const receivers = [...store.view().table("alertReceivers").all()];
-    await Promise.all(receivers.map((receiver) => this.#notify(receiver)));
+    // A slow mail server must not delay the other receivers, or the end of the outage.
+    for (const receiver of receivers) {
+      this.#notify(receiver).catch((error: unknown) => {
+        this.#context.log.error({ error: errorMessage(error) }, "reporting an outage failed");
+      });
+    }
     await this.#save();
   }
 
   async #notify(receiver: Receiver): Promise<void> {
-    const { store, clock, send, log } = this.#context;
+    const channel = this.#channels.get(receiver.id) ?? new Channel(this.#context);
+    this.#channels.set(receiver.id, channel);
+    if (!channel.isReady(receiver)) return;
+    if (receiver.spec.format === "alertmanager" && !(await this.#repeat(receiver, channel))) return;
+    const { store, clock } = this.#context;
     const [alert, view, now] = [this.alert, store.view(), clock.now()];
     if (alert === null || !acceptsAlert(receiver, alert)) return;
     const notice = alert.notices[receiver.id];
@@ -152,16 +172,24 @@ export class OutageWatch {
       createdAt: notice === undefined ? alert.startedAt : now,
       entries: [toEntry(alert, !isNews)],
     });
-    const error = await tryToSend(send, view, receiver, message);
-    if (error !== null) {
-      return log.warn({ receiver: receiver.spec.name, error }, "delivering an alert failed");
-    }
-    if (this.#record === null) return;
+    if ((await channel.deliver(receiver, message)) !== null || this.#record === null) return;
     // A manager that answers only now and then must not repeat the message each time.
     const down = [...new Set([...(notice?.down ?? []), ...(alert.down ?? []).map(toDownKey)])];
     const sent = { at: now, rule: alert.rule, isResolved: false, down };
     const notices = { ...this.#record.alert.notices, [receiver.id]: sent };
     this.#record = { ...this.#record, alert: { ...this.#record.alert, notices } };
+    await this.#save();
+  }
+
+  /** Keeps the open alerts active in Alertmanager. Returns false if it refuses them. */
+  async #repeat(receiver: Receiver, channel: Channel): Promise<boolean> {
+    const { store, clock, random, runSteps } = this.#context;
+    const stored = await runSteps(readPinned(store, (view) => listRepetitions(receiver, view)));
+    const { alert } = this;
+    const entries = alert?.notices[receiver.id] ? [...stored, toEntry(alert, true)] : stored;
+    if (entries.length === 0) return true;
+    const fields = { id: random.id(), kind: "alerts", createdAt: clock.now(), entries } as const;
+    return (await channel.deliver(receiver, createMessage(store.view(), fields))) === null;
   }
 
   async #storeAlert(): Promise<void> {
@@ -190,9 +218,11 @@ export class OutageWatch {
   async #save(): Promise<void> {
     const { outageFile, log } = this.#context;
     // The disk may be the cause of the outage. Without the file, a restart repeats the message.
-    await outageFile.write(this.#record).catch((error: unknown) => {
-      log.debug({ error: errorMessage(error) }, "recording the alert of an outage failed");
-    });
+    await this.#saves
+      .run(() => outageFile.write(this.#record))
+      .catch((error: unknown) => {
+        log.debug({ error: errorMessage(error) }, "recording the alert of an outage failed");
+      });
   }
 }
 

@@ -6,6 +6,8 @@ import type { ServerResponse } from "node:http";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as delay } from "node:timers/promises";
 import { Webhook } from "standardwebhooks";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import {
@@ -31,11 +33,11 @@ interface Options {
 function send(url: string, spec: Partial<ReceiverSpec> = {}, options: Options = {}): Promise<void> {
   const { message = aMessage(), environment = {}, timeoutMs = 30_000 } = options;
   const receiver = { spec: aReceiverSpec(spec), signingKey };
-  return createSender(
-    environment,
-    systemClock,
-    timeoutMs,
-  )({ receiver, url: new URL(url), message });
+  return createSender(environment, systemClock, {
+    requestMs: timeoutMs,
+    stepMs: timeoutMs,
+    confirmationMs: 30_000,
+  })({ receiver, url: new URL(url), message });
 }
 
 async function serve(
@@ -99,6 +101,70 @@ test.for<[string, (response: ServerResponse) => unknown, RegExp]>([
   expect(error).toMatch(reason);
   expect(error).not.toMatch(/token|body/);
   expect(requests).toHaveLength(1);
+});
+
+test.for([
+  [503, "", "temporary", 0],
+  [429, "120", "temporary", 120_000],
+  [429, "soon", "temporary", 0],
+  [413, "", "content", 0],
+  [401, "", "login", 0],
+  [404, "", "address", 0],
+] as const)(
+  "the status %d with Retry-After %j is %s",
+  async ([status, wait, kind, retryAfterMs]) => {
+    const { url } = await serve((response) =>
+      response.writeHead(status, { "retry-after": wait }).end(),
+    );
+    await expect(send(url)).rejects.toMatchObject({ kind, retryAfterMs });
+  },
+);
+
+describe("a scripted mail server", () => {
+  const spec = { format: "mail", from: "swarm@a.test", to: ["ops@b.test"] } as const;
+
+  /** `reply` gets each command, and "." for the message. Without a result, the server accepts. */
+  async function script(reply: (line: string) => string | undefined | Promise<undefined>) {
+    const server = createServer(async (socket) => {
+      socket.on("error", () => {}).write("220 ready\r\n");
+      let isInData = false;
+      for await (const line of createInterface({ input: socket }).on("error", () => {})) {
+        if (isInData && line !== ".") continue;
+        isInData = line === "DATA";
+        const usual = { EHLO: "250-hello\r\n250 AUTH PLAIN", AUTH: "235 ok", DATA: "354 go on" };
+        socket.write(
+          `${(await reply(line)) ?? Reflect.get(usual, line.slice(0, 4)) ?? "250 ok"}\r\n`,
+        );
+      }
+    }).listen(0, "127.0.0.1");
+    onTestFinished(() => void server.close());
+    await once(server, "listening");
+    return `smtp://ops:pw@127.0.0.1:${(server.address() as AddressInfo).port}?tls=off`;
+  }
+
+  test("is greeted with the sender's domain, and may take long to confirm a message", async () => {
+    const lines: string[] = [];
+    const url = await script((line) => {
+      lines.push(line);
+      return line === "." ? delay(2_500) : undefined;
+    });
+    await send(url, spec, { timeoutMs: 2_000 });
+    expect([lines[0], lines.at(-1)]).toEqual(["EHLO a.test", "."]);
+  });
+
+  test.for([
+    ["EHLO", "421 later", "temporary", "connection with the code 421 in reply to EHLO"],
+    ["AUTH", "535 no", "login", "password with the code 535"],
+    ["AUTH", "454 later", "temporary", "454"],
+    ["RCPT", "550 unknown", "address", "550 in reply to RCPT TO"],
+    ["RCPT", "450 greylisted", "temporary", "450"],
+    [".", "550 spam", "content", "message with the code 550 in reply to DATA"],
+    [".", "451 later", "temporary", "451"],
+  ] as const)("that answers %s with %s refuses as %s", async ([command, answer, kind, text]) => {
+    const url = await script((line) => (line.startsWith(command) ? answer : undefined));
+    const message = expect.stringContaining(text);
+    await expect(send(url, spec)).rejects.toMatchObject({ kind, message });
+  });
 });
 
 test("an endless response does not hold the sender", async () => {
