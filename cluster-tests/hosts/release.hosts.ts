@@ -1,12 +1,12 @@
 /** Installs and upgrades stock servers from a release, with the commands of the manual. */
-import { chmod, mkdtemp, readFile, rm } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { shoalVersion } from "../../src/lib/version.ts";
-import { must, type Outcome, run } from "../lib/command.ts";
 import { buildTutorialImage, readPage, runTutorial } from "../lib/tutorial.ts";
 import { earlierPackage } from "./artifacts.ts";
-import { eventually, Guest, removeGuests, stepMs } from "./guest.ts";
+import { eventually, Guest, removeGuests } from "./guest.ts";
+import { createOperator } from "./operator.ts";
 import {
   builtRelease,
   offerPackages,
@@ -38,25 +38,6 @@ async function bootGuests(prefix: string, count: number): Promise<readonly Guest
     guests.push(await Guest.boot(`hosts-${prefix}-${number}`));
   await serveRelease();
   return guests;
-}
-
-/** Creates a user who exists only in the mount namespace of each script. */
-async function createOperator(): Promise<{
-  home: string;
-  shell(script: string): Promise<Outcome>;
-}> {
-  const home = await mkdtemp("/var/tmp/shoal-operator-");
-  onTestFinished(() => rm(home, { recursive: true, force: true }));
-  await chmod(home, 0o755);
-  const id = 47_110;
-  const prepare = `cd "$0"; { cat /etc/passwd; echo "ana:x:${id}:${id}::$0:/bin/sh"; } > passwd
-mkdir .ssh; ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519; chown -R ${id} .`;
-  await must("sh", ["-ec", prepare, home]);
-  const enter = `mount --bind "$0/passwd" /etc/passwd; cd "$0"
-exec setpriv --reuid=${id} --regid=${id} --clear-groups --reset-env bash -c "$1"`;
-  const shell = (script: string) =>
-    run("unshare", ["--mount", "sh", "-ec", enter, home, script], { timeoutMs: 3 * stepMs });
-  return { home, shell };
 }
 
 /** Returns the commands of the installation page that mention a file. */

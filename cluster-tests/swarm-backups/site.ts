@@ -8,6 +8,12 @@ import { DebianHost } from "../lib/debian-host.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 const commandMsMax = 400_000;
+export const minioSettings: readonly string[] = [
+  "MINIO_ROOT_USER=shoal",
+  "MINIO_ROOT_PASSWORD=s3-secret-key",
+  "MINIO_UPDATE=off",
+  "MINIO_BROWSER=off",
+];
 
 export class Site {
   /** A directory that all hosts share, as they would a file server. */
@@ -92,10 +98,8 @@ dropbearkey -t ed25519 -f /run/host-key > /dev/null 2>&1; dropbear -r /run/host-
       [...lines, "RESTIC_PASSWORD=sesame\n"].join("\n"),
     );
     if (kind === "directory") return directory;
-    const env =
-      "MINIO_ROOT_USER=shoal MINIO_ROOT_PASSWORD=s3-secret-key MINIO_UPDATE=off MINIO_BROWSER=off";
     await this.shell(
-      `${env} minio server --address :9000 --certs-dir certs ${directory} > minio.log 2>&1 &`,
+      `${minioSettings.join(" ")} minio server --address :9000 --certs-dir certs ${directory} > minio.log 2>&1 &`,
     );
     const isUp = async () =>
       (await this.shell(`curl --noproxy '*' -fs ${url}/minio/health/cluster`)).code === 0 || null;
