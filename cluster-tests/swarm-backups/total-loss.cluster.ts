@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { RouteList } from "../../src/features/http/model/status.ts";
 import { isLong, until } from "../lib/command.ts";
 import type { LoneNode } from "../lib/lone-node.ts";
 import { createShop, curl, expectedPage, hasPrograms } from "./shop.ts";
@@ -16,7 +17,7 @@ describe.runIf(isLong && hasPrograms).each(["directory", "S3"] as const)(
       await site.shoal(node, "user ls -q"),
       await site.shoal(node, "swarm unlock-key -q"),
       await site.shoal(node, "secret ls -q | sort"),
-      await site.shoal(node, "http ls --format '{{.Certificate.Serial}}'"),
+      (await node.get<RouteList>("/shoal/v1/http/routes")).Routes[0]?.Certificate,
       await site.shoal(node, "info | grep Mesh:"),
     ];
 

@@ -20,7 +20,13 @@ export const quickFiles: readonly string[] = [
 
 /** The unit tests that the quick tier leaves out, by what they need. */
 export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
-  restic: ["/restic-checks.", "/restic-locks.", "/restic-servers.", "/restic-store."],
+  restic: [
+    "/restic-checks.",
+    "/restic-locks.",
+    "/restic-servers.",
+    "/restic-store.",
+    "/swarm-backups/leader/images.",
+  ],
   Pebble: ["/acme/acme.test.ts"],
   Chromium: ["/dashboard/page.test.ts"],
   Prometheus: ["/api/prometheus.test.ts"],
