@@ -30,6 +30,13 @@ describe.runIf(isLong)("writable layers", () => {
         expect(placed).toHaveLength(1);
         const explanation = await swarm.shoal(manager, "service", "explain", "hog").catch(String);
         expect(explanation).toContain("--label-add shoal.storage-opt.size=SIZE hog");
+        await swarm.shoal(manager, "swarm", "update", "--alert-delay", "1s");
+        const explainAlert = () => swarm.shoal(manager, "alert", "explain", "hog");
+        await until(
+          "the alert",
+          async () => /the service is held/.exec(await explainAlert()),
+          60_000,
+        );
 
         const limit = ["--label-add", "shoal.storage-opt.size=20m", "--restart-condition", "none"];
         await swarm.docker(manager, "service", "update", "-d", ...limit, "hog");
