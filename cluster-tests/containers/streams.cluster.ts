@@ -5,8 +5,9 @@
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect } from "node:net";
+import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { must } from "../lib/command.ts";
+import { must, until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 let node: LoneNode;
@@ -98,6 +99,40 @@ test("an attach without an upgrade takes over the connection", async () => {
   socket.write("hello\n");
   expect(String((await once(socket, "data"))[0])).toMatch(/hello\n$/);
   socket.destroy();
+});
+
+test("a terminal's output goes only to clients that ask for stdout", async () => {
+  await node.docker("run", "-dit", ...isolated, "--name", "tty", "busybox", "head", "-n1");
+  const socket = connect({ path: node.socket });
+  socket.write("POST /containers/tty/attach?stream=1&stdin=1&stderr=1 HTTP/1.1\r\nHost: x\r\n\r\n");
+  await once(socket, "data");
+  socket.write("typed\n");
+  expect(await text(socket)).toBe("");
+  expect(await node.docker("logs", "tty")).toContain("typed");
+});
+
+test("a detached exec is answered with the server's headers, and keeps its PID", async () => {
+  const curl = ["-s", "--unix-socket", node.socket, "-H", "Content-Type: application/json"];
+  const created = await must("curl", [...curl, "-d", '{"Cmd":["true"]}', "x/containers/box/exec"]);
+  const path = `/exec/${JSON.parse(created).Id}`;
+  const reply = await must("curl", [...curl, "-i", "-d", '{"Detach":true}', `x${path}/start`]);
+  expect(reply).toMatch(/^server: Shoal/im);
+  const ended = await until("the end of the exec", async () => {
+    const exec = (await node.get(`${path}/json`)) as { ExitCode: number | null; Pid: number };
+    return exec.ExitCode === null ? null : exec;
+  });
+  expect(ended.Pid).toBeGreaterThan(0);
+});
+
+test("with cgroup v1, stats has each CPU, and a container without an OOM killer reports oom", async () => {
+  const isV1 = (await node.docker("info", "-f", "{{.CgroupVersion}}")) === "1";
+  const stats = await node.get("/containers/box/stats?stream=0&one-shot=1");
+  expect(JSON.stringify(stats).includes('"percpu_usage":[')).toBe(isV1);
+  const flags = ["-d", ...isolated, "--name", "full", "-m", "10m", "--memory-swap", "10m"];
+  await node.docker("run", ...flags, "--oom-kill-disable", "busybox", "tail", "/dev/zero");
+  const events = () => node.docker("events", "--until", "0s", "-f", "event=oom");
+  expect(await until("the event", async () => (await events()) || null)).toContain("name=full");
+  await node.docker("rm", "-f", "full");
 });
 
 test("inspect returns what the client sent, so that a declarative client sees no drift", async () => {

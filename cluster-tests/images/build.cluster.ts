@@ -73,6 +73,19 @@ test.each([
   ],
   ["a mounted context", "RUN --mount=target=/c cat /c/top.txt > /t", "cat /t; ls -d /c", "top"],
   ["a volume that is written to", "VOLUME /v\nRUN echo kept > /v/f", "cat /v/f", "kept"],
+  [
+    "a volume on a dangling link",
+    "RUN ln -s /srv/d /l\nVOLUME /l",
+    "echo a > /l/f; ls /srv/d",
+    "f",
+  ],
+  [
+    "a directory through a dangling link",
+    "RUN ln -s r/s /l\nWORKDIR /l\nCOPY d .",
+    "ls /r/s",
+    "one.txt\ntwo",
+  ],
+  ["an empty command", 'CMD ["false"]\nRUN []', "echo built", "built"],
 ])(
   "%s",
   async (_name, lines, show, wanted) => {
@@ -105,6 +118,30 @@ test("files from an archive keep their owners", async () => {
   expect(owners).toBe("9:9\n3:4");
 });
 
+test("ADD refuses a truncated archive, and copies a compressed file that is no archive", async () => {
+  const folder = await contextOf({});
+  const script = `head -c 300000 /dev/urandom >f; cp f g; tar cf a.tar f g; gzip -k f a.tar
+    head -c 3700 a.tar >cut.tar; head -c 200000 a.tar.gz >cut.tgz; head -c 300544 a.tar >open.tar`;
+  await must("sh", ["-ec", `cd ${folder}; ${script}`]);
+  const add = async (name: string) => {
+    await writeFile(join(folder, "Dockerfile"), `FROM busybox\nADD ${name} /o/\nRUN ls /o\n`);
+    return await run("docker", ["build", folder], { env: environment() });
+  };
+  for (const name of ["cut.tar", "cut.tgz"]) {
+    expect((await add(name)).err).toContain(`ADD failed: extracting ${name}: unexpected EOF`);
+  }
+  expect((await add("f.gz")).out).toContain("\nf.gz\n");
+  // This archive is complete, except for its end marker.
+  expect((await add("open.tar")).out).toContain("\nf\n");
+});
+
+test("VOLUME may name a file, and an image without a command has none in inspect", async () => {
+  const Dockerfile = "FROM scratch\nCOPY top.txt /f\nVOLUME /f\n";
+  const { out, err } = await build({ Dockerfile, ...files }, "-q");
+  const config = await inspect("{{json .Config.Volumes}} {{json .Config.Cmd}}", out.trim());
+  expect(config, err).toBe('{"/f":{}} null');
+});
+
 test("a modified file is copied again, but a touched file uses the cache", async () => {
   const Dockerfile = "FROM busybox\nCOPY f /f\n";
   await build({ Dockerfile, f: "1" });
@@ -132,6 +169,8 @@ test.each([
   ["COPY none /x", "COPY failed: file not found in build context", 1],
   ["COPY ../x /x", "COPY failed: forbidden path outside the build context: ../x", 1],
   ["COPY out/passwd /x", "COPY failed: file not found in build context", 1],
+  ["VOLUME $UNSET", "VOLUME specified can not be an empty string", 1],
+  ["FROM scratch", "No image was generated", 1],
   ["ENV a", "dockerfile parse error on line 2: ENV must have two arguments", 1],
 ] as const)(
   "%s is refused, and leaves no container",

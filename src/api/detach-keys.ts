@@ -15,9 +15,10 @@ const controlKeys = "@abcdefghijklmnopqrstuvwxyz[\\]^_";
 export function parseDetachKeys(text: string): Uint8Array {
   if (text === "") return defaultKeys;
   return Uint8Array.from(text.split(","), (key) => {
-    const control = /^ctrl-(.)$/i.exec(key)?.[1]?.toLowerCase();
+    const control = /^ctrl-(.)$/.exec(key)?.[1];
     const code = control === undefined ? -1 : controlKeys.indexOf(control);
     if (code >= 0) return code;
+    if (key === "DEL") return 127;
     if (key.length === 1 && key.charCodeAt(0) < 128) return key.charCodeAt(0);
     throw failure("invalid", `Invalid detach keys (${text}) provided`);
   });

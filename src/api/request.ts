@@ -106,10 +106,10 @@ export async function* gatheredBodyStream(request: FastifyRequest): AsyncGenerat
 
 /**
  * Returns the parsed JSON body, or null if there is none, like httputils.ReadJSON in moby. Throws
- * ShoalError("invalid").
+ * ShoalError("invalid"). `sizeAdvice` names the likely cause of a body that is too long.
  */
-export function readJson(request: FastifyRequest): Promise<unknown> {
-  return readJsonBody(request.raw.headers, bodyStream(request));
+export function readJson(request: FastifyRequest, sizeAdvice?: string): Promise<unknown> {
+  return readJsonBody(request.raw.headers, bodyStream(request), jsonBodyBytesMax, sizeAdvice);
 }
 
 /** Like `readJson`, but takes the headers and body directly. */
@@ -117,12 +117,13 @@ export async function readJsonBody(
   headers: IncomingHttpHeaders,
   body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   bytesMax: number = jsonBodyBytesMax,
+  sizeAdvice?: string,
 ): Promise<unknown> {
   const hasNoBody =
     headers["transfer-encoding"] === undefined && Number(headers["content-length"] ?? 0) === 0;
   const contentType = headers["content-type"] ?? "";
   if (!(hasNoBody && contentType === "")) requireJson(contentType);
-  const text = await readText(body, bytesMax);
+  const text = await readText(body, bytesMax, sizeAdvice);
   if (text.trim() === "") {
     if (hasNoBody) return null;
     throw failure("invalid", "invalid JSON: got EOF while reading request body");
@@ -149,13 +150,15 @@ function requireJson(contentType: string): void {
 async function readText(
   body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   bytesMax: number,
+  advice: string | undefined,
 ): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of body) {
     bytes += chunk.length;
     if (bytes > bytesMax) {
-      throw failure("invalid", `invalid JSON: the request body is longer than ${bytesMax} bytes`);
+      const reason = `the request body is longer than ${bytesMax} bytes`;
+      throw failure("invalid", advice ? `${reason}; ${advice}` : `invalid JSON: ${reason}`);
     }
     chunks.push(chunk);
   }

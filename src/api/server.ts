@@ -28,7 +28,6 @@ import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { unmapIpv4Address } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
-import { shoalVersion } from "../lib/version.ts";
 import type { ApiServer } from "./api-server.ts";
 import type { ApiContext } from "./context.ts";
 import { RequestEntry } from "./entry.ts";
@@ -63,8 +62,9 @@ import { systemRoutes } from "./routes/system.ts";
 import { taskRoutes } from "./routes/tasks.ts";
 import { unsupportedRoutes } from "./routes/unsupported.ts";
 import { volumeRoutes } from "./routes/volumes.ts";
+import { serverHeaders } from "./server-headers.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
-import { apiVersion, parseApiVersion, withoutVersion } from "./version.ts";
+import { parseApiVersion, withoutVersion } from "./version.ts";
 
 const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[] = [
   systemRoutes,
@@ -241,11 +241,7 @@ function createApplication(log: Log): FastifyInstance {
   app.addContentTypeParser("*", (_request, _payload, done) => done(null));
 
   app.addHook("onRequest", async (request, reply) => {
-    reply
-      .header("api-version", apiVersion)
-      .header("docker-experimental", "false")
-      .header("ostype", "linux")
-      .header("server", `Shoal/${shoalVersion} (linux)`);
+    reply.headers(serverHeaders);
     // Fastify refuses a malformed type. Like Go's, the handlers check the original where it matters.
     if ((request.raw.headers["content-type"] ?? jsonType) !== jsonType) {
       request.headers = { "content-type": "application/octet-stream" };

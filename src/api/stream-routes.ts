@@ -3,6 +3,7 @@
  */
 import type { IncomingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
+import type { FastifyRequest } from "fastify";
 import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
 import { describeBody } from "./api-request.ts";
@@ -53,16 +54,21 @@ export function streamRoute(
   });
 }
 
-/** Adds a route that only accepts WebSocket connections. */
+/**
+ * Adds a route that only accepts WebSocket connections. For any other request, `requireTarget`
+ * throws first if the object does not exist.
+ */
 export function webSocketRoute(
   routes: RouteTable,
   context: ApiContext,
   path: string,
   declaration: RouteDeclaration,
   handler: StreamHandler,
+  requireTarget: (request: FastifyRequest) => Promise<unknown>,
 ): void {
   const upgrade = toUpgradeHandler(context, handler);
-  routes.add({ method: "GET", path, upgrade, ...declaration }, async () => {
+  routes.add({ method: "GET", path, upgrade, ...declaration }, async (request) => {
+    await requireTarget(request);
     throw failure("invalid", "this endpoint requires a WebSocket upgrade request");
   });
 }

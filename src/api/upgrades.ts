@@ -13,11 +13,16 @@ import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { delayOutput, losesEarlyOutput, padResponseHead } from "./held-output.ts";
 import { parseQuery, type Query, readJsonBody } from "./request.ts";
+import { serverHeaders } from "./server-headers.ts";
 import { readBody, skipEmptyBody } from "./upgrade-body.ts";
 import { parseApiVersion } from "./version.ts";
 
 /** As in dockerd, the type is the same whether or not the output is framed. */
 export const plainStreamHead = "200 OK\r\nContent-Type: application/vnd.docker.raw-stream";
+
+const finalHeaders = Object.entries({ ...serverHeaders, Connection: "close" })
+  .map(([name, value]) => `${name}: ${value}`)
+  .join("\r\n");
 
 /** The input and output streams of a client. */
 export interface ClientStream {
@@ -106,7 +111,7 @@ export async function serveUpgrade(
         };
       },
       sendEmpty(status) {
-        respond(`${status} \r\nContent-Length: 0\r\nConnection: close`);
+        respond(`${status} \r\nContent-Length: 0\r\n${finalHeaders}`);
         socket.resume().end();
       },
     });
@@ -118,7 +123,7 @@ export async function serveUpgrade(
     const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;
     const length = Buffer.byteLength(body);
     respond(
-      `${isExpected ? httpStatusForCode(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close`,
+      `${isExpected ? httpStatusForCode(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\n${finalHeaders}`,
       body,
     );
     socket.resume().end();

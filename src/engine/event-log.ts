@@ -25,7 +25,7 @@ export interface EventLog {
   publish(event: Omit<EngineEvent, "timeNs">): void;
   /**
    * Yields the stored events since `sinceNs`, then new events until `untilNs` is reached or
-   * `signal` aborts.
+   * `signal` aborts. Without either bound, it yields only new events.
    */
   read(query: EventQuery): AsyncIterable<EngineEvent>;
   /** Returns the number of events published so far and the number of current subscribers. */
@@ -52,7 +52,8 @@ export function createEventLog(clock: Clock): EventLog {
       for (const listener of [...listeners]) listener(timestamped);
     },
     async *read({ sinceNs, untilNs, signal }) {
-      const queue = sinceNs === null ? [] : history.filter((event) => event.timeNs >= sinceNs);
+      const isLive = sinceNs === null && untilNs === null;
+      const queue = isLive ? [] : history.filter((event) => event.timeNs >= (sinceNs ?? 0n));
       let wake: () => void = () => {};
       let isDone = signal.aborted;
       const stopReading = () => {

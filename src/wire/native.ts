@@ -152,6 +152,8 @@ export interface NativeStats {
   readonly readAtMs: number;
   readonly cpu: {
     readonly totalNs: number;
+    /** Only cgroup v1 reports the time of each CPU. */
+    readonly perCpuNs?: readonly number[];
     readonly userNs: number;
     readonly systemNs: number;
     readonly throttledNs: number;

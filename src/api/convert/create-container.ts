@@ -27,11 +27,13 @@ export interface ParsedCreateRequest {
 
 /**
  * Parses the body as dockerd does. Throws ShoalError("invalid") with dockerd's message for an
- * invalid value, and ShoalError("not-implemented") for an unsupported option.
+ * invalid value, and ShoalError("not-implemented") for an unsupported option. Only a client
+ * that `hasEndpointMac` can follow the advice to replace the container-wide MAC address.
  */
 export function readCreateRequest(
   body: unknown,
   capabilities: HostCapabilities,
+  hasEndpointMac = true,
 ): ParsedCreateRequest {
   if (body === null) {
     throw failure("invalid", "config cannot be empty in order to create a container");
@@ -44,7 +46,10 @@ export function readCreateRequest(
   const spec = readSpec(config, hostConfig, parsed.host.volumeDriver);
   validateEtcEntries(spec, parsed.host.domainname);
   const logDriver = readLogConfig(hostConfig);
-  const warnings = [...parsed.warnings, ...readDeprecationWarnings(config, hostConfig)];
+  const warnings = [
+    ...parsed.warnings,
+    ...readDeprecationWarnings(config, hostConfig, hasEndpointMac),
+  ];
   // These fields are obsolete, or for the client itself. dockerd also ignores them.
   config.ignore("PortSpecs", "name", "platform", "authconfig", "abortSignal");
   hostConfig.rejectUnknownFields();
@@ -59,6 +64,7 @@ export function readCreateRequest(
 function readDeprecationWarnings(
   config: GoJsonReader,
   hostConfig: GoJsonReader,
+  hasEndpointMac: boolean,
 ): readonly string[] {
   const isVolumeDriverIgnored =
     hostConfig.text("VolumeDriver") !== "" &&
@@ -69,7 +75,7 @@ function readDeprecationWarnings(
     "The container-wide MacAddress field is now deprecated. It should be specified in EndpointsConfig instead.";
   return [
     ...(isVolumeDriverIgnored ? [volumeDriver] : []),
-    ...(config.text("MacAddress") === "" ? [] : [macWarning]),
+    ...(config.text("MacAddress") === "" || !hasEndpointMac ? [] : [macWarning]),
   ];
 }
 

@@ -57,6 +57,7 @@ function writeCpu(usage: ContainerUsage | null): object {
   return {
     cpu_usage: {
       total_usage: cpu?.totalNs ?? 0,
+      ...(cpu?.perCpuNs && { percpu_usage: cpu.perCpuNs }),
       usage_in_kernelmode: cpu?.systemNs ?? 0,
       usage_in_usermode: cpu?.userNs ?? 0,
     },

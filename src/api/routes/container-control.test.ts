@@ -1,5 +1,6 @@
 /** Table-driven tests that container operations reach the backend and respond as Docker does. */
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { jsonBodyBytesMax } from "../limits.ts";
 import { serve, type TestServer } from "../testing/serve.ts";
 
 let served: TestServer;
@@ -41,6 +42,7 @@ const refused = [
   ["/containers/69bb/stop?t=x", 'strconv.Atoi: parsing "x": invalid syntax'],
   ["/containers/69bb/resize?h=1&w=", 'invalid resize width "": invalid syntax'],
   ["/containers/69bb/wait?condition=x", 'invalid condition: "x"'],
+  ["/containers/69bb/attach?detachKeys=ctrl-A,a", "Invalid detach keys (ctrl-A,a) provided"],
 ] as const;
 test.each(refused)("rejects POST %s", async (path, message) => {
   expect(await served.call("POST", path)).toMatchObject({
@@ -73,4 +75,26 @@ test.each([
 ])("an update with %j is rejected with the same error as a create", async (body, message) => {
   const answer = await served.call("POST", "/containers/69bb/update", body);
   expect(answer).toMatchObject({ status: 400, text: `${JSON.stringify({ message })}\n` });
+});
+
+test("a WebSocket attach without an upgrade first reports a missing container", async () => {
+  expect((await served.call("GET", "/containers/missing/attach/ws")).status).toBe(404);
+  expect((await served.call("GET", "/containers/69bb/attach/ws")).status).toBe(400);
+});
+
+test("only a client that can replace the container-wide MAC address is warned about it", async () => {
+  const body = { Image: "busybox", MacAddress: "12:34:56:78:9a:bc" };
+  const create = async (version: string) =>
+    (await served.call("POST", `/v${version}/containers/create`, body)).text;
+  expect(await create("1.41")).toMatch(/"Warnings":\[\]/);
+  expect(await create("1.44")).toContain("MacAddress field is now deprecated");
+});
+
+test("a create request that is too long names a range of ports as the likely cause", async () => {
+  // The server closes the connection at the limit, so the body exceeds it by only a few bytes.
+  const body = { Image: "x".repeat(jsonBodyBytesMax) };
+  expect(await served.call("POST", "/containers/create", body)).toMatchObject({
+    status: 400,
+    text: expect.stringMatching(/"the request body is longer .* published ports/),
+  });
 });

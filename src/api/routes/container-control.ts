@@ -31,6 +31,10 @@ import { clientVersion } from "../version.ts";
 
 type Control = ContainerBackend["control"];
 
+/** Clients send each port of a range by itself. */
+const largeCreateAdvice =
+  "the usual cause is a range of more than about 30,000 published ports; publish fewer ports, or use --network host";
+
 export function containerControlRoutes(routes: RouteTable, context: ApiContext): void {
   const { closing } = context;
   const addControlRoute = (
@@ -55,11 +59,11 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
       const backend = getBackend(request);
       const query = getQuery(request);
       const platform = query.get("platform") || null;
-      const body = await readJson(request);
+      const body = await readJson(request, largeCreateAdvice);
       const version = clientVersion(request.originalUrl);
       if (!version.expectsFieldsRemovedIn("1.52")) refuseContainerMacAddress(body);
       const hostInfo = await backend.system.info();
-      const parsed = readCreateRequest(body, hostInfo);
+      const parsed = readCreateRequest(body, hostInfo, version.supports("1.44"));
       await checkLogPatterns(parsed.request.logDriver);
       if (!version.supports("1.44")) refuseMultipleEndpoints(parsed.request.host);
       const createRequest = withCreateDefaults(parsed.request, version, hostInfo.cgroupVersion);
@@ -162,6 +166,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     "/containers/:id/attach/ws",
     { action: "attach", resource: "container", role: "admin" },
     (request) => attach(request, true),
+    (request) => getBackend(request).containers.get(pathParameter(request, "id")),
   );
 
   /** If `unframed` is true, stdout and stderr are merged without Docker's frame headers. */

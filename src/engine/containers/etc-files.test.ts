@@ -3,7 +3,13 @@
  * /etc/hosts for a given hostname and domain.
  */
 import { expect, test } from "vitest";
-import { hostNames, hostnameFile, hostsFile, resolvConfFile } from "./etc-files.ts";
+import {
+  canQueryDirectly,
+  hostNames,
+  hostnameFile,
+  hostsFile,
+  resolvConfFile,
+} from "./etc-files.ts";
 
 test.each([
   ["web", "", "web"],
@@ -32,5 +38,12 @@ test.each(["\n", "\r", "\0", "\x1b", "\x85"])(
       options: [bad("rotate")],
     };
     expect(resolvConfFile(false, dns)).toBe("nameserver 1.1.1.1\nsearch a b\noptions rotate\n");
+  },
+);
+
+test.for([["127.0.0.1"], ["::1"], ["9.9.9.9", "127.0.0.53"]])(
+  "the name server %s is written as it is only if the container asked for it",
+  (servers) => {
+    expect([true, false].map((asked) => canQueryDirectly(servers, asked))).toEqual([true, false]);
   },
 );

@@ -82,12 +82,16 @@ export function mergeResolvConf(requested: ResolvConf | null, nodeConfig: Resolv
 
 /**
  * Returns true if a container can query every server in `nameservers` directly, without the
- * embedded resolver.
+ * embedded resolver. A loopback address is the container's own if it was requested, and otherwise
+ * the node's.
  */
-export function canQueryDirectly(nameservers: readonly string[]): boolean {
+export function canQueryDirectly(nameservers: readonly string[], isRequested: boolean): boolean {
+  const isLoopback = (address: string) => address.startsWith("127.") || address === "::1";
   return (
     nameservers.length > 0 &&
-    nameservers.every((address) => parseIpv4(address) !== null && !address.startsWith("127."))
+    nameservers.every((address) =>
+      isLoopback(address) ? isRequested : parseIpv4(address) !== null,
+    )
   );
 }
 

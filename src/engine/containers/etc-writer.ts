@@ -99,6 +99,7 @@ async function renderEtcFiles(
   const gateway = host.gateway?.() ?? uplinkHostAddress;
   const hasIpv6 = !disablesIpv6(spec.sysctls);
   const isOnlyOnDefaultBridge = networks.every(({ networkName }) => networkName === "bridge");
+  const hasOwnServers = (spec.dns?.nameservers.length ?? 0) > 0;
   const names = hostNames(hostname, container.host?.domainname ?? "");
   const extraHosts = withHostGateways(spec.hosts, defaults);
   return {
@@ -113,7 +114,8 @@ async function renderEtcFiles(
         ),
     hostname: hostnameFile(hostname),
     "resolv.conf": resolvConfFile(
-      networks.length > 0 && !(isOnlyOnDefaultBridge && canQueryDirectly(dns.nameservers)),
+      networks.length > 0 &&
+        !(isOnlyOnDefaultBridge && canQueryDirectly(dns.nameservers, hasOwnServers)),
       dns,
     ),
   };

@@ -135,7 +135,7 @@ export class Execs implements ExecBackend {
   recordExit(id: string, exitCode: number): void {
     const exec = this.#execs.get(id);
     if (exec === undefined || exec.state === "exited") return;
-    this.#update(id, { state: "exited", exitCode, pid: 0 });
+    this.#update(id, { state: "exited", exitCode });
     this.#options.table.publish(exec.containerId, "exec_die", {
       execID: id,
       exitCode: String(exitCode),

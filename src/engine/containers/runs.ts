@@ -16,7 +16,7 @@ import { type CreateContext, prepareCreate, releaseImageMounts } from "./native-
 import type { ContainerNetworks } from "./networks.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import { resolveImageUser } from "./request.ts";
-import { resolveJoinedNamespaces } from "./shared-namespaces.ts";
+import { resolveJoinedNamespaces, resolveNetworkOwner } from "./shared-namespaces.ts";
 import { waitInForeground } from "./slow-steps.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
@@ -47,6 +47,8 @@ export class ContainerRuns {
   async prepare(entry: Entry): Promise<void> {
     const { native, context, table, networks } = this.#options;
     const { id } = entry.container;
+    const withOwner = resolveNetworkOwner(entry.container, table.containers());
+    if (withOwner !== null) table.change(entry, withOwner);
     const joins = resolveJoinedNamespaces(entry.container, table.containers());
     const { image, user } = await this.#resolveImageAndUser(entry.container);
     const requestedProfile = requestedAppArmorProfile(entry.container);

@@ -2,7 +2,7 @@
  * Resolves the namespaces that a container shares through `--network`, `--pid` or `--ipc` with the
  * value `container:NAME`.
  */
-import { failure } from "../../lib/errors.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { JoinedNamespaces } from "../oci/namespaces.ts";
@@ -17,7 +17,7 @@ export function joinedContainerId(mode: string): string | null {
 
 /**
  * Replaces the container references in the namespace modes with full IDs. Throws "not-found" for an
- * unknown container.
+ * unknown container, except for the owner of the network, which must only exist at the start.
  */
 export function withJoinedIds(
   hostConfig: HostConfig,
@@ -27,12 +27,39 @@ export function withJoinedIds(
     const reference = joinedContainerId(mode);
     return reference === null ? mode : `${prefix}${findByReference(containers, reference).id}`;
   };
+  const resolveNetworkMode = (mode: string) => {
+    try {
+      return resolveMode(mode);
+    } catch (error) {
+      if (error instanceof ShoalError && error.code === "not-found" && mode !== prefix) return mode;
+      throw error;
+    }
+  };
   return {
     ...hostConfig,
-    networkMode: resolveMode(hostConfig.networkMode),
+    networkMode: resolveNetworkMode(hostConfig.networkMode),
     pidMode: resolveMode(hostConfig.pidMode),
     ipcMode: resolveMode(hostConfig.ipcMode),
   };
+}
+
+/**
+ * Returns the changes for a container whose network belongs to one that was created after it, or
+ * null if there are none. Throws "not-found" if that container still does not exist.
+ */
+export function resolveNetworkOwner(
+  { id, host: hostConfig, spec }: Container,
+  containers: readonly Container[],
+): Pick<Container, "host" | "hostname" | "spec"> | null {
+  const reference = joinedContainerId(hostConfig?.networkMode ?? "");
+  if (hostConfig === undefined || reference === null) return null;
+  const owner = findByReference(containers, reference);
+  if (owner.id === reference) return null;
+  if (owner.id === id) throw failure("invalid", "cannot join own network");
+  const { hostname } = owner;
+  const domainname = owner.host?.domainname ?? hostConfig.domainname;
+  const host = { ...hostConfig, networkMode: `${prefix}${owner.id}`, domainname };
+  return { host, hostname, spec: { ...spec, hostname } };
 }
 
 /**

@@ -70,6 +70,22 @@ test("an SELinux label causes a warning, and is refused on a host that uses SELi
   await expect(fixture.create({}, { spec })).rejects.toThrow("label type:spc_t: this host");
 });
 
+test("the owner of a container's network must exist only when the container starts", async () => {
+  const fixture = await EngineFixture.open();
+  const { control } = fixture.engine;
+  const guest = await fixture.create({ networkMode: "container:later" }, { name: "guest" });
+  await expect(control.start(guest)).rejects.toThrow("No such container: later");
+  const owner = await fixture.create({}, { name: "later" });
+  for (const id of [owner, guest]) await control.start(id);
+  expect(await fixture.container(guest)).toMatchObject({
+    state: "running",
+    hostname: (await fixture.container(owner))?.hostname,
+    host: { networkMode: `container:${owner}` },
+  });
+  const pidMode = "container:none";
+  await expect(fixture.create({ pidMode })).rejects.toThrow("No such container: none");
+});
+
 test("resizing a container without a terminal succeeds, and does not reach the core", async () => {
   const fixture = await EngineFixture.open();
   const id = await fixture.create();

@@ -241,6 +241,10 @@ export class Build {
       this.#builtStages.set(stage.index, state);
     }
     if (state === null) throw failure("internal", "the build has no stages");
+    const isEmpty = state.parentId === null && state.file.history.length + extraLabels.length === 0;
+    if (client === null && isEmpty) {
+      throw failure("invalid", "No image was generated. Is your Dockerfile empty?");
+    }
     for (const [name, value] of extraLabels) {
       const text = `LABEL ${name}=${value}`;
       await this.#printStep(text);
@@ -503,21 +507,11 @@ export class Build {
       hasCommand,
     });
     if (kind === "stopsignal") withLineNumber(line, () => signalName(newConfig.stopSignal ?? ""));
-    if (kind === "workdir") {
-      const updated = { ...state, file: { ...state.file, config: newConfig } };
-      const directory = newConfig.workingDir;
-      return await createDirectories(
-        layerBuilder,
-        updated,
-        `WORKDIR ${directory}`,
-        [directory],
-        newConfig.user,
-      );
-    }
-    if (kind === "volume") {
+    if (kind === "workdir" || kind === "volume") {
       // Create the directories, because later commands may write to them.
       const updated = { ...state, file: { ...state.file, config: newConfig } };
-      return await createDirectories(layerBuilder, updated, text, newConfig.volumes, "");
+      const step = kind === "workdir" ? `WORKDIR ${newConfig.workingDir}` : text;
+      return await createDirectories(layerBuilder, updated, kind, step);
     }
     const after = await this.#applyConfigStep(state, text, newConfig);
     if (kind === "maintainer") {

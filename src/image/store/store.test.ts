@@ -184,6 +184,15 @@ describe("load", () => {
     await expectOnly(0, 0);
   });
 
+  test("says when a tag is taken from another image", async () => {
+    const old = await dockerArchive(["a:1"], await layerOf("old"));
+    await load(old.archive);
+    expect(await load((await dockerArchive(["a:1"], await layerOf("new"))).archive)).toEqual([
+      `The image a:1 already exists, renaming the old one with ID ${old.id} to empty string`,
+      "Loaded image: a:1",
+    ]);
+  });
+
   test("an image for another architecture is loaded", async () => {
     const config = { config: { architecture: "arm64" } };
     const made = await dockerArchive(["arm:1"], await layerOf("x"), config);

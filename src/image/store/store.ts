@@ -76,6 +76,13 @@ import { pushImage, tagsToPush } from "./transfer/push.ts";
 const cachedFilesMax = 128;
 const cachedFileBytesMax = 16 * 1024;
 
+interface LoadedImage {
+  readonly id: Digest;
+  readonly tags: readonly string[];
+  /** The tags that named another image before, each with the ID of that image. */
+  readonly replaced: readonly (readonly [string, Digest])[];
+}
+
 export interface ImageStoreOptions extends CatalogOptions {
   /**
    * Maximum number of layers of one image to push concurrently. If absent or 0, the default
@@ -345,7 +352,10 @@ class DiskImageStore implements ImageStore {
         ? readArchive(spooled, this.#platform)
         : readArchiveFor(spooled, platforms));
       const loaded = await this.#catalog.runExclusive(() => this.#storeCandidates(candidates));
-      for (const { id, tags } of loaded) {
+      for (const { id, tags, replaced } of loaded) {
+        for (const [tag, oldId] of replaced) {
+          yield `The image ${tag} already exists, renaming the old one with ID ${oldId} to empty string`;
+        }
         for (const name of tags.length > 0 ? tags : [id]) {
           this.#listener({ action: "load", imageId: id, name });
           yield tags.length > 0 ? `Loaded image: ${name}` : `Loaded image ID: ${name}`;
@@ -575,9 +585,9 @@ class DiskImageStore implements ImageStore {
    */
   async #storeCandidates(
     candidates: readonly ArchivedCandidate[],
-  ): Promise<readonly { readonly id: Digest; readonly tags: readonly string[] }[]> {
+  ): Promise<readonly LoadedImage[]> {
     const { content, layers, names, holds } = this.#catalog;
-    const loaded: { id: Digest; tags: readonly string[] }[] = [];
+    const loaded: LoadedImage[] = [];
     const hold = holds.begin();
     try {
       const archives = new Map<Digest, ArchivedLayer>();
@@ -605,9 +615,12 @@ class DiskImageStore implements ImageStore {
           manifests,
           parent: null,
         });
+        const replaced = tags
+          .map((tag) => [tag, names.lookUp(parseReference(tag)) ?? id] as const)
+          .filter(([, oldId]) => oldId !== id);
         for (const tag of tags) names.set(parseReference(tag), id, manifests[0] ?? null, true);
         names.origins.giveToUser(id, tags.length > 0);
-        loaded.push({ id, tags });
+        loaded.push({ id, tags, replaced });
       }
       await names.save();
       return loaded;

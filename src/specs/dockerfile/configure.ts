@@ -75,8 +75,13 @@ export function applyConfigInstruction(
         return { ...config, onBuild: [...config.onBuild, instruction.trigger] };
       case "shell":
         return { ...config, shell: instruction.shell };
-      case "volume":
-        return { ...config, volumes: union(config.volumes, instruction.paths.map(expand)) };
+      case "volume": {
+        const paths = instruction.paths.map(expand);
+        if (paths.some((path) => path.trim() === "")) {
+          throw new InstructionError("VOLUME specified can not be an empty string");
+        }
+        return { ...config, volumes: union(config.volumes, paths) };
+      }
       case "workdir":
         return { ...config, workingDir: resolvePath(config.workingDir, expand(instruction.value)) };
       case "user":

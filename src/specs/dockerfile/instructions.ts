@@ -186,7 +186,7 @@ function parseArgDeclaration(declaration: string) {
 
 function parseRun(node: Node): RunInstruction {
   const flags = readFlags(node.flags, { mount: "list", network: "text", security: "text" });
-  requireArguments(node);
+  if (!node.isJson) requireArguments(node);
   const network = flags.text("network") ?? "default";
   if (network !== "default" && network !== "none" && network !== "host") {
     throw new InstructionError(`unsupported network mode "${network}"`);

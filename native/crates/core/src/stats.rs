@@ -21,6 +21,7 @@ pub fn collect_stats(cgroup_stats: &Group, pid: i32) -> Stats {
         read_at_ms: process::now_ms(),
         cpu: Cpu {
             total_ns: cgroup_stats.cpu.usage.total,
+            per_cpu_ns: cgroup_stats.cpu.usage.percpu.clone(),
             user_ns: cgroup_stats.cpu.usage.user,
             system_ns: cgroup_stats.cpu.usage.kernel,
             throttled_ns: cgroup_stats.cpu.throttling.throttled_time,

@@ -26,6 +26,9 @@ pub struct Stats {
 #[serde(rename_all = "camelCase")]
 pub struct Cpu {
     pub total_ns: u64,
+    /// The share of each CPU in `total_ns`. Only cgroup v1 reports it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub per_cpu_ns: Vec<u64>,
     pub user_ns: u64,
     pub system_ns: u64,
     pub throttled_ns: u64,

@@ -31,6 +31,7 @@ import {
   ensureDirectory,
   type Owner,
   resolveTarget,
+  tryCreateDirectory,
 } from "./copy-step.ts";
 import { computeStepKey, type LayerBuilder } from "./layer-builder.ts";
 
@@ -147,14 +148,16 @@ async function resolveSources(
   ];
 }
 
-/** Creates any missing directories that an instruction names. */
+/** Creates any missing directories that an instruction names. Only VOLUME may name a file. */
 export async function createDirectories(
   layerBuilder: LayerBuilder,
   state: StageState,
+  kind: "workdir" | "volume",
   text: string,
-  paths: readonly string[],
-  user: string,
 ): Promise<StageState> {
+  const { workingDir, volumes, user: imageUser } = state.file.config;
+  const [paths, user] = kind === "workdir" ? [[workingDir], imageUser] : [volumes, ""];
+  const create = kind === "workdir" ? ensureDirectory : tryCreateDirectory;
   const { work: workspace } = layerBuilder.context;
   const layer = await layerBuilder.getOrBuild(
     computeStepKey(state, ["directories", paths, user]),
@@ -167,7 +170,7 @@ export async function createDirectories(
           user === ""
             ? { uid: 0, gid: 0 }
             : await resolveOwner(user, createFileReader(directories));
-        for (const path of paths) await ensureDirectory(root.path, path, owner);
+        for (const path of paths) await create(root.path, path, owner);
       } finally {
         await layerBuilder.close(root);
       }

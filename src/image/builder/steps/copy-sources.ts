@@ -3,10 +3,12 @@
  * under a root directory.
  */
 
+import { createReadStream } from "node:fs";
 import { lstat, mkdir, open, readdir, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import type { Downloader } from "../../../io/http-client/download.ts";
+import { unpackStream } from "../../../io/native/archives.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
@@ -138,7 +140,7 @@ function fileSource(root: string, name: string): CopySource {
 
 /**
  * Extracts an archive into the new directory `destination`. Returns the source unchanged if it is
- * not an archive.
+ * not an archive, and throws if it begins as one but cannot be read to its end.
  */
 export async function extractIfArchive(
   native: NativeCore,
@@ -147,18 +149,31 @@ export async function extractIfArchive(
 ): Promise<CopySource> {
   const path = join(source.root, source.path);
   if (source.isDirectory || !(await looksLikeArchive(path))) return source;
+  const request = { digest: null, diffId: null, destination, devices: "make" } as const;
   try {
-    await native.call("unpack", {
-      archive: path,
-      digest: null,
-      diffId: null,
-      destination,
-      devices: "make",
-    });
+    await native.call("unpack", { ...request, archive: path });
   } catch (error) {
-    // A compressed file does not necessarily contain a tar archive.
-    if (isNativeError(error, "invalid")) return source;
-    throw error;
+    if (!isNativeError(error, "invalid")) throw error;
+    // A compressed file does not necessarily contain a tar archive. An extraction into an existing
+    // directory keeps the entries before an error, which tells such a file from a damaged archive.
+    // Like Docker, it also accepts an archive without an end marker.
+    await mkdir(destination);
+    const isComplete = await unpackStream(
+      native,
+      { ...request, into: "/" },
+      createReadStream(path),
+    ).then(
+      () => true,
+      (streamError: unknown) => {
+        if (isNativeError(streamError, "invalid")) return false;
+        throw streamError;
+      },
+    );
+    if ((await readdir(destination)).length === 0) return source;
+    if (!isComplete) {
+      const reason = "unexpected EOF or an invalid entry; the archive is truncated or damaged";
+      throw failure("invalid", `extracting ${source.name}: ${reason}`, error);
+    }
   }
   const location = { root: destination, path: "/", name: "", digests: null };
   return { ...source, ...location, isDirectory: true, keepsOwner: true, isUnpacked: true };

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { chmod, chown, lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { resolveWithin } from "../../../io/files/link-free-path.ts";
+import { followWithin, resolveWithin } from "../../../io/files/link-free-path.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
 import { computeArchiveDigest, rewriteArchive } from "../../../io/tar/tar-entries.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -152,27 +152,36 @@ async function resolveFileDestination(
 
 /**
  * Creates the directory `path` and any missing parents under the root. Returns its host path with
- * symlinks resolved.
+ * symlinks resolved. A dangling symlink gets its target.
  */
 export async function ensureDirectory(root: string, path: string, owner: Owner): Promise<string> {
-  let hostPath = root;
-  let currentPath = "";
-  for (const part of path.split("/").filter((segment) => segment !== "" && segment !== ".")) {
-    currentPath += `/${part}`;
-    const resolved = await resolveWithin(root, currentPath);
-    if (resolved !== null) {
-      if (!(await lstat(resolved)).isDirectory()) {
-        throw failure("invalid", `cannot copy to non-directory: ${currentPath}`);
-      }
-      hostPath = resolved;
-      continue;
-    }
-    hostPath = join(hostPath, part);
-    await mkdir(hostPath);
-    await chmod(hostPath, 0o755);
-    await chown(hostPath, owner.uid, owner.gid);
+  const result = await tryCreateDirectory(root, path, owner);
+  if ("directory" in result) return result.directory;
+  throw failure("invalid", `cannot copy to non-directory: ${result.obstacle}`);
+}
+
+/** Like `ensureDirectory`, but returns the path of a file that is in the way. */
+export async function tryCreateDirectory(
+  root: string,
+  path: string,
+  owner: Owner,
+): Promise<{ readonly directory: string } | { readonly obstacle: string }> {
+  const { resolved } = await followWithin(root, path);
+  let directory = root;
+  for (const part of resolved.slice(root.length).split("/").filter(Boolean)) {
+    directory = join(directory, part);
+    const stats = await lstat(directory).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === "ENOENT") return null;
+      throw error;
+    });
+    if (stats?.isDirectory()) continue;
+    // A symlink that remains here is not followed, because it could lead out of the root.
+    if (stats !== null) return { obstacle: directory.slice(root.length) };
+    await mkdir(directory);
+    await chmod(directory, 0o755);
+    await chown(directory, owner.uid, owner.gid);
   }
-  return hostPath;
+  return { directory };
 }
 
 async function archiveSource(

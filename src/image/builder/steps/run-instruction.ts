@@ -67,6 +67,8 @@ export async function runInstruction(
   let secretMounts: SecretMounts | null = null;
   try {
     const layer = await layerBuilder.getOrBuild(key, instruction.text, async (commit) => {
+      // `RUN []` has nothing to run. A container would run the image's default command instead.
+      if (args.length === 0) return null;
       const containerMounts = [
         ...(await openRunMounts(
           mounts,

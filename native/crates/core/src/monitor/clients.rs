@@ -105,11 +105,10 @@ impl Client {
         terminal: bool,
         now: Instant,
     ) {
-        let wanted = terminal
-            || match stream {
-                Stream::Stdout => self.wanted.stdout,
-                Stream::Stderr => self.wanted.stderr,
-            };
+        let wanted = match stream {
+            Stream::Stdout => self.wanted.stdout,
+            Stream::Stderr => self.wanted.stderr,
+        };
         if self.output_closed || self.closing || !wanted {
             return;
         }

@@ -280,7 +280,8 @@ impl Monitor {
         }
         // Check the counter, because cgroup v1 also notifies when the cgroup is removed, and v2 on
         // every counter change.
-        if self.driver.oom_kills(&self.container.cgroup) > 0 {
+        let cgroup = &self.container.cgroup;
+        if self.driver.oom_kills(cgroup) > 0 || self.driver.is_stalled_by_oom(cgroup) {
             self.broadcast(&Message::Oom);
             self.oom = None;
         }

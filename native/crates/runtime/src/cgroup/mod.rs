@@ -166,6 +166,10 @@ pub trait Driver: Send + Sync {
     fn directories(&self, path: &str) -> Vec<PathBuf>;
     /// Returns the number of processes in the cgroup that the OOM killer has killed.
     fn oom_kills(&self, path: &str) -> u64;
+    /// Returns whether processes wait for memory because the cgroup's OOM killer is disabled.
+    fn is_stalled_by_oom(&self, _path: &str) -> bool {
+        false
+    }
     /// Returns whether the cgroup has run into its own memory limit, and not that of an ancestor.
     fn has_reached_memory_limit(&self, _path: &str) -> bool {
         false

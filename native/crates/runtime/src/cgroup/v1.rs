@@ -456,6 +456,15 @@ impl Driver for V1 {
             .map_or(0, |text| flat_keyed_value(&text, "oom_kill"))
     }
 
+    fn is_stalled_by_oom(&self, path: &str) -> bool {
+        self.directory("memory", path)
+            .and_then(|dir| self.files.read(&dir.join("memory.oom_control")).ok())
+            .is_some_and(|text| {
+                flat_keyed_value(&text, "oom_kill_disable") > 0
+                    && flat_keyed_value(&text, "under_oom") > 0
+            })
+    }
+
     /// Cgroup v1 counts no OOM events, so this tells only whether a charge has ever hit the limit.
     fn has_reached_memory_limit(&self, path: &str) -> bool {
         self.directory("memory", path).is_some_and(|dir| {
