@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { RowChange } from "../backend/access.ts";
 import type { ServerBackend } from "../backend/backend.ts";
 import { type Caller, getCredential, type Principal } from "../backend/requests.ts";
-import type { AuditEntry } from "../features/access/model/audit.ts";
+import type { AuditEntry, AuditNotes } from "../features/access/model/audit.ts";
 import { AccessDenied, discoveryUser, getStack } from "../features/access/model/user.ts";
 import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode } from "../lib/errors.ts";
@@ -15,7 +15,7 @@ import { getReference, type RouteMatch } from "./route-table.ts";
 
 /** The maximum length of a text that a client chooses. */
 const textLengthMax = 256;
-/** The maximum number of changed objects that one entry lists. */
+/** The maximum number of changed objects, and of stacks, that one entry lists. */
 const changesMax = 500;
 /** The time for which a connection's further requests with a refused certificate are not recorded. */
 const repeatedFailureMs = 10_000;
@@ -41,7 +41,7 @@ export interface AuditedRequest {
   readonly caller: Caller;
 }
 
-export class AuditRecord {
+export class AuditRecord implements AuditNotes {
   /** True if the request is audited even if it is allowed. Refusals are always audited. */
   readonly isRequired: boolean;
   principal: Principal | null = null;
@@ -53,6 +53,8 @@ export class AuditRecord {
   #target: Target | null = null;
   #change: RowChange | null = null;
   readonly #objects = new ObjectChanges();
+  readonly #stacks = new Set<string>();
+  #hasFailed = false;
   #missing: string | null = null;
   #isFinished = false;
 
@@ -76,6 +78,21 @@ export class AuditRecord {
   noteChanges(changes: readonly RowChange[]): void {
     this.#change ??= changes[0] ?? null;
     for (const change of changes) this.#objects.add(change);
+    this.noteStacks(changes.flatMap((change) => describeRow(change)?.stack ?? []));
+  }
+
+  /** Names the services of a request, which may belong to several stacks. */
+  noteServices(references: readonly string[]): void {
+    const services = references.map((name) => this.#backend.access.describe("service", name));
+    this.noteStacks(services.flatMap((service) => service?.stack ?? []));
+  }
+
+  noteStacks(stacks: Iterable<string>): void {
+    for (const stack of stacks) if (stack !== "") this.#stacks.add(stack.slice(0, textLengthMax));
+  }
+
+  noteFailure(): void {
+    this.#hasFailed = true;
   }
 
   noteError(error: unknown): void {
@@ -104,6 +121,8 @@ export class AuditRecord {
     if (status === 401 && this.#isRepeatedFailure()) return;
     const { request, path, match, caller } = this.#audited;
     const { name, stack } = this.#findTarget();
+    this.noteStacks([stack]);
+    const stacks = [...this.#stacks].sort().slice(0, changesMax);
     const isStack = match?.route.resource === "stack";
     const { before = null, after = null, table = "" } = (isStack ? null : this.#change) ?? {};
     const changes = this.#objects.list();
@@ -118,7 +137,8 @@ export class AuditRecord {
       Verb: match === null ? "unknown" : getVerb(match, request.url ?? ""),
       Kind: match?.route.resource ?? "",
       Object: name.slice(0, textLengthMax),
-      Stack: stack.slice(0, textLengthMax),
+      Stack: (stack || (stacks.length === 1 ? (stacks[0] ?? "") : "")).slice(0, textLengthMax),
+      ...(stacks.length > 1 && { Stacks: stacks }),
       Result: this.#getResult(status),
       ...(typeof status === "number" && { Status: status }),
       ...(this.#missing !== null && { Missing: this.#missing }),
@@ -160,6 +180,7 @@ export class AuditRecord {
 
   #getResult(status: number | "stream" | "unknown"): AuditEntry["Result"] {
     if (this.#missing !== null) return "denied";
+    if (this.#hasFailed) return "failed";
     if (status === "unknown") return this.#change === null ? "unknown" : "allowed";
     return status === "stream" || status < 400 ? "allowed" : "failed";
   }

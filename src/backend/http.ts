@@ -1,4 +1,5 @@
 /** The backend for HTTP routes, their certificates and the entry nodes. */
+import type { AuditNotes } from "../features/access/model/audit.ts";
 import type { AccessLogQuery, AccessLogRecord } from "../features/http/model/access-log.ts";
 import type {
   EntryNodeList,
@@ -25,6 +26,7 @@ export interface HttpBackend {
     service: string | null,
     query: AccessLogQuery,
     signal: AbortSignal,
+    audit?: AuditNotes,
   ): Promise<AsyncIterable<AccessLogRecord>>;
   /** Requests new certificates. Null means all names of the caller that can be renewed. */
   renew(hosts: readonly string[] | null): Promise<readonly RenewalRequest[]>;

@@ -1,4 +1,5 @@
 /** The log query and log line types that are shared by containers, tasks and services. */
+import type { AuditNotes } from "../features/access/model/audit.ts";
 import type { LogRecord, LogRemoval } from "../features/logs/model/search.ts";
 import type { LoggedTask } from "../features/logs/model/task-log.ts";
 
@@ -42,8 +43,12 @@ export interface LogSearchQuery
 /** The logs of existing and removed tasks. */
 export interface LogBackend {
   /** Resolves once the nodes have accepted the search. */
-  search(query: LogSearchQuery, signal: AbortSignal): Promise<AsyncIterable<LogRecord>>;
-  remove(scope: LogScope): Promise<LogRemoval>;
+  search(
+    query: LogSearchQuery,
+    signal: AbortSignal,
+    audit?: AuditNotes,
+  ): Promise<AsyncIterable<LogRecord>>;
+  remove(scope: LogScope, audit?: AuditNotes): Promise<LogRemoval>;
   /** Returns a task whose lines this manager has recently sent to `docker service logs`. */
   findRemovedTask(taskId: string): LoggedTask | undefined;
 }

@@ -79,6 +79,7 @@ const layout: ListLayout<AuditEntry> = {
         { header: field.toUpperCase(), value: (entry: AuditEntry) => String(entry[field] ?? "") },
       ]),
     ),
+    Stack: { header: "STACK", value: ({ Stack, Stacks }) => Stacks?.join(",") ?? Stack },
     Changes: { header: "CHANGES", value: formatChanges },
     Details: {
       header: "DETAILS",

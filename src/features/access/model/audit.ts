@@ -20,7 +20,10 @@ export interface AuditEntry {
   /** The kind of object, such as `service`. */
   readonly Kind: string;
   readonly Object: string;
+  /** The stack of `Object`, or else the only stack that the request concerns. */
   readonly Stack: string;
+  /** The stacks of a request that concerns several. */
+  readonly Stacks?: readonly string[];
   /** `unknown` means that the client disconnected and the request did not finish. */
   readonly Result: "allowed" | "denied" | "failed" | "unknown";
   /** The HTTP status. It is absent if the connection became a stream. */
@@ -35,6 +38,16 @@ export interface AuditEntry {
   readonly Changes?: readonly ObjectChange[];
   /** The number of objects that did not fit into `Changes`. */
   readonly OmittedChanges?: number;
+}
+
+/** Tells the audit entry of a request what neither its path nor its changed rows show. */
+export interface AuditNotes {
+  /** Names stacks whose objects the request reads or removes. */
+  noteStacks(stacks: Iterable<string>): void;
+  /** Records an AccessDenied as a refusal, whatever the response says. */
+  noteError(error: unknown): void;
+  /** Records that a request with a successful status has done nothing. */
+  noteFailure(): void;
 }
 
 export interface ObjectChange {
@@ -71,7 +84,7 @@ export function matchesAuditQuery(entry: AuditEntry, { since, user, stack }: Aud
   return (
     entry.Time >= since &&
     (user === "" || entry.User === user) &&
-    (stack === "" || entry.Stack === stack)
+    (stack === "" || entry.Stack === stack || entry.Stacks?.includes(stack) === true)
   );
 }
 

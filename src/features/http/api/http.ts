@@ -69,8 +69,11 @@ export function httpRoutes(routes: RouteTable, { closing }: ApiContext): void {
       const query = getQuery(request);
       const signal = clientSignal(request, reply, closing);
       const service = query.get("service") || null;
-      if (service !== null) getScope(request).audit.noteTarget({ name: service });
-      const records = await getHttp(request).logs(service, readLogQuery(query), signal);
+      const { audit } = getScope(request);
+      const logQuery = readLogQuery(query);
+      audit.noteTarget({ name: service ?? (logQuery.isProxy ? "proxy" : "all") });
+      if (service !== null) audit.noteServices([service]);
+      const records = await getHttp(request).logs(service, logQuery, signal, audit);
       await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
     },
   );

@@ -1,4 +1,5 @@
 /** The backend operations for HTTP routes. They apply the rights of the store's user themselves. */
+
 import { X509Certificate } from "node:crypto";
 import type { HttpBackend } from "../../../backend/http.ts";
 import { getFromLeader } from "../../../daemon/common/leader-request.ts";
@@ -10,6 +11,7 @@ import { runInSlices } from "../../../lib/time-slices.ts";
 import { dialNode } from "../../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
 import type { View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
 import { getHttpSettings, getHttpState } from "../control/lookup.ts";
 import { renewalsPerChangeMax, requestRenewals, selectRenewals } from "../control/renewal.ts";
 import { describeSettings, splitCertificates, updateHttpSettings } from "../control/settings.ts";
@@ -60,13 +62,10 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
       if (traffic !== undefined) return traffic;
       throw failure("unavailable", "only the leader has the traffic of the HTTP routes");
     },
-    async logs(reference, query, signal) {
-      const selection = selectLogs(
-        await readLatest(),
-        store.restrictedUser,
-        reference,
-        query.isProxy,
-      );
+    async logs(reference, query, signal, audit) {
+      const view = await readLatest();
+      const selection = selectLogs(view, store.restrictedUser, reference, query.isProxy);
+      if (!query.isProxy) audit?.noteStacks(listRoutedStacks(view, selection.services));
       const merged = new MergedAccessLogs(
         { store: swarm.manager().store, read: options.readAccessLog ?? readNodeLog, clock },
         { ...query, services: selection.services },
@@ -129,4 +128,12 @@ function checkCertificates(text: string): void {
       throw failure("invalid", `updating the HTTP settings: ${reason}`, error);
     }
   }
+}
+
+/** Returns the stacks of the services with routes, or of those among `names`. */
+function listRoutedStacks(view: View, names: readonly string[] | null): string[] {
+  const selected = names && new Set(names);
+  return [...view.table("services").by("routed", "yes")]
+    .filter(({ spec }) => selected?.has(spec.name) ?? true)
+    .flatMap(({ spec }) => getStack(spec.labels) ?? []);
 }

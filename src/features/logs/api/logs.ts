@@ -22,7 +22,11 @@ export function logRoutes(routes: RouteTable, { closing }: ApiContext): void {
     { action: "logs", resource, role: "operator" },
     async (request, reply) => {
       const signal = clientSignal(request, reply, closing);
-      const records = await getBackend(request).logs.search(readSearch(request), signal);
+      const records = await getBackend(request).logs.search(
+        readSearch(request),
+        signal,
+        getScope(request).audit,
+      );
       await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
     },
   );
@@ -36,7 +40,7 @@ export function logRoutes(routes: RouteTable, { closing }: ApiContext): void {
       if (isNamed === getQuery(request).flag("all")) {
         throw failure("invalid", "removing logs: specify either services or a stack, or all");
       }
-      return sendJson(reply, await getBackend(request).logs.remove(scope));
+      return sendJson(reply, await getBackend(request).logs.remove(scope, getScope(request).audit));
     },
   );
 }
@@ -44,10 +48,10 @@ export function logRoutes(routes: RouteTable, { closing }: ApiContext): void {
 function readScope(request: FastifyRequest): LogScope {
   const query = getQuery(request);
   const [stack, services] = [query.get("stack") || null, query.all("service")];
-  const name = [stack ?? [], services].flat().join(",");
-  if (name !== "")
-    getScope(request).audit.noteTarget({ name, labels: { [stackLabel]: stack ?? "" } });
-  return { stack, services, task: query.get("task") || null, node: query.get("node") || null };
+  const [task, node] = [query.get("task") || null, query.get("node") || null];
+  const name = [stack ?? [], services].flat().join(",") || (task ?? node ?? "all");
+  getScope(request).audit.noteTarget({ name, labels: { [stackLabel]: stack ?? "" } });
+  return { stack, services, task, node };
 }
 
 function readSearch(request: FastifyRequest): LogSearchQuery {

@@ -58,6 +58,17 @@ test.for([
   expect((await swarm.backend.remove(scope)).Unknown).toContain(message);
 });
 
+test("the audit log gets the stacks of the logs that the nodes have selected", async () => {
+  const swarm = new TestSwarm();
+  const serviceLabels = { "com.docker.stack.namespace": "shop" };
+  await (await swarm.addNode("a")).startTask("t1", { serviceLabels });
+  const stacks: string[] = [];
+  const noteStacks = (names: Iterable<string>) => void stacks.push(...names);
+  const audit = { noteStacks, noteError: expect.unreachable, noteFailure: expect.unreachable };
+  await swarm.backend.remove({ stack: null, services: [], task: null, node: null }, audit);
+  expect(stacks).toEqual(["shop"]);
+});
+
 test("a removal counts the containers that keep their logs, until they are gone", async () => {
   const { swarm, a } = await createSwarm(1);
   const remove = () =>

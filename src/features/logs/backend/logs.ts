@@ -9,7 +9,9 @@ import { compileLinePattern } from "../../../patterns/patterns.ts";
 import type { View } from "../../../store/types.ts";
 import type { ArchiveRequest, LineFilter, RemovalReply } from "../../../wire/logs.ts";
 import { isVisible } from "../../access/control/visibility.ts";
-import { findUnknownName, selectLogs } from "../control/selection.ts";
+import type { AuditNotes } from "../../access/model/audit.ts";
+import { AccessDenied } from "../../access/model/user.ts";
+import { findUnknownName, type LogSelection, selectLogs } from "../control/selection.ts";
 import { resultBytesMax, resultLinesMax } from "../model/limits.ts";
 import type { LogLineRecord, LogRecord } from "../model/search.ts";
 import {
@@ -50,25 +52,28 @@ export function createLogBackend(options: LogBackendOptions): LogBackend {
   const connect = options.connectToArchive ?? createConnector(swarm);
   const user = store.restrictedUser;
   return {
-    async search(query, signal) {
+    async search(query, signal, audit) {
       const manager = swarm.manager();
       const view = () => manager.store.view();
       if (query.grep !== null) await compileLinePattern(query.grep, query.ignoresCase);
       await waitAtMost(clock, leaderWaitMs, Promise.allSettled([store.linearizedState()]));
       const selection = selectLogs(view(), user, query);
+      noteSelection(audit, selection);
       const { selector } = selection;
       const request = { selector, filter: toFilter(query), follow: query.follow };
       const search = new SwarmSearch({ view, connect, request, nowMs: clock.now(), signal });
       await search.open();
+      audit?.noteStacks(search.listStacks());
       const inventories = search.listInventories();
       const error = inventories && findUnknownName(selection, inventories);
       if (error === null) return toRecords(search, view);
       search.close();
       throw error;
     },
-    async remove(scope) {
+    async remove(scope, audit) {
       const { view } = await store.linearizedState();
       const selection = selectLogs(view, user, scope);
+      noteSelection(audit, selection);
       const request = { kind: "remove", selector: selection.selector } as const;
       const connections = await connectAll(listNodes(view).filter(hasArchive), connect);
       const results = await Promise.all(connections.map((one) => removeFrom(one, request)));
@@ -76,6 +81,9 @@ export function createLogBackend(options: LogBackendOptions): LogBackend {
       // The other services of the request have lost their files by now, so the result is reported too.
       const unknown =
         replies.length === results.length ? findUnknownName(selection, replies) : null;
+      audit?.noteStacks(replies.flatMap(({ stacks = [] }) => stacks));
+      const isEmpty = replies.every(({ files }) => files === 0);
+      if (isEmpty && (unknown !== null || replies.length < results.length)) audit?.noteFailure();
       return {
         Unknown: unknown?.message ?? "",
         Containers: replies.reduce((sum, { containers }) => sum + containers, 0),
@@ -92,6 +100,12 @@ export function createLogBackend(options: LogBackendOptions): LogBackend {
       return service && isVisible(user, view, "services", service) ? task : undefined;
     },
   };
+}
+
+/** The user is told that a hidden service is unknown, so only the audit log shows the refusal. */
+function noteSelection(audit: AuditNotes | undefined, { stacks, isRefused }: LogSelection): void {
+  audit?.noteStacks(stacks);
+  if (isRefused) audit?.noteError(new AccessDenied("not-found", "stack", "the logs are hidden"));
 }
 
 function toFilter({ grep, ignoresCase, sinceNs, untilNs, tail }: LogSearchQuery): LineFilter {

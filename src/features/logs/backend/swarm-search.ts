@@ -102,6 +102,11 @@ export class SwarmSearch {
       : [...this.#sources.values()].map(({ start }) => start);
   }
 
+  /** Returns the stacks of the logs that the nodes have selected. */
+  listStacks(): readonly string[] {
+    return [...this.#sources.values()].flatMap(({ start }) => start.stacks ?? []);
+  }
+
   /** Returns the task of a line that `events` has yielded. */
   getTask({ taskId }: LogLine): LoggedTask {
     return this.#tasks.get(taskId) as LoggedTask;

@@ -9,6 +9,7 @@ import {
   deny,
   formatStacks,
   getGrantTime,
+  getStack,
   ownsLabels,
   ownsStack,
   type UserSpec,
@@ -22,6 +23,10 @@ export interface LogSelection {
   readonly unknownServices: readonly string[];
   /** The same for the stack, the task and the node, as in "stack shop". */
   readonly unknownOthers: readonly string[];
+  /** The stacks of the named services and of the named task, even if the user cannot see them. */
+  readonly stacks: readonly string[];
+  /** True if the request names a service or a task that exists and is hidden from the user. */
+  readonly isRefused: boolean;
 }
 
 /** `view` has all rows. `user` is null for an admin. */
@@ -40,7 +45,13 @@ export function selectLogs(view: View, user: UserSpec | null, scope: LogScope): 
   const taskId = scope.task && findId(visible, "tasks", scope.task);
   const nodeId = scope.node && findId(visible, "nodes", scope.node);
   const isStackUnknown = stack !== null && visible.table("services").by("stack", stack).next().done;
+  const named = [
+    ...services.map((reference, index) => ids[index] ?? findExactId(view, reference)),
+    view.table("tasks").get(taskId ?? scope.task ?? "")?.serviceId,
+  ].flatMap((id) => view.table("services").get(id ?? "") ?? []);
   return {
+    stacks: named.flatMap(({ spec }) => getStack(spec.labels) ?? []),
+    isRefused: named.some(({ id }) => visible.table("services").get(id) === undefined),
     selector: {
       stack,
       services: names.length === 0 ? null : [...names, ...ids.filter((id) => id !== null)],
@@ -91,6 +102,12 @@ function describeRights(view: View, user: UserSpec): LogRights {
     hiddenServiceIds: listIds(false),
     stacks: stacks ?? [],
   };
+}
+
+/** A prefix of an ID is not looked up, because its error could reveal hidden services. */
+function findExactId(view: View, reference: string): string {
+  const [service] = view.table("services").by("name", reference.toLowerCase());
+  return service?.id ?? reference;
 }
 
 function findId(view: View, table: "services" | "tasks" | "nodes", reference: string) {

@@ -43,6 +43,8 @@ export interface LogInventory {
   readonly hasLogs: boolean;
   /** The entries of `LogSelector.services` for which the node has a log. */
   readonly knownServices: readonly string[];
+  /** The stacks of the logs, for the audit log. Earlier releases do not send them. */
+  readonly stacks?: readonly string[];
 }
 
 export function createInventory(
@@ -52,6 +54,7 @@ export function createInventory(
   const known = new Set(logs.flatMap(({ task }) => listReferences(task)));
   return {
     hasLogs: logs.length > 0,
+    stacks: [...new Set(logs.map(({ task }) => task.stack))],
     knownServices: services?.filter((name) => known.has(name)) ?? [],
   };
 }
