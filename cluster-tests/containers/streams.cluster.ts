@@ -129,7 +129,8 @@ test("with cgroup v1, stats has each CPU, and a container without an OOM killer 
   const stats = await node.get("/containers/box/stats?stream=0&one-shot=1");
   expect(JSON.stringify(stats).includes('"percpu_usage":[')).toBe(isV1);
   const flags = ["-d", ...isolated, "--name", "full", "-m", "10m", "--memory-swap", "10m"];
-  await node.docker("run", ...flags, "--oom-kill-disable", "busybox", "tail", "/dev/zero");
+  const script = "x=a; while :; do x=$x$x; done";
+  await node.docker("run", ...flags, "--oom-kill-disable", "busybox", "sh", "-c", script);
   const events = () => node.docker("events", "--until", "0s", "-f", "event=oom");
   expect(await until("the event", async () => (await events()) || null)).toContain("name=full");
   await node.docker("rm", "-f", "full");

@@ -224,8 +224,7 @@ export class Execs implements ExecBackend {
 
   #update(id: string, changes: Partial<Exec>): void {
     const exec = this.#execs.get(id);
-    // A short-lived exec can exit before the core returns its PID.
-    if (exec !== undefined && exec.state !== "exited") this.#execs.set(id, { ...exec, ...changes });
+    if (exec !== undefined) this.#execs.set(id, { ...exec, ...changes });
   }
 
   #require(id: string): Exec {

@@ -5,7 +5,7 @@
 //! avoids copies, and a slow stage blocks the others instead of increasing memory usage.
 
 use crate::LayerError;
-use crate::compression::{Archive, read_full};
+use crate::compression::Archive;
 use crate::digest::{HashingStream, Sha256Digest};
 use crate::limits::{COPY_BYTES, TAR_BYTES_MAX};
 use serde_json::{Value, json};
@@ -148,22 +148,40 @@ fn read_blocks<R: Read>(
     let mut decoder = archive.decoder();
     // A channel error means that a later stage has stopped, and that stage reports the cause.
     while let Ok(mut block) = free_blocks.recv() {
-        match read_full(&mut decoder, &mut block.buffer) {
-            Ok(0) => break,
-            Ok(length) => {
-                block.length = length;
-                if filled.send(Ok(block)).is_err() {
-                    break;
-                }
-            }
-            Err(error) => {
-                drop(filled.send(Err(error)));
-                break;
-            }
+        let result = fill(&mut decoder, &mut block);
+        let is_full = block.length == block.buffer.len();
+        // The data before the end of a truncated archive shows whether it is a tar archive at all.
+        let is_intact = result
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.kind() == io::ErrorKind::UnexpectedEof);
+        if block.length > 0 && is_intact && filled.send(Ok(block)).is_err() {
+            break;
+        }
+        if let Err(error) = result {
+            drop(filled.send(Err(error)));
+            break;
+        }
+        if !is_full {
+            break;
         }
     }
     drop(decoder);
     archive.into_source().digest()
+}
+
+/// Reads until the block is full or the source ends. After an error, the block has what was read.
+fn fill(source: &mut impl Read, block: &mut Block) -> io::Result<()> {
+    block.length = 0;
+    while block.length < block.buffer.len() {
+        match source.read(&mut block.buffer[block.length..]) {
+            Ok(0) => break,
+            Ok(count) => block.length += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 /// The second stage: returns the digest and size of the tar.
