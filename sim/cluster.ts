@@ -30,10 +30,10 @@ export class Cluster {
   readonly rows: RowChecker;
   readonly safety: SafetyChecker;
   readonly network: SimNetwork;
-  readonly machines: readonly Machine[];
   readonly random: SimRandom;
   readonly mix: FaultMix;
   nodeTicks = 0;
+  readonly #machines: Machine[] = [];
 
   constructor(random: SimRandom, mix: FaultMix) {
     this.random = random;
@@ -51,22 +51,7 @@ export class Cluster {
       ...Array.from({ length: mix.managers }, (_, index) => `192.0.2.${index + 1}`),
       ...Array.from({ length: mix.workers }, (_, index) => `192.0.2.${index + 101}`),
     ];
-    this.machines = hosts.map(
-      (host) =>
-        new Machine({
-          world: this.world,
-          network: this.network,
-          random: random.fork(host),
-          safety: this.safety,
-          backends: this.rows.backends,
-          isPowered: (other) =>
-            this.machines.some((machine) => machine.host === other && machine.powered),
-          host,
-          nodeId: nodeIdForHost(host),
-          skewMs: mix.skewMsMax === 0 ? 0 : random.between(-mix.skewMsMax, mix.skewMsMax),
-          snapshots: mix.snapshots,
-        }),
-    );
+    for (const host of hosts) this.addMachine(host);
     this.safety.getDisks = () => this.machines;
     this.safety.getStatus = (raftId) =>
       this.managers()
@@ -74,18 +59,42 @@ export class Cluster {
         ?.raft.status() ?? null;
     this.safety.memberships = () =>
       this.managers().map((manager) => manager.raft.status().membership);
-    const { backends, stops } = this.rows;
-    backends.isConnected = (nodeId) =>
+    this.rows.backends.isConnected = (nodeId) =>
       this.machines.find((machine) => machine.nodeId === nodeId)?.agent?.connected === true;
-    for (const { executor } of this.machines) {
-      executor.onStop = (taskId) => {
-        backends.checkStop(taskId);
-        stops.checkStop(taskId);
-      };
-      executor.onPowerOff = (taskIds) => stops.lostPower(taskIds);
-    }
     this.rows.findRunningHost = (taskId) =>
       this.machines.find((machine) => machine.executor.isRunning(taskId))?.host ?? null;
+  }
+
+  get machines(): readonly Machine[] {
+    return this.#machines;
+  }
+
+  /** Adds a machine that is in no cluster yet. */
+  addMachine(host: string): Machine {
+    const { random, mix } = this;
+    const { backends, stops } = this.rows;
+    const find = (other: string) => this.machines.find((machine) => machine.host === other);
+    const machine = new Machine({
+      world: this.world,
+      network: this.network,
+      random: random.fork(host),
+      safety: this.safety,
+      backends,
+      isPowered: (other) => find(other)?.powered === true,
+      findNodeId: (other) => find(other)?.nodeId ?? nodeIdForHost(other),
+      host,
+      nodeId: nodeIdForHost(host),
+      skewMs: mix.skewMsMax === 0 ? 0 : random.between(-mix.skewMsMax, mix.skewMsMax),
+      snapshots: mix.snapshots,
+    });
+    machine.executor.onStop = (taskId) => {
+      if (this.safety.isRetired) return;
+      backends.checkStop(taskId);
+      stops.checkStop(taskId);
+    };
+    machine.executor.onPowerOff = (taskIds) => stops.lostPower(taskIds);
+    this.#machines.push(machine);
+    return machine;
   }
 
   /** Returns the managers whose process is alive, including paused ones. */

@@ -39,6 +39,8 @@ export interface MachineOptions {
   readonly safety: SafetyChecker;
   readonly backends: BackendChecker;
   readonly isPowered: (host: string) => boolean;
+  /** Identifies the peer of a session, which has no certificate. */
+  readonly findNodeId: (host: string) => string;
   readonly host: string;
   readonly nodeId: string;
   /** How far the wall clock is ahead, in ms. */
@@ -60,7 +62,8 @@ const clusterPort = 2377;
 
 export class Machine {
   readonly host: string;
-  readonly nodeId: string;
+  /** A restore replaces it with the ID of the manager that took the backup. */
+  nodeId: string;
   readonly clusterAddress: string;
   readonly disk: SimDisk;
   readonly executor: SimMachineExecutor;
@@ -132,6 +135,13 @@ export class Machine {
     this.start();
   }
 
+  /** Starts the daemon on a disk that has the log of a swarm with only this manager. */
+  startAsOnlyManager(nodeId: string, raftId: PeerId): void {
+    this.nodeId = nodeId;
+    this.#savedMembership = { raftId, managers: [this.clusterAddress], founding: false };
+    this.start();
+  }
+
   /** Powers on the machine and starts the daemon. Does nothing if the daemon is already running. */
   start(): void {
     if (this.#process !== null || this.#savedMembership === null) return;
@@ -146,7 +156,11 @@ export class Machine {
     this.#timeouts.watchEventLoop(() => this.#manager !== null);
     network.listen<unknown, never>(this.host, process, (channel, from, path) => {
       const manager = this.#manager?.manager;
-      const identity = { nodeId: nodeIdForHost(from), clusterId: "sim", role: "worker" } as const;
+      const identity = {
+        nodeId: this.#options.findNodeId(from),
+        clusterId: "sim",
+        role: "worker",
+      } as const;
       if (path === clusterPaths.relay) {
         if (manager === undefined) channel.close("not a manager");
         else manager.acceptRelay(channel, identity);
@@ -208,7 +222,7 @@ export class Machine {
     }
     this.#db.powerOff();
     this.executor.powerOff();
-    this.#options.backends.lostPower(this.#options.nodeId);
+    this.#options.backends.lostPower(this.nodeId);
     this.#options.world.addToTrace(`power off ${this.host}`);
   }
 
@@ -260,7 +274,8 @@ export class Machine {
   }
 
   async #startAgent(process: Process): Promise<void> {
-    const { world, network, random, host, nodeId, backends } = this.#options;
+    const { world, network, random, host, backends } = this.#options;
+    const { nodeId } = this;
     const parts = {
       volumeHost: this.volumeDisk.open(process),
       executor: this.executor.open(process),
@@ -288,6 +303,9 @@ export class Machine {
         ...describeNode(host, this.#issuerKey),
         ...(this.describeBoot && { boot: this.describeBoot() }),
       }),
+      onGoodbye: (reason) => {
+        if (reason === "removed") agent.setRemoved(true);
+      },
       onMembership: (membership) =>
         this.#enqueue(process, () => this.#applyMembership(process, membership)),
     });
@@ -340,10 +358,7 @@ export class Machine {
   }
 }
 
-/**
- * Derives a node ID from the host, so that a session's peer can be identified without a
- * certificate.
- */
+/** Returns the ID with which a host joins the cluster. */
 export function nodeIdForHost(host: string): string {
   return `node-${host}`;
 }

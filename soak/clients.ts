@@ -24,9 +24,13 @@ export function startClients(operator: Operator): () => Promise<void> {
   const write = async ({ file, ledger, team }: StackBook, turn: number) => {
     if (file?.database == null) return;
     const row = ledger.nextRow();
-    const node = operator.nodes[turn % operator.nodes.length] ?? "";
+    // The clients give up a server that is gone, but not one that was only removed from the swarm.
+    const nodes = operator.nodes.filter((one) => operator.lostNodes.get(one) !== "destroyed");
+    const node = nodes[turn % nodes.length];
+    if (node === undefined) return;
     const answer = await site.request(node, team.basePort, `/add/${row}`).catch(() => null);
-    if (answer === "added") ledger.acknowledge(row, site.now());
+    const writer = /^added (\S+)/.exec(answer ?? "")?.[1];
+    if (writer !== undefined) ledger.acknowledge(row, site.now(), writer);
   };
   const request = async (turn: number) => {
     const node = operator.nodes[turn % operator.nodes.length] ?? "";
@@ -42,7 +46,8 @@ export function startClients(operator: Operator): () => Promise<void> {
   const browse = async (address: Address, turn: number) => {
     if (operator.books.some(({ team, file }) => team.stack === address.stack && file === null))
       return;
-    const node = operator.healthyNodes[turn % operator.healthyNodes.length] ?? "";
+    const node = operator.healthyNodes[turn % operator.healthyNodes.length];
+    if (node === undefined) return;
     const record = requests.routes.begin(address, node);
     const page = await visit(operator, node, { ...address, keepsAlive: true });
     record(describePage(page));

@@ -94,7 +94,7 @@ function drawServer(context: EditContext, port: number, other?: Server): Server 
   };
 }
 
-function drawDatabase({ random, themes, release }: EditContext): Database {
+export function drawDatabase({ random, themes, release }: EditContext): Database {
   const backup = {
     "shoal.backup": backupSecret,
     "shoal.backup.schedule": random.pick(["off", "0 0 29 2 *"]),

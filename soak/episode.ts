@@ -1,6 +1,6 @@
 /**
- * An episode begins and ends with an empty swarm. In between, the operator takes steps that it
- * draws from a seed, or that it replays from a list.
+ * An episode begins with an empty swarm, and ends with an empty one or with a disaster. In between,
+ * the operator takes steps that it draws from a seed, or that it replays from a list.
  */
 import { createRandom, type SimRandom } from "../sim/random.ts";
 import { startClients } from "./clients.ts";
@@ -11,6 +11,7 @@ import { BrokenPromise, type PromiseName } from "./promises.ts";
 import type { Site } from "./site.ts";
 import type { SwarmState } from "./state.ts";
 import { verbs } from "./verbs/all.ts";
+import { disasterVerbs } from "./verbs/disasters.ts";
 import type { Situation, Verb } from "./verbs/verb.ts";
 
 /** A step draws its details from its own seed, so it stays the same when others are left out. */
@@ -26,6 +27,8 @@ export interface EpisodeOptions {
   readonly steps: readonly Step[] | { readonly countMax: number; readonly durationMs: number };
   /** A theme that the episode uses whatever its seed is. */
   readonly focus?: Theme | undefined;
+  /** If true, a disaster follows the drawn steps. Consecutive seeds get different disasters. */
+  readonly hasDisaster?: boolean | undefined;
   /** If set, it receives the broken promises after which the episode can continue. */
   readonly onBroken?: ((result: EpisodeResult) => void) | undefined;
   readonly onLine?: ((line: string) => void) | undefined;
@@ -47,6 +50,9 @@ const lastingPromises: readonly (PromiseName | null)[] = ["writes", "recovery"];
 
 export const formatSteps = (steps: readonly Step[]): string =>
   steps.map(({ verb, stack, seed }) => `${verb}:${stack}:${seed}`).join(",");
+
+export const endsWithDisaster = (steps: readonly Step[]): boolean =>
+  disasterVerbs.some(({ name }) => name === steps.at(-1)?.verb);
 
 export function parseSteps(text: string): readonly Step[] {
   return text.split(",").map((entry) => {
@@ -83,7 +89,7 @@ export class Episode {
       await setUp(operator, random.fork("setup"));
       if ("countMax" in steps) await this.#improvise(random.fork("steps"), steps);
       else for (const step of steps) await this.#take(step, await operator.look());
-      await tearDown(operator);
+      if (!endsWithDisaster(this.#taken)) await tearDown(operator);
       return this.conclude(null);
     } catch (error) {
       if (!(error instanceof BrokenPromise)) throw error;
@@ -114,7 +120,7 @@ export class Episode {
     { countMax, durationMs }: { readonly countMax: number; readonly durationMs: number },
   ): Promise<void> {
     const operator = this.#operator;
-    const { focus } = this.#options;
+    const { focus, hasDisaster, seed } = this.#options;
     const end = operator.site.now() + durationMs;
     // Most steps concern one stack, so that they build on each other.
     const favorite = random.pick(operator.books);
@@ -122,8 +128,10 @@ export class Episode {
     for (let count = 0; count < countMax && operator.site.now() < end; count++) {
       const book = random.chance(isSpread ? 400 : 900) ? favorite : random.pick(operator.books);
       const situation = { operator, book, state: await operator.look() };
-      const weights = verbs.map(
-        (verb) => weigh(verb, situation) * (focus && verb.theme === focus ? focusFactor : 1),
+      const weights = verbs.map((verb) =>
+        verb.isFinal
+          ? 0
+          : weigh(verb, situation) * (focus && verb.theme === focus ? focusFactor : 1),
       );
       let point =
         (random.below(1_000_000) / 1_000_000) * weights.reduce((sum, weight) => sum + weight);
@@ -138,6 +146,10 @@ export class Episode {
       };
       await this.#take(step, situation.state);
     }
+    if (!hasDisaster) return;
+    const verb = disasterVerbs[seed % disasterVerbs.length]?.name ?? "";
+    const step = { verb, stack: favorite.team.stack, seed: random.below(1_000_000) };
+    await this.#take(step, await operator.look());
   }
 
   /** A replay looks at the swarm as often as the first run did, so that its timing is the same. */
@@ -156,10 +168,17 @@ export class Episode {
       await verb.run({ ...situation, random, user, stack: step.stack });
     } catch (error) {
       const { onBroken } = this.#options;
+      if (verb.isFinal) {
+        if (!(error instanceof StepSkipped)) throw error;
+        // The swarm was not ready for the disaster, so the episode ends as any other.
+        this.#taken.pop();
+      }
       const isHarmless = error instanceof BrokenPromise && !lastingPromises.includes(error.promise);
       if (isHarmless && onBroken !== undefined) onBroken(this.conclude(error));
       else if (!(error instanceof StepSkipped)) throw error;
     }
+    // A recovered swarm may have forgotten which messages it has sent.
+    if (verb.isFinal) return;
     operator.requests.check(await operator.look());
     operator.alerts.check(operator.site.inbox);
   }

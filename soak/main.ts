@@ -23,6 +23,7 @@ A generated operator works on a swarm under faults, and docs/concepts/guarantees
   --seed S            The seed of the first episode (default: random)
   --steps LIST        Replay these steps of the episode with that seed
   --focus THEME       Use this theme in every episode, and its verbs more often
+  --disasters         End every episode with a disaster, after only a few steps
   --build COMMIT      Run the programs of an earlier commit on the nodes
   --keep-going        Continue after a broken promise
   --shrink-minutes N  The time for shortening each failure (default 10)
@@ -32,6 +33,10 @@ A generated operator works on a swarm under faults, and docs/concepts/guarantees
 const episodeMs = 180_000;
 /** A shorter episode would consist mostly of its beginning and its end. */
 const episodeMsMin = 20_000;
+
+/** One in this many episodes ends with a disaster. It shares no divisor with the number of disasters. */
+const disasterInterval = 5;
+const stepsBeforeDisaster = 4;
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
@@ -48,6 +53,7 @@ function readOptions() {
       focus: text,
       simulator: flag,
       mesh: flag,
+      disasters: flag,
       "keep-going": flag,
       verbose: flag,
       help: flag,
@@ -108,6 +114,7 @@ class Soak {
       seeds,
       steps: listed,
       verbose,
+      disasters,
     } = this.#options;
     const keepsGoing = this.#options["keep-going"] === true;
     let remainingMs = this.#options.durationMs;
@@ -117,10 +124,12 @@ class Soak {
       const limits = isSimulated
         ? simulatedSteps
         : { countMax: Number.POSITIVE_INFINITY, durationMs: Math.min(episodeMs, remainingMs) };
-      const steps = listed === undefined ? limits : parseSteps(listed);
+      const drawn = disasters ? { ...limits, countMax: stepsBeforeDisaster } : limits;
+      const steps = listed === undefined ? drawn : parseSteps(listed);
       const { last, failures } = await this.#runEpisode({
         seed,
         steps,
+        hasDisaster: disasters || seed % disasterInterval === 0,
         onLine: verbose ? say : undefined,
       });
       remainingMs -= Date.now() - began;

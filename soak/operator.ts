@@ -37,6 +37,8 @@ export class Operator {
   readonly alerts: AlertJudge;
   /** The active fault of each sick node. */
   readonly faults: Map<string, Fault> = new Map();
+  /** The nodes that a disaster has taken for good. Each also has an entry in `faults`. */
+  readonly lostNodes: Map<string, "destroyed" | "removed"> = new Map();
   /** The commands so far, as a shell script. */
   readonly transcript: string[] = [];
   /** True from a fault until the swarm has settled. */
@@ -129,6 +131,14 @@ export class Operator {
     if (options.unless?.test(text) === true) return null;
     const summary = `"${commandName(line)}" failed: ${generalize(lastLine(outcome))}`;
     throw new BrokenPromise("valid-commands", summary, text);
+  }
+
+  /** Runs a command of an admin that must succeed even on a sick swarm, and returns its output. */
+  async insist(line: string, options: RunOptions = {}): Promise<string> {
+    const outcome = await this.run("root", line, options);
+    if (outcome.code === 0) return outcome.out;
+    const summary = `"${commandName(line)}" failed: ${generalize(lastLine(outcome))}`;
+    throw new BrokenPromise("disasters", summary, outcome.out + outcome.err);
   }
 
   /** Reads the swarm's state from a healthy manager, and waits for one to have it. */

@@ -23,6 +23,8 @@ export const timedOutCode = 137;
 /** The words after `shoal machine fault NODE`, or `kill` for a power cut. */
 export type Fault = string;
 
+export type Role = "manager" | "worker";
+
 /** The files that the application keeps in its volume. */
 export type DataFile = "rows" | "writers";
 
@@ -66,8 +68,10 @@ export interface Site {
   run(call: Call): Promise<Outcome>;
   /** Reads from a node's API with full access. */
   get<T>(node: string, path: string): Promise<T>;
-  /** Loads images of the application on the first manager, unless it has them. */
-  loadImages(names: readonly string[]): Promise<void>;
+  /** Loads images of the application on a node, or on the first manager, unless it has them. */
+  loadImages(names: readonly string[], node?: string): Promise<void>;
+  /** Starts an empty server that is in no swarm, adds it to the list of `role`, and returns its name. */
+  addServer(role: Role): Promise<string>;
   /** Provides the images, and returns the secret of a new backup repository. */
   prepare(): Promise<string>;
   /** Gives a user a new certificate. Returns false if the manager refuses. */

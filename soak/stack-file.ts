@@ -22,6 +22,7 @@ export const teams: readonly Team[] = [
 export const images = {
   server: "localhost:9/server:1",
   job: "localhost:9/job:1",
+  database: "localhost:9/database:1",
   missing: "localhost:9/server:typo",
 } as const;
 export const backupSecret = "offsite";
@@ -48,6 +49,8 @@ export interface Database {
   readonly release: number;
   readonly labels: Labels;
   readonly volumeLabels: Labels;
+  /** The default is the image of the servers. */
+  readonly image?: string;
 }
 export interface Job {
   readonly release: number;
@@ -146,10 +149,11 @@ function renderServer(team: Team, name: string, server: Server): object {
   };
 }
 
-function renderDatabase(team: Team, { release, labels }: Database): object {
+function renderDatabase(team: Team, { release, labels, image = images.server }: Database): object {
   const { container, deploy } = renderCommon(team, release, null);
   return {
     ...container,
+    image,
     command: ["/server", "database"],
     ports: [`${team.basePort}:80`],
     volumes: ["data:/data"],

@@ -69,7 +69,7 @@ export interface Volume {
   readonly Services: readonly string[];
   readonly KeptCopies?: readonly string[];
   readonly Transfer: object | null;
-  readonly Standby: object | null;
+  readonly Standby: { readonly Node: string; readonly TakenAt: string } | null;
   readonly Backup: { readonly Job: object | null; readonly QueuedJobID: string | null } | null;
 }
 

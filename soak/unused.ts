@@ -12,8 +12,6 @@ export const unusedCommands: Readonly<Record<string, string>> = {
   "swarm abort-upgrade": "The nodes of the harness have no packages, so no upgrade can begin.",
   "swarm create": "It installs packages on empty servers, and the harness creates the nodes.",
   "swarm init": "The harness creates the swarm, and all episodes of a run share it.",
-  "swarm restore":
-    "It replaces a swarm that has lost all managers, and the promises assume that a quorum survives.",
   "system dial-stdio": "Clients run it over SSH, which the nodes of the harness do not have.",
   "system survey-backup": "It is a step of `shoal swarm create`, which runs it over SSH.",
 };

@@ -17,6 +17,7 @@ export class BackendChecker {
   readonly #downAt = new Map<string, number>();
   /** The number of tasks that were stopped before the deadline for removing their backend. */
   stopsBeforeDeadline = 0;
+  readonly #removed = new Set<string>();
   /** Returns true if the node's daemon is running and has a session with a manager. */
   isConnected: (nodeId: string) => boolean = () => true;
 
@@ -29,15 +30,19 @@ export class BackendChecker {
     for (const change of changes) {
       const { before, after } = change;
       if (change.table === "nodes" && before !== null) {
+        if (after === null) this.#removed.add(before.id);
         if (change.after?.state === "down") this.#downAt.set(before.id, Number.POSITIVE_INFINITY);
         else if (change.before?.state === "down" || after === null)
           this.#downAt.set(before.id, now);
       }
       if (change.table !== "tasks") continue;
       const id = (before ?? after)?.id ?? "";
-      // As in Docker, a task that the constraint enforcer has rejected stops at once.
-      const isRejected = change.after?.status.state === "rejected";
-      if (isRejected || !isTerminal(change.after?.desired ?? "new")) this.#stoppingSince.delete(id);
+      // As in Docker, a task that the constraint enforcer has rejected stops at once. So does a
+      // writer on a removed node.
+      const stopsAtOnce =
+        change.after?.status.state === "rejected" || this.#removed.has(change.after?.nodeId ?? "");
+      if (stopsAtOnce || !isTerminal(change.after?.desired ?? "new"))
+        this.#stoppingSince.delete(id);
       else if (!this.#stoppingSince.has(id)) this.#stoppingSince.set(id, now);
     }
   }

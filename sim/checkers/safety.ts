@@ -36,6 +36,7 @@ export class SafetyChecker {
   readonly #digests = new Map<number, string>();
   readonly #acknowledged = new Map<string, number>();
   #memberships: Membership[] = [];
+  #isRetired = false;
   /** The highest index that any manager has applied. */
   highestAppliedIndex = 0;
   /** The highest index that was acknowledged to a client. */
@@ -51,10 +52,20 @@ export class SafetyChecker {
     this.#rows = rows;
   }
 
+  get isRetired(): boolean {
+    return this.#isRetired;
+  }
+
+  /** Ends the checks of Raft and of the rows, because a recovery replaces the history. */
+  retire(): void {
+    this.#isRetired = true;
+  }
+
   /**
    * Checks election safety and leader completeness when a leader sends its first message of a term.
    */
   sent(message: Message): void {
+    if (this.#isRetired) return;
     if (message.kind !== "append" && message.kind !== "heartbeat" && message.kind !== "snapshot") {
       return;
     }
@@ -78,6 +89,7 @@ export class SafetyChecker {
    * decrease, and logs match.
    */
   saved(disk: SimDisk, change: SaveChange): void {
+    if (this.#isRetired) return;
     const recorded = this.#saved.get(disk);
     const before =
       recorded?.incarnation === disk.incarnation
@@ -126,6 +138,7 @@ export class SafetyChecker {
    * equal.
    */
   applied(host: string, index: number, body: EntryBody, committed: Committed, store: Store): void {
+    if (this.#isRetired) return;
     const results = committed.results.map((result) => (result.ok ? "1" : "0")).join("");
     if (this.#recordOutcome(host, index, `${body.proposalId}/${results}`)) {
       this.#checkDurability(host, index, body.proposalId);
@@ -135,6 +148,7 @@ export class SafetyChecker {
   }
 
   skipped(host: string, index: number): void {
+    if (this.#isRetired) return;
     this.#recordOutcome(host, index, "no rows");
   }
 
@@ -190,6 +204,7 @@ export class SafetyChecker {
 
   /** Checks that state machines are equal at equal indexes. */
   checkDigest(host: string, store: Store): void {
+    if (this.#isRetired) return;
     const { index } = store.view();
     const checkDigest = store.digest();
     const before = this.#digests.get(index);

@@ -52,6 +52,9 @@ export class StopChecker {
     for (const change of changes) {
       if (change.table === "nodes" && change.after !== null)
         this.#recordNode(change.before, change.after);
+      // A removed node stops the tasks that must not run twice.
+      if (change.table === "nodes" && change.after === null)
+        this.#allowStops(({ nodeId }) => nodeId === change.before?.id);
       if (change.table === "services") this.#recordService(change.before, change.after);
       if (change.table === "volumes") this.#recordVolume(change.before, change.after);
     }

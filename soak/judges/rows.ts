@@ -10,8 +10,10 @@ export class RowLedger {
   readonly #stack: string;
   /** The time at which each row was acknowledged. */
   readonly #acknowledged = new Map<string, number>();
-  /** A command has announced that the rows after this time may be lost. */
-  #lossAfter = Number.POSITIVE_INFINITY;
+  /** The periods whose rows may be lost, as commands have announced. */
+  #losses: { readonly after: number; readonly until: number }[] = [];
+  /** The databases that have acknowledged rows, with a new entry for each change. */
+  readonly writers: string[] = [];
   #written = 0;
   acknowledgedCount = 0;
 
@@ -23,19 +25,29 @@ export class RowLedger {
     return `${this.#stack}-${++this.#written}`;
   }
 
-  acknowledge(row: string, at: number): void {
+  acknowledge(row: string, at: number, writer = ""): void {
     this.#acknowledged.set(row, at);
     this.acknowledgedCount += 1;
+    if (writer !== this.writers.at(-1)) this.writers.push(writer);
   }
 
-  /** Allows the loss of the rows that are acknowledged between `after` and the next `verify`. */
-  allowLoss(after: number = Number.NEGATIVE_INFINITY): void {
-    this.#lossAfter = Math.min(this.#lossAfter, after);
+  forgetWriters(): void {
+    this.writers.length = 0;
+  }
+
+  /** Allows the loss of the rows that are acknowledged from `after` to `until` or the next `verify`. */
+  allowLoss(
+    after: number = Number.NEGATIVE_INFINITY,
+    until: number = Number.POSITIVE_INFINITY,
+  ): void {
+    this.#losses.push({ after, until });
   }
 
   /** Returns the rows that the volume must have now. */
   required(): readonly string[] {
-    return [...this.#acknowledged].flatMap(([row, at]) => (at < this.#lossAfter ? [row] : []));
+    const mayBeLost = (at: number) =>
+      this.#losses.some(({ after, until }) => at >= after && at <= until);
+    return [...this.#acknowledged].flatMap(([row, at]) => (mayBeLost(at) ? [] : [row]));
   }
 
   /** Compares the volume with the ledger. Afterward, every row that it has is required again. */
@@ -46,7 +58,7 @@ export class RowLedger {
     if (lost !== null) throw new BrokenPromise("writes", "acknowledged rows are lost", lost);
     const present = new Set(text.split("\n"));
     for (const row of known) if (!present.has(row)) this.#acknowledged.delete(row);
-    this.#lossAfter = Number.POSITIVE_INFINITY;
+    this.#losses = [];
   }
 }
 
@@ -62,10 +74,13 @@ export function describeMissing(rows: readonly string[], text: string): string |
  * A database appends its ID to the file `writers` whenever the last line is another one. An ID
  * that appears twice therefore wrote both before and after another database.
  */
-export function checkWriters(text: string): void {
+export function checkWriters(
+  text: string,
+  summary = "two containers wrote to a volume together",
+): void {
   const turns = text.split("\n").filter((line) => line !== "");
   const changes = turns.filter((writer, index) => writer !== turns[index - 1]);
   if (new Set(changes).size === changes.length) return;
   const details = `the writers took these turns: ${changes.slice(0, 20).join(" ")}`;
-  throw new BrokenPromise("one-writer", "two containers wrote to a volume together", details);
+  throw new BrokenPromise("one-writer", summary, details);
 }

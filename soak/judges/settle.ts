@@ -18,6 +18,7 @@ import {
   type SwarmState,
   stackOf,
 } from "../state.ts";
+import { hasPlaceholder, readOffers } from "./advice.ts";
 import { checkEntryNodes } from "./entry-nodes.ts";
 import { checkWriters } from "./rows.ts";
 
@@ -189,7 +190,11 @@ export async function readData(operator: Operator, book: StackBook, file: string
   return text;
 }
 
-async function checkData(operator: Operator, book: StackBook, state: SwarmState): Promise<void> {
+export async function checkData(
+  operator: Operator,
+  book: StackBook,
+  state: SwarmState,
+): Promise<void> {
   const database = state.services.find((service) => portOf(service) === book.team.basePort);
   if (database === undefined || replicasOf(database) === 0) return;
   const writers = await readData(operator, book, "writers");
@@ -302,9 +307,9 @@ async function followAdvice(operator: Operator, remedy: string): Promise<void> {
 
 /** Returns the quoted commands of a verdict that have no placeholder. */
 function findCommands({ Advice, Error: cause }: Verdict): readonly string[] {
-  return [...`${Advice} ${cause}`.matchAll(/"((?:shoal|docker) [^"]+)"/g)]
-    .map(([, line = ""]) => line)
-    .filter((line) => !/\b[A-Z]{4,}\b/.test(line));
+  return readOffers(`${Advice} ${cause}`)
+    .map(({ line }) => line)
+    .filter((line) => !hasPlaceholder(line));
 }
 
 /** The operator gives up no data that it has not destroyed itself, and lets transfers finish. */

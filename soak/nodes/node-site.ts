@@ -16,7 +16,17 @@ import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
 import { getProxyContainerId } from "../../src/daemon/open-http-proxy.ts";
 import { present } from "../../src/lib/assert.ts";
 import { Inbox } from "../inbox.ts";
-import type { Call, DataFile, Fault, Outcome, Page, PlacedTask, Site, Visit } from "../site.ts";
+import type {
+  Call,
+  DataFile,
+  Fault,
+  Outcome,
+  Page,
+  PlacedTask,
+  Role,
+  Site,
+  Visit,
+} from "../site.ts";
 import { images } from "../stack-file.ts";
 import { Browser } from "./browser.ts";
 import { listHoldings } from "./holdings.ts";
@@ -57,8 +67,8 @@ const rebootMark = "/run/reboot-ordered";
 export class NodeSite implements Site {
   readonly isSimulated = false;
   readonly isEarlierBuild: boolean;
-  readonly managers: readonly string[];
-  readonly workers: readonly string[];
+  readonly managers: string[];
+  readonly workers: string[];
   readonly workerBehindNat: string | undefined;
   readonly faults: readonly Fault[];
   readonly swarm: Swarm = new Swarm("soak", 3, 2);
@@ -68,14 +78,14 @@ export class NodeSite implements Site {
   #receiver: WebhookServer | null = null;
   readonly #shoal: string;
   readonly #browser = new Browser();
-  #addresses: ReadonlyMap<string, string> = new Map();
+  #addresses = new Map<string, string>();
   readonly #dataRoots = new Map<string, string>();
   #baseline: ReadonlySet<string> = new Set();
 
   constructor({ earlierPrograms, hasMesh, omittedFaults }: NodeSiteOptions) {
     this.isEarlierBuild = earlierPrograms !== null;
-    this.managers = this.swarm.managers;
-    this.workers = this.swarm.workers;
+    this.managers = [...this.swarm.managers];
+    this.workers = [...this.swarm.workers];
     this.workerBehindNat = hasMesh ? this.workers.at(-1) : undefined;
     this.faults = allFaults.filter((fault) => omittedFaults?.test(fault) !== true);
     this.#shoal = join(earlierPrograms ?? programs, "shoal");
@@ -86,17 +96,9 @@ export class NodeSite implements Site {
   async open(): Promise<void> {
     this.#killed.clear();
     const { swarm } = this;
-    const hasClockFault = this.faults.some((fault) => fault.startsWith("clock"));
-    await swarm.make(
-      "--disk",
-      "600m",
-      "--memory",
-      "700m",
-      ...(this.workerBehindNat ? ["--mesh", "--behind", "none,nat"] : []),
-      ...(hasClockFault ? ["--fake-clock"] : []),
-      ...(this.isEarlierBuild ? [] : ["--engine-opt", `reboot-command=touch ${rebootMark}`]),
-    );
-    this.#addresses = await swarm.addresses();
+    const mesh = this.workerBehindNat ? ["--mesh", "--behind", "none,nat"] : [];
+    await swarm.make(...this.#machineFlags(), ...mesh);
+    this.#addresses = new Map(await swarm.addresses());
     this.#receiver = await listenForWebhooks(
       await findHostAddress(swarm),
       ({ path, headers, body }) => this.inbox.receive(path, String(headers["webhook-id"]), body),
@@ -116,6 +118,24 @@ export class NodeSite implements Site {
     this.#baseline = new Set(
       (await this.#listHoldings()).filter((item) => !proxyHoldings.test(item)),
     );
+  }
+
+  #machineFlags(): readonly string[] {
+    const hasClockFault = this.faults.some((fault) => fault.startsWith("clock"));
+    return [
+      ...["--disk", "600m", "--memory", "700m"],
+      ...(hasClockFault ? ["--fake-clock"] : []),
+      ...(this.isEarlierBuild ? [] : ["--engine-opt", `reboot-command=touch ${rebootMark}`]),
+    ];
+  }
+
+  async addServer(role: Role): Promise<string> {
+    const { swarm } = this;
+    const name = `${swarm.name}-new${this.#addresses.size}`;
+    await swarm.machine("create", "--subnet", swarm.subnet, ...this.#machineFlags(), name);
+    this.#addresses.set(name, await swarm.machine("ip", name));
+    (role === "manager" ? this.managers : this.workers).push(name);
+    return name;
   }
 
   close(): Promise<void> {
@@ -186,13 +206,21 @@ export class NodeSite implements Site {
     return this.swarm.api<T>(node, path, 10_000);
   }
 
-  /** Only the first manager gets the images, so that the other nodes must copy them. */
-  async loadImages(names: readonly string[]): Promise<void> {
-    const [node = ""] = this.managers;
+  /**
+   * Only one node gets the images, so that the others must copy them. Each image is saved when it
+   * is first imported, because another import would have another ID.
+   */
+  async loadImages(names: readonly string[], node: string = this.managers[0] ?? ""): Promise<void> {
+    const { swarm } = this;
     for (const image of names) {
       if ((await this.#runAsRoot(node, "docker", "image", "inspect", image)).code === 0) continue;
-      const tar = join(this.swarm.storage, "busybox.tar");
-      await this.swarm.docker(node, "import", "--change", `LABEL name=${image}`, tar, image);
+      const archive = join(swarm.storage, `${image.replace(/\W/g, "-")}.tar`);
+      if (existsSync(archive)) await swarm.docker(node, "load", "--input", archive);
+      else {
+        const tar = join(swarm.storage, "busybox.tar");
+        await swarm.docker(node, "import", "--change", `LABEL name=${image}`, tar, image);
+        await swarm.docker(node, "save", "--output", archive, image);
+      }
     }
   }
 

@@ -9,6 +9,8 @@
  * A path that ends with /name gets the variables NAME and RELEASE, with the status in STATUS, and
  * /task gets the container's host name.
  *
+ * The answer to /add names the container, so that a client can tell two databases apart.
+ *
  * With FLAW=crash it exits with 1 before it listens.
  */
 #define _GNU_SOURCE
@@ -88,7 +90,9 @@ static void answer(int client, int is_database) {
   if (read(client, request, sizeof request - 1) <= 0 || sscanf(request, "GET %120s", path) != 1) return;
   if (is_database && strncmp(path, "/add/", 5) == 0) {
     int is_added = take_turn() == 0 && append("/data/rows", strcat(path, "\n") + 5) == 0;
-    send_text(client, is_added ? 200 : 500, is_added ? "added" : "the write failed");
+    char text[sizeof writer + 8];
+    snprintf(text, sizeof text, "added %s", writer);
+    send_text(client, is_added ? 200 : 500, is_added ? text : "the write failed");
   } else if (is_database && strcmp(path, "/rows") == 0) send_file(client, "/data/rows");
   else if (is_database && strcmp(path, "/writers") == 0) send_file(client, "/data/writers");
   else if (strcmp(strrchr(path, '/') ?: "", "/name") == 0) send_name(client);

@@ -1,5 +1,5 @@
-/** Runs episodes on real nodes. They share one swarm until a promise is broken. */
-import { Episode, type EpisodeOptions, type EpisodeResult } from "../episode.ts";
+/** Runs episodes on real nodes. They share one swarm until a promise is broken or a disaster occurs. */
+import { Episode, type EpisodeOptions, type EpisodeResult, endsWithDisaster } from "../episode.ts";
 import { NodeSite, type NodeSiteOptions } from "./node-site.ts";
 
 export class NodeSoak {
@@ -24,7 +24,7 @@ export class NodeSoak {
       if (result?.broken !== null) {
         await this.#site?.saveLogs(logPath);
         await this.close();
-      }
+      } else if (endsWithDisaster(result.steps)) await this.close();
     }
   }
 

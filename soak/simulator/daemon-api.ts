@@ -13,6 +13,7 @@ import {
   type ClusterBackendOptions,
   createClusterBackend,
 } from "../../src/daemon/backend/cluster.ts";
+import { recoveryPreview } from "../../src/daemon/backend/recovery.ts";
 import { createStoreAccess } from "../../src/daemon/backend/store-changes.ts";
 import type { RequestHooks } from "../../src/daemon/common/store-access.ts";
 import { AccessControl } from "../../src/features/access/backend/access-backend.ts";
@@ -21,6 +22,7 @@ import { acceptWebSocket } from "../../src/io/connections/web-socket.ts";
 import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import type { SwarmNode } from "../../src/membership/swarm-node.ts";
+import { createMembership } from "./membership.ts";
 import type { SimNode } from "./node.ts";
 import type { SimRepository } from "./repository.ts";
 
@@ -45,7 +47,7 @@ const nothing = {
   get: (reference: string) => Promise.reject(failure("not-found", `No such object: ${reference}`)),
 };
 
-export function createSimSwarmNode({ machine }: SimNode): SwarmNode {
+export function createSimSwarmNode(cluster: Cluster, { machine }: SimNode): SwarmNode {
   const managerOrNull = () => machine.manager?.manager ?? null;
   const manager = () => {
     const found = managerOrNull();
@@ -53,6 +55,7 @@ export function createSimSwarmNode({ machine }: SimNode): SwarmNode {
     return found;
   };
   return partly({
+    ...createMembership(cluster, machine),
     manager,
     managerOrNull,
     state: () => ({ nodeId: machine.nodeId }),
@@ -74,7 +77,7 @@ function describeSwarm({ machine: { nodeId, manager } }: SimNode): LocalSwarm {
 
 function createBackend({ cluster, node, repository, findNode }: ApiOptions): ServerBackend {
   const { world } = cluster;
-  const swarm = createSimSwarmNode(node);
+  const swarm = createSimSwarmNode(cluster, node);
   const clock = world.clock({ name: `${node.name}:api`, alive: true, pausedUntil: 0, skewMs: 0 });
   const random = cluster.random.fork(`api of ${node.name}`);
   const dial = (id: string, operation: string): SimNode => {
@@ -100,6 +103,8 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
       return probe;
     },
   };
+  const answers = async (address: string) =>
+    cluster.machines.some(({ clusterAddress, isUp }) => clusterAddress === address && isUp);
   const create = (hooks: RequestHooks): Backend => {
     const rows = createClusterBackend({ ...options, hooks });
     const { change } = createStoreAccess(swarm, clock, hooks);
@@ -121,6 +126,12 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
       audit: partly({ write: () => {} }),
       listRetainedImages: async () => new Set(),
       ...rows,
+      swarm: {
+        ...rows.swarm,
+        // The daemon would open real connections to the other managers.
+        recoveryPreview: () =>
+          recoveryPreview(swarm.manager(), node.machine.nodeId, String, answers),
+      },
       users: {
         ...rows.users,
         create: async (spec) =>

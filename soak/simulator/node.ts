@@ -135,7 +135,7 @@ export class SimNode {
     if (path === "/rows" || path === "/writers")
       return app.files[path === "/rows" ? "rows" : "writers"].join("\n");
     app.files.rows.push(path.slice("/add/".length));
-    return "added";
+    return `added ${taskId}`;
   }
 
   /** Returns the status and the body of a task's response to a path that ends with `/name`. */

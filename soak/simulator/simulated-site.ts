@@ -7,6 +7,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
+import type { Machine } from "../../sim/machine.ts";
 import { drainMicrotasks } from "../../sim/world.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import { createStoreAccess } from "../../src/daemon/backend/store-changes.ts";
@@ -26,7 +27,17 @@ import {
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
 import { Inbox } from "../inbox.ts";
-import type { Call, DataFile, Fault, Outcome, Page, PlacedTask, Site, Visit } from "../site.ts";
+import type {
+  Call,
+  DataFile,
+  Fault,
+  Outcome,
+  Page,
+  PlacedTask,
+  Role,
+  Site,
+  Visit,
+} from "../site.ts";
 import { CommandRunner, createClient } from "./commands.ts";
 import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
 import { simulatedFaults } from "./faults.ts";
@@ -45,13 +56,13 @@ const storedLists = ["/services", "/tasks"];
 export class SimulatedSite implements Site {
   readonly isSimulated = true;
   readonly isEarlierBuild = false;
-  readonly managers: readonly string[];
-  readonly workers: readonly string[];
+  readonly managers: string[];
+  readonly workers: string[];
   readonly faults: readonly Fault[] = Object.keys(simulatedFaults);
   readonly inbox: Inbox = new Inbox(() => this.now());
   readonly receiverUrl = "http://receiver.test";
   readonly #cluster: Cluster;
-  readonly #nodes: readonly SimNode[];
+  readonly #nodes: SimNode[] = [];
   readonly #repository: SimRepository;
   readonly #apis = new Map<string, DaemonApi>();
   readonly #callers = new Map<string, Caller>();
@@ -64,12 +75,7 @@ export class SimulatedSite implements Site {
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
     this.#repository = new SimRepository(cluster.random.fork("repository"));
-    this.#nodes = cluster.machines.map((machine) => {
-      const node = new SimNode(cluster, machine, this.#repository, this.#findById, this.inbox);
-      machine.executor.onStart = (taskId) => node.start(taskId);
-      return node;
-    });
-    const names = this.#nodes.map(({ name }) => name);
+    const names = cluster.machines.map((machine) => this.#addNode(machine));
     this.managers = names.slice(0, cluster.mix.managers);
     this.workers = names.slice(cluster.mix.managers);
     this.#commands = new CommandRunner(cluster.world);
@@ -87,7 +93,21 @@ export class SimulatedSite implements Site {
     await Promise.all([...this.#apis.values()].map((api) => api.close()));
   }
 
-  readonly #findById = (id: string) => this.#nodes.find(({ machine }) => machine.nodeId === id);
+  #addNode(machine: Machine): string {
+    const node = new SimNode(this.#cluster, machine, this.#repository, this.#findById, this.inbox);
+    machine.executor.onStart = (taskId) => node.start(taskId);
+    this.#nodes.push(node);
+    return node.name;
+  }
+
+  async addServer(role: Role): Promise<string> {
+    const name = this.#addNode(this.#cluster.addMachine(`192.0.2.${150 + this.#nodes.length}`));
+    (role === "manager" ? this.managers : this.workers).push(name);
+    return name;
+  }
+
+  /** A restored manager has the ID of a lost one. */
+  readonly #findById = (id: string) => this.#nodes.findLast(({ machine }) => machine.nodeId === id);
   #node(name: string): SimNode {
     return present(
       this.#nodes.find((node) => node.name === name),
@@ -169,7 +189,7 @@ export class SimulatedSite implements Site {
     const serial = random.id();
     const certificate = { serial, fingerprint: serial, expiresAt: world.after(certificateMs) };
     const clock = world.clock({ name: "operator", alive: true, pausedUntil: 0, skewMs: 0 });
-    await createStoreAccess(createSimSwarmNode(this.#node(node)), clock, {}).change(
+    await createStoreAccess(createSimSwarmNode(this.#cluster, this.#node(node)), clock, {}).change(
       userName,
       (view) => ({
         group: addCertificate(view, findUser(view, userName).id, certificate, null, world.now()),

@@ -90,14 +90,11 @@ export function openVolumeHost(options: VolumeHostOptions): VolumeHost {
           await freeze?.release();
           throw error;
         });
+        const takenAt = clock.now();
         const released = await freeze?.release();
         if (released?.held === false) throw failure("conflict", released.reason);
         return {
-          snapshot: await step(
-            () => repository.add(request, files, clock.now()),
-            passMsMax,
-            signal,
-          ),
+          snapshot: await step(() => repository.add(request, files, takenAt), passMsMax, signal),
           warning: null,
         };
       },

@@ -4,6 +4,7 @@ import { alertVerbs } from "./alerts.ts";
 import { backupVerbs } from "./backups.ts";
 import { choreVerbs } from "./chores.ts";
 import { deploymentVerbs } from "./deployments.ts";
+import { disasterVerbs } from "./disasters.ts";
 import { faultVerbs } from "./faults.ts";
 import { imageVerbs } from "./images.ts";
 import { logVerbs } from "./logs.ts";
@@ -47,4 +48,5 @@ export const verbs: readonly Verb[] = [
   ...logVerbs,
   ...meshVerbs,
   ...faultVerbs,
+  ...disasterVerbs,
 ];

@@ -24,6 +24,8 @@ export interface Verb {
   /** Each episode uses some of the themes. A verb without one is always in use. */
   readonly theme?: Theme;
   readonly needsRealNodes?: true;
+  /** A final verb leaves a swarm that no other step can use, so it can only end an episode. */
+  readonly isFinal?: true;
   /** How likely the verb is in this situation. It does not apply if the weight is 0. */
   weight(situation: Situation): number;
   run(turn: Turn): Promise<void>;

@@ -27,6 +27,7 @@ export async function recoveryPreview(
   { store, raft }: Pick<Manager, "store" | "raft">,
   ownId: string,
   dial: (address: string) => string,
+  answers: (address: string) => Promise<boolean> = acceptsTls,
 ): Promise<RecoveryPreview> {
   const view = store.view();
   const tables = ["nodes", "services", "tasks", "networks", "secrets", "configs"] as const;
@@ -51,7 +52,7 @@ export async function recoveryPreview(
   const others = otherManagers(view, ownId).map(async (node) => {
     const address = node.manager?.address ?? node.clusterAddress;
     const hostname = node.description?.hostname ?? "";
-    return { nodeId: node.id, hostname, address, answers: await acceptsTls(dial(address)) };
+    return { nodeId: node.id, hostname, address, answers: await answers(dial(address)) };
   });
   return { ...preview, otherManagers: await Promise.all(others) };
 }

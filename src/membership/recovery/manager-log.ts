@@ -16,13 +16,14 @@ import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { issueNodeCertificate } from "../../manager/admission.ts";
 import { requireCluster } from "../../manager/common/lookup.ts";
-import { makeSoleManager } from "../../manager/control/one-manager.ts";
+import { makeSoleManager, type SurvivingManager } from "../../manager/control/one-manager.ts";
 import { correctRestoredRows, type RestoredHosts } from "../../manager/control/restored-rows.ts";
 import { updateCluster } from "../../manager/control/swarm.ts";
 import type { ControlFeature } from "../../manager/hooks.ts";
 import { hooksOf } from "../../manager/hooks.ts";
 import { loadSnapshot } from "../../manager/raft-node.ts";
 import type { ClusterSpec } from "../../model/cluster.ts";
+import type { SavedState } from "../../raft/types.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Store, View } from "../../store/types.ts";
 import { decodeBody, encodeStore } from "../../wire/codec.ts";
@@ -58,17 +59,23 @@ export async function readManagerLog(
   const directory = files.raftDirectory(raftId);
   await requireLogFiles(directory);
   const cipher = await openDataKeyCipher(files.keyFile);
-  return await withLog(directory, cipher, log, async (storage) => {
-    const { snapshot, entries, hardState } = await storage.load();
-    const store = createStore(features);
-    if (snapshot !== null) loadSnapshot(store, snapshot);
-    for (const entry of entries) {
-      if (entry.index <= store.view().index) continue;
-      if (entry.kind === "normal") store.apply(entry.index, decodeBody(entry.data));
-      else store.skip(entry.index);
-    }
-    return { store, term: hardState.term };
-  });
+  return await withLog(directory, cipher, log, async (storage) =>
+    replayManagerLog(await storage.load(), features),
+  );
+}
+
+export function replayManagerLog(
+  { snapshot, entries, hardState }: SavedState,
+  features: Dependencies["features"],
+): SavedCluster {
+  const store = createStore(features);
+  if (snapshot !== null) loadSnapshot(store, snapshot);
+  for (const entry of entries) {
+    if (entry.index <= store.view().index) continue;
+    if (entry.kind === "normal") store.apply(entry.index, decodeBody(entry.data));
+    else store.skip(entry.index);
+  }
+  return { store, term: hardState.term };
 }
 
 /**
@@ -83,6 +90,44 @@ export async function initializeAsOnlyManager(
   spec: Partial<ClusterSpec>,
   { files, clock, random, log }: Dependencies,
 ): Promise<void> {
+  const firstLog = createOnlyManagerLog(savedCluster, state, spec, { clock, random });
+  const cluster = requireCluster(savedCluster.store.view());
+  const { csrPem, keyPem } = await createNodeKey();
+  const saved = await files.load();
+  const authority = createManagerAuthority(() =>
+    present(saved?.identity, "this node's certificate"),
+  );
+  const certificatePem = await issueNodeCertificate(
+    ...([cluster, state.nodeId, "manager", csrPem, authority, clock] as const),
+  );
+  await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });
+  const keys = await openDataKeyCipher(files.keyFile);
+  const { keyFilePath, keyIds, current } = keys;
+  // The old log may still need the previous key. Hide that key from the new log, which would
+  // otherwise delete it.
+  const cipher: LogCipher = {
+    keyFilePath,
+    keyIds,
+    current,
+    previous: null,
+    ensureSaved: () => keys.ensureSaved(),
+    rotate: () => keys.rotate(),
+    deletePreviousKey: () => keys.deletePreviousKey(),
+  };
+  await withLog(files.raftDirectory(state.raftId), cipher, log, async (storage) => {
+    await storage.load();
+    await storage.save(firstLog);
+  });
+  await files.saveState(state);
+}
+
+/** Changes the rows in the store for a swarm with one manager, and returns that manager's first log. */
+export function createOnlyManagerLog(
+  savedCluster: SavedCluster,
+  state: SurvivingManager,
+  spec: Partial<ClusterSpec>,
+  { clock, random }: Pick<Dependencies, "clock" | "random">,
+): SavedState {
   const { store, term, hosts, rebuild } = savedCluster;
   const write = (group: ActionGroup): void => {
     if (group.length === 0) return;
@@ -110,45 +155,18 @@ export async function initializeAsOnlyManager(
     ),
   );
   const { index } = store.view();
-  const cluster = requireCluster(store.view());
-  const { csrPem, keyPem } = await createNodeKey();
-  const saved = await files.load();
-  const authority = createManagerAuthority(() =>
-    present(saved?.identity, "this node's certificate"),
-  );
-  const certificatePem = await issueNodeCertificate(
-    ...([cluster, state.nodeId, "manager", csrPem, authority, clock] as const),
-  );
-  await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });
-  const keys = await openDataKeyCipher(files.keyFile);
-  const { keyFilePath, keyIds, current } = keys;
-  // The old log may still need the previous key. Hide that key from the new log, which would
-  // otherwise delete it.
-  const cipher: LogCipher = {
-    keyFilePath,
-    keyIds,
-    current,
-    previous: null,
-    ensureSaved: () => keys.ensureSaved(),
-    rotate: () => keys.rotate(),
-    deletePreviousKey: () => keys.deletePreviousKey(),
+  const membership = {
+    voters: [state.raftId],
+    outgoing: [],
+    learners: [],
+    learnersNext: [],
+    autoLeave: false,
   };
-  await withLog(files.raftDirectory(state.raftId), cipher, log, async (storage) => {
-    await storage.load();
-    const membership = {
-      voters: [state.raftId],
-      outgoing: [],
-      learners: [],
-      learnersNext: [],
-      autoLeave: false,
-    };
-    await storage.save({
-      hardState: { term, vote: null, commit: index },
-      snapshot: { index, term, membership, data: encodeStore(store.save()) },
-      entries: [],
-    });
-  });
-  await files.saveState(state);
+  return {
+    hardState: { term, vote: null, commit: index },
+    snapshot: { index, term, membership, data: encodeStore(store.save()) },
+    entries: [],
+  };
 }
 
 async function withLog<T>(
