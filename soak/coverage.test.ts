@@ -95,7 +95,9 @@ test("the operator uses every label that is not listed with a reason", () => {
 });
 
 test("the operator can draw every verb that is defined", () => {
-  const defined = [...source.matchAll(/ name: "([a-z-]+)",\n/g)].map(([, name]) => name);
+  const defined = [...source.matchAll(/(?: name: |= disaster\()"([a-z-]+)",\s/g)].map(
+    ([, name]) => name,
+  );
   expect(verbs.map(({ name }) => name).sort()).toEqual(defined.sort());
 });
 
