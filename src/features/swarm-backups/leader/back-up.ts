@@ -10,7 +10,7 @@ import { isImageId } from "../../../specs/image/retention.ts";
 import { readPinned } from "../../../store/pinned-reads.ts";
 import type { Store, View } from "../../../store/types.ts";
 import { hasResticProblem } from "../../volumes/backup/adapters/restic-errors.ts";
-import { findSecret } from "../../volumes/control/backups/jobs.ts";
+import { findSecret, hasBackups } from "../../volumes/control/backups/jobs.ts";
 import { getSwarmIdentity } from "../../volumes/control/backups/owner.ts";
 import { findSecretProblem } from "../../volumes/control/backups/status.ts";
 import { parseBackupRepository } from "../../volumes/model/backup-repository.ts";
@@ -44,7 +44,7 @@ export async function backUpSwarm(
   const secret = findSecret(view, policy?.secretName ?? "");
   if (policy === null || secret === undefined || problem !== null) return { reason: problem ?? "" };
   const { secretName, retention } = policy;
-  const { last, recoveries, maintainedAt } = getBackupState(view);
+  const { recoveries, maintainedAt } = getBackupState(view);
   const swarm = getSwarmIdentity(view);
   // The volumes of a repository check and prune it, and read a part of its data too.
   const isShared = [...view.table("volumes").all()].some(
@@ -54,7 +54,7 @@ export async function backUpSwarm(
     parseBackupRepository(secretName, secret.spec.data),
     signal,
   );
-  const before = await listOrCreate(repository, last?.secretName !== secretName && !isShared);
+  const before = await listOrCreate(repository, !hasBackups(secret, view));
 
   // The state is read first, so that it names no image that a later deployment has brought.
   const [at, index] = [clock.now(), store.view().index];

@@ -1,4 +1,5 @@
 import { describe, expect, onTestFinished, test } from "vitest";
+import { present } from "../../../lib/assert.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
@@ -6,6 +7,7 @@ import { requireCluster } from "../../../manager/common/lookup.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { withSchedule } from "../../volumes/control/backups/controller.ts";
+import { findSecret, hasBackups } from "../../volumes/control/backups/jobs.ts";
 import { createCluster, follow, spec } from "../../volumes/control/testing/volume-cluster.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { describeBackups } from "../control/exposure.ts";
@@ -157,6 +159,15 @@ describe("the leader", () => {
       { Subject: "volume db", Since: null },
       { Subject: "volume tmp", Since: null },
     ]);
+  });
+
+  test("keeps itself and the volumes from creating a second repository", async () => {
+    const { lead, pass, view } = start();
+    const isUsed = () => hasBackups(present(findSecret(view(), "offsite"), "the secret"), view());
+    expect(isUsed()).toBe(false);
+    lead();
+    await pass(1_000);
+    expect(isUsed()).toBe(true);
   });
 
   test("writes nothing in a drill", async () => {

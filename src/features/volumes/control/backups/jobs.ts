@@ -52,10 +52,13 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
 }
 
 /**
- * Returns true if the last backup of any volume used this secret, or an earlier one with its name.
+ * Returns true if the last backup of the swarm or of any volume used this secret, or an earlier one with its name.
  * Users change a secret by creating it again, and a mistyped path must not start a new repository.
  */
-function hasBackups({ id }: Secret, view: View): boolean {
+export function hasBackups({ id }: Secret, view: View): boolean {
+  for (const { last } of view.table("swarmBackups").all()) {
+    if (last !== null && findSecret(view, last.secretName)?.id === id) return true;
+  }
   for (const { backup, labels } of view.table("volumes").all()) {
     if (backup?.last == null) continue;
     const { secretId, secretName } = backup.last;
