@@ -220,7 +220,9 @@ for (const { phase, fault, isSelected } of listCases(moveFaults)) {
     // A daemon may be back before the leader has missed it.
     const mayEitherHappen = fault.endsWith("restarts") && phase !== "activating";
     if (!mayEitherHappen) expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
-    if (ended.Node === source)
+    // A cancellation is recorded, but it is no failure that needs an explanation.
+    if (fault === "operator cancels") expect(ended.Failures.at(-1)?.Reason).toBe("it was canceled");
+    else if (ended.Node === source)
       expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
     for (const { Seconds } of ended.Pauses ?? []) expect(Seconds).toBeLessThan(limitOf(phase) + 10);
     const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");

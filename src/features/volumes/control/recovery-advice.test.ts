@@ -202,7 +202,7 @@ test("a kept copy is offered only while it and its volume are usable", async () 
   const fields = { id: "kept", name: "db-replaced-aaaaaaaa", labels: {}, copyId: "k", keptFrom };
   const kept = newManagedVolume({ ...fields, state: "ready", nodeId: "n3", nodeName: "n3" });
   fixture.proposer.commit([insertRow("volumes", kept)]);
-  expect(notice()).toMatch(/^a spare copy of volume db .*adopt --copy.*which gives up/);
+  expect(notice()).toMatch(/^an earlier spare copy of volume db .*adopt --copy.*which gives up/);
   fixture.setNode("n3", { state: "down" });
   expect(notice()).toBe("");
   fixture.setNode("n3", { state: "ready" });

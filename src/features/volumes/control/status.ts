@@ -143,7 +143,7 @@ function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
   const others = older.length === 0 ? "" : ` (and ${older.length} more)`;
   const subject =
     newest.keptFrom?.isSpare === true
-      ? `a spare copy of volume ${volume.name} from before its recovery`
+      ? `an earlier spare copy of volume ${volume.name}`
       : `the former data of volume ${volume.name}, which may have writes that it lacks,`;
   return (
     `${subject} is kept on ${newest.nodeName} as ${newest.name}${others}; ` +
