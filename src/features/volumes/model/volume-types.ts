@@ -23,7 +23,7 @@ export interface ManagedVolumeJson extends NodeReferenceJson {
   /** The copies beside the valid one, newest first. Absent in the response of an earlier release. */
   readonly Copies?: readonly (NodeReferenceJson & {
     readonly Role: string;
-    readonly TakenAt: string;
+    readonly TakenAt: string | null;
   })[];
   /** The copy that the last move has left on its source. */
   readonly Fallback: (NodeReferenceJson & { readonly TakenAt: string }) | null;

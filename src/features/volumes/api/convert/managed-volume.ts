@@ -37,7 +37,7 @@ export function writeManagedVolume(described: ManagedVolumeView): object {
         ...writeNode(nodeId),
         CopyID: copyId,
         Role: role,
-        TakenAt: formatTime(takenAt),
+        TakenAt: role === "next-standby" || takenAt === 0 ? null : formatTime(takenAt),
       })),
     Fallback: writeCopy("fallback"),
     Size: volume.sizeBytes,
