@@ -37,6 +37,7 @@ export class StopChecker {
   readonly #tasks = new Map<string, TrackedTask>();
   readonly #services = new Map<string, Service>();
   readonly #nodes = new Map<string, Node>();
+  readonly #removed = new Set<string>();
   /** The time at which each node was last marked down. */
   readonly #downAt = new Map<string, number>();
   /** The number of tasks that resumed after their node had been down. */
@@ -52,9 +53,7 @@ export class StopChecker {
     for (const change of changes) {
       if (change.table === "nodes" && change.after !== null)
         this.#recordNode(change.before, change.after);
-      // A removed node stops the tasks that must not run twice.
-      if (change.table === "nodes" && change.after === null)
-        this.#allowStops(({ nodeId }) => nodeId === change.before?.id);
+      if (change.table === "nodes" && change.after === null) this.#recordRemoval(change.before);
       if (change.table === "services") this.#recordService(change.before, change.after);
       if (change.table === "volumes") this.#recordVolume(change.before, change.after);
     }
@@ -75,7 +74,8 @@ export class StopChecker {
   /** Checks a node's request to stop a running container. */
   checkStop(taskId: string): void {
     const row = this.#tasks.get(taskId)?.row;
-    if (row !== undefined && !isStopRequested(row)) {
+    // A removed node stops the tasks that must not run twice by itself.
+    if (row !== undefined && !isStopRequested(row) && !this.#removed.has(row.nodeId ?? "")) {
       this.#world.fail(`the container of task ${taskId} is stopped, but no manager decided that`);
     }
   }
@@ -94,6 +94,12 @@ export class StopChecker {
       const silenceMs = this.#world.now() - (this.#downAt.get(nodeId) ?? 0);
       tracked.longestSilenceMs = Math.max(tracked.longestSilenceMs, silenceMs);
     }
+  }
+
+  #recordRemoval(node: Node | null): void {
+    if (node === null) return;
+    this.#removed.add(node.id);
+    this.#allowStops(({ nodeId }) => nodeId === node.id);
   }
 
   #recordNode(before: Node | null, node: Node): void {
