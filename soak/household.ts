@@ -15,6 +15,7 @@ const removalMsMax = 60_000;
 export async function setUp(operator: Operator, random: SimRandom): Promise<void> {
   const { site } = operator;
   const input = await site.prepare();
+  operator.repositoryFile = input;
   await addReceivers(operator);
   await operator.must("root", `shoal secret create ${backupSecret} -`, { input });
   const policy = random.chance(500) ? " --label shoal.policy=stack" : "";
@@ -43,6 +44,7 @@ export async function tearDown(operator: Operator): Promise<void> {
   operator.requests.check(await operator.look());
   operator.requests.suspend();
   operator.note("# The operator removes everything.");
+  if (operator.hasSwarmBackups) await operator.must("root", "shoal swarm update --backup ''");
   for (const { team, tasksMax } of operator.books) {
     if (tasksMax !== null) await operator.must("root", `shoal quota rm ${team.stack}`);
   }

@@ -47,6 +47,9 @@ export class Operator {
   isSettled = false;
   /** When the network of a node was last cut. */
   cutAt: number = Number.NEGATIVE_INFINITY;
+  /** The content of the secret that describes the backup repository. */
+  repositoryFile = "";
+  hasSwarmBackups = false;
   commandCount = 0;
   onLine: (line: string) => void = () => {};
   #releaseCount = 0;

@@ -13,7 +13,6 @@ export const unusedCommands: Readonly<Record<string, string>> = {
   "swarm create": "It installs packages on empty servers, and the harness creates the nodes.",
   "swarm init": "The harness creates the swarm, and all episodes of a run share it.",
   "system dial-stdio": "Clients run it over SSH, which the nodes of the harness do not have.",
-  "system survey-backup": "It is a step of `shoal swarm create`, which runs it over SSH.",
 };
 
 /** The labels that Shoal sets itself need no entry. */

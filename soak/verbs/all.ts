@@ -19,6 +19,7 @@ import { scratchVolumeVerbs } from "./scratch-volumes.ts";
 import { serviceVerbs } from "./services.ts";
 import { sleepVerbs } from "./sleep.ts";
 import { swarmVerbs } from "./swarm.ts";
+import { swarmBackupVerbs } from "./swarm-backups.ts";
 import { teamVerbs } from "./teams.ts";
 import { updatePlanVerbs } from "./update-plans.ts";
 import { userVerbs } from "./users.ts";
@@ -42,6 +43,7 @@ export const verbs: readonly Verb[] = [
   ...userVerbs,
   ...imageVerbs,
   ...swarmVerbs,
+  ...swarmBackupVerbs,
   ...routeVerbs,
   ...proxyVerbs,
   ...alertVerbs,
