@@ -1,20 +1,19 @@
-/** Verifies on real nodes that the alert of a node with a read-only disk says what is down. */
+/** Verifies on real nodes what the alerts of a node with a sick disk say. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Inbox } from "../../soak/inbox.ts";
 import { isLong, until } from "../lib/command.ts";
 import { findHostAddress, listenForWebhooks, type WebhookServer } from "../lib/receivers.ts";
 import { SickSwarm } from "../lib/sick-swarm.ts";
 
-describe.runIf(isLong)("a worker with a read-only disk", { timeout: 180_000 }, () => {
-  const swarm = new SickSwarm("sickalert", 1, 1);
-  const [manager = "", worker = ""] = [swarm.managers[0], swarm.workers[0]];
+/** Registers the hooks that make the swarm, and a webhook with short times. */
+function openSwarm(managerCount: number, workerCount: number) {
+  const swarm = new SickSwarm("sickalert", managerCount, workerCount);
   const inbox = new Inbox(Date.now);
-  const shoal = (line: string) => swarm.shoal(manager, ...line.split(" "));
+  const shoal = (line: string, node = swarm.managers[0] ?? "") =>
+    swarm.shoal(node, ...line.split(" "));
   let webhooks: WebhookServer | undefined;
-
   beforeAll(async () => {
     await swarm.make("--disk", "600m");
-    await swarm.loadBusybox();
     webhooks = await listenForWebhooks(await findHostAddress(swarm), ({ path, headers, body }) =>
       inbox.receive(path, String(headers["webhook-id"]), body),
     );
@@ -23,7 +22,22 @@ describe.runIf(isLong)("a worker with a read-only disk", { timeout: 180_000 }, (
     webhooks?.close();
     await swarm.destroy();
   }, 180_000);
+  const addReceiver = async (flags = "") => {
+    await shoal("swarm update --alert-calm 3s --alert-delay 5s");
+    await shoal(`alert receiver create ops --url ${webhooks?.url}/ops ${flags}`.trim());
+  };
+  const hasEnded = async () => {
+    if (inbox.entries.at(-1)?.State === "resolved") return true;
+    const summaries = inbox.entries.map(({ State, Summary }) => `${State}: ${Summary}`);
+    throw new Error([...summaries, await shoal("alert explain")].join("\n"));
+  };
+  const untilEnded = () => until("the end of the alert", hasEnded, 100_000);
+  return { swarm, inbox, shoal, addReceiver, untilEnded };
+}
 
+describe.runIf(isLong)("a worker with a read-only disk", { timeout: 180_000 }, () => {
+  const { swarm, inbox, shoal, addReceiver, untilEnded } = openSwarm(1, 1);
+  const [manager = "", worker = ""] = [swarm.managers[0], swarm.workers[0]];
   const create = (name: string, flags: string, script: string) =>
     swarm.createService(
       ...`--name ${name} --constraint node.hostname==${worker} ${flags}`.split(" "),
@@ -42,6 +56,7 @@ describe.runIf(isLong)("a worker with a read-only disk", { timeout: 180_000 }, (
 
   test("is reported with its database, and with a service that cannot wake", () =>
     swarm.explained(async () => {
+      await swarm.loadBusybox();
       await create(
         "db",
         "-l shoal.http=db.test:80",
@@ -51,8 +66,7 @@ describe.runIf(isLong)("a worker with a read-only disk", { timeout: 180_000 }, (
       await swarm.converged(manager, "db", 1);
       const isAsleep = async () => /sleeping/.test(await shoal("service explain nap")) || null;
       await until("the sleep", isAsleep, 60_000);
-      await shoal("swarm update --alert-calm 3s --alert-delay 5s");
-      await shoal(`alert receiver create ops --min critical --url ${webhooks?.url}/ops`);
+      await addReceiver("--min critical");
       await swarm.machine("fault", worker, "read-only-disk");
       try {
         expect(await untilNamed("db", false)).toMatchObject({
@@ -68,7 +82,46 @@ describe.runIf(isLong)("a worker with a read-only disk", { timeout: 180_000 }, (
       } finally {
         await swarm.machine("heal");
       }
-      const hasEnded = async () => inbox.entries.at(-1)?.State === "resolved" || null;
-      await until("the end of the alert", hasEnded, 60_000);
+      await untilEnded();
+    }));
+});
+
+describe.runIf(isLong)("a manager with a sick disk", { timeout: 180_000 }, () => {
+  const { swarm, inbox, shoal, addReceiver, untilEnded } = openSwarm(3, 0);
+  const [, sick = "", other = ""] = swarm.managers;
+  const untilHeard = (rule: string) =>
+    until(rule, async () => inbox.entries.find(({ Rule }) => Rule === rule) ?? null, 90_000);
+  beforeAll(() => addReceiver());
+
+  test.for([["read-only-disk"], ["slow-disk", "20s"]])(
+    "raises one alert for %s",
+    ([fault = "", ...args]) =>
+      swarm.explained(async () => {
+        inbox.clear();
+        await swarm.machine("fault", sick, fault, ...args);
+        try {
+          const { Cause, Advice } = await untilHeard("SwarmManagerLost");
+          expect([Cause, Advice]).toEqual([
+            expect.stringContaining(fault),
+            expect.stringContaining("disk"),
+          ]);
+        } finally {
+          await swarm.machine("heal");
+        }
+        await untilEnded();
+        expect(new Set(inbox.entries.map(({ ID }) => ID)).size).toBe(1);
+      }),
+  );
+
+  test("says that updates are refused while the quorum depends on it", () =>
+    swarm.explained(async () => {
+      await swarm.machine("fault", sick, "full-disk");
+      await swarm.machine("kill", other);
+      const { Advice } = await untilHeard("SwarmStateRestricted");
+      expect(Advice).toContain(`Bring back ${other}, or free space on ${sick}.`);
+      await swarm.machine("start", other);
+      const isOpen = async () =>
+        /accepts updates again/.test(await shoal("alert ls --all")) || null;
+      await until("updates to be accepted", isOpen, 60_000);
     }));
 });

@@ -41,6 +41,11 @@ test.for<[string[], Partial<ReceivedEntry>[], RegExp]>([
   [flawed, [withDown("a", "b"), withDown("a")], /sent twice/],
   [flawed, [{ State: "resolved" }, {}], /sent twice/],
   [flawed, [{ receiver: "shop" }], /something else/],
+  [
+    flawed,
+    [{ receiver: "shop", Subject: { ...anEntry().Subject, Stack: "shop" }, ...withDown("a") }],
+    /something else/,
+  ],
 ])("with the variables %j, the messages %j break the promise", ([env, entries, reason]) => {
   expect(() => judge(env, ...entries)).toThrow(reason);
 });

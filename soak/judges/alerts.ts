@@ -100,7 +100,7 @@ export class AlertJudge {
       throw broken(`${Rule} is sent twice`);
     const isKnown = told.size > 0;
     told.add(news);
-    if (receiver !== "all" && Subject.Stack !== receiver) {
+    if (receiver !== "all" && [Subject, ...Down].some(({ Stack }) => Stack !== receiver)) {
       throw broken("the receiver of a stack gets an alert about something else");
     }
     if (State === "resolved" && isKnown) return;
