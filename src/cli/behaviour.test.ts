@@ -148,7 +148,11 @@ it("service logs prefixes each line with its task and keeps stdout and stderr se
   engine = await FixtureEngine.open({
     ...swarmRoutes,
     "GET /services/web/logs": {
-      raw: Buffer.concat([line(1, `${details} hello there\n`), line(2, `${details} oh no\n`)]),
+      raw: Buffer.concat([
+        line(1, `${details} hello`),
+        line(2, `${details} oh no\n`),
+        line(1, `${details}  there\n`),
+      ]),
       type: "application/vnd.docker.multiplexed-stream",
     },
   });

@@ -33,26 +33,25 @@ export async function writeServiceLogs(
   options: ServiceLogOptions,
 ): Promise<void> {
   const names = new TaskNames(cli, options);
-  const partialLines = { stdout: "", stderr: "" };
+  /** The task whose line each stream has begun, and not ended. */
+  const unfinished: Record<string, string | undefined> = {};
   for await (const { stream, payload } of readFrames(source)) {
-    const lines = (partialLines[stream] + payload.toString("utf8")).split("\n");
-    partialLines[stream] = lines.pop() ?? "";
     const out = stream === "stdout" ? cli.raw.out : cli.raw.err;
-    for (const line of lines) out.write(`${await formatLine(line, names, options)}\n`);
-  }
-  for (const stream of ["stdout", "stderr"] as const) {
-    if (partialLines[stream] === "") continue;
-    (stream === "stdout" ? cli.raw.out : cli.raw.err).write(
-      await formatLine(partialLines[stream], names, options),
-    );
+    // Each message has its own details, also if it continues a line.
+    for (const text of payload.toString("utf8").match(/[^\n]*\n|[^\n]+/g) ?? []) {
+      const { taskId, prefix, message } = await parseMessage(text, names, options);
+      if (unfinished[stream] === taskId) out.write(message);
+      else out.write(`${unfinished[stream] === undefined ? "" : "\n"}${prefix}${message}`);
+      unfinished[stream] = text.endsWith("\n") ? undefined : taskId;
+    }
   }
 }
 
-async function formatLine(
+async function parseMessage(
   line: string,
   names: TaskNames,
   options: ServiceLogOptions,
-): Promise<string> {
+): Promise<{ readonly taskId: string; readonly prefix: string; readonly message: string }> {
   const parts = line.split(" ");
   const time = options.timestamps ? `${parts.shift() ?? ""} ` : "";
   const details = new Map<string, string>();
@@ -65,14 +64,15 @@ async function formatLine(
       );
   }
   const message = parts.join(" ");
-  if (options.raw) return `${time}${message}`;
+  const taskId = details.get(contextKeys.task) ?? "";
+  if (options.raw) return { taskId, prefix: time, message };
   const name = await names.resolve(details);
   for (const key of Object.values(contextKeys)) details.delete(key);
   const extraDetails =
     options.details && details.size > 0
       ? `${[...details].map(([key, value]) => `${key}=${value}`).join(",")} `
       : "";
-  return `${time}${escapeLine(`${name}    | ${extraDetails}`)}${message}`;
+  return { taskId, prefix: `${time}${escapeLine(`${name}    | ${extraDetails}`)}`, message };
 }
 
 /**
