@@ -108,7 +108,7 @@ export function removeNode(
       node.state === "ready"
         ? `node ${node.id} is not down and can't be removed`
         : `node ${nodeName(view, node.id)} has data that the swarm needs; start it or recover its volumes first, or use --force`;
-    throw rpcError("failed-precondition", [refusal, ...warnings].join("\n"));
+    throw rpcError("failed-precondition", [refusal, warnings.join(" ")].filter(Boolean).join(". "));
   }
   const cluster = requireCluster(view);
   const removedNodes = [...cluster.removedNodes, node.id];

@@ -28,8 +28,11 @@ export function adviseOnAbsence(node: Node, view: View): string {
   const demotion = `"docker node demote ${name}" and promote another node`;
   const volumes = listHeldVolumes(node, view);
   if (volumes.length > 0) {
+    // Other volumes of the node may have been recovered with a loss by now.
+    const named =
+      volumes.length === 1 ? `volume ${volumes[0]?.name}` : "the volumes that it still has";
     return [
-      `${start} No write is lost then. Do not remove the node before its volumes are recovered.`,
+      `${start} No write to ${named} is lost then. Do not remove the node before its volumes are recovered.`,
       ...adviseOnVolumes(volumes, view),
       `Afterward, "shoal alert explain ${name}" shows the next step.`,
     ].join(" ");

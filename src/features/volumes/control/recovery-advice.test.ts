@@ -112,7 +112,7 @@ describe("a volume whose node is down", () => {
     const remove = (nodeId: string) => removeNode(view(), nodeId, false, fixture.clock.now());
     for (const nodeId of ["n1", "n2"]) fixture.setNode(nodeId, { state: "down" });
     expect(() => remove("n1")).toThrow(
-      /or use --force\nNode n1 has the valid copy of these volumes: db/,
+      /or use --force\. Node n1 has the valid copy of these volumes: db/,
     );
     expect(() => remove("n2")).toThrow("newest spare copy of these unavailable volumes: db");
     fixture.setNode("n2", { state: "ready" });
