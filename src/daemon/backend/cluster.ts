@@ -234,7 +234,10 @@ export function createClusterBackend(
   });
   const placement = createPlacementBackend({ store, clock, random, localNetworks });
   const networks = createNetworkBackend({ swarm, clock, random, localNetworks, change, view });
-  const secretAndConfigBackends = createSecretAndConfigBackends({ clock, random, change, view });
+  const secretAndConfigBackends = createSecretAndConfigBackends(
+    { clock, random, change, view },
+    options.restoreHost?.openRepository,
+  );
   return {
     swarm: swarmBackend,
     nodes,

@@ -2,6 +2,8 @@
 import type { Backend } from "../../backend/backend.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
 import { checkCertificateRenewal } from "../../features/http/backend/certificate-renewal.ts";
+import { checkPasswordChange } from "../../features/swarm-backups/backend/password-change.ts";
+import type { OpenRepository } from "../../features/swarm-backups/repository/swarm-repository.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import type { FileTable } from "../../manager/control/renew-file.ts";
 import { createFile, removeFile, updateFile } from "../../manager/control/secrets.ts";
@@ -9,9 +11,10 @@ import type { SwarmAccess } from "../common/store-access.ts";
 
 export function createSecretAndConfigBackends(
   swarm: SwarmAccess,
+  openRepository?: OpenRepository,
 ): Pick<Backend, "secrets" | "configs"> {
   return {
-    secrets: createTableBackend(swarm, "secrets"),
+    secrets: createTableBackend(swarm, "secrets", openRepository),
     configs: createTableBackend(swarm, "configs"),
   };
 }
@@ -19,6 +22,7 @@ export function createSecretAndConfigBackends(
 function createTableBackend(
   { random, clock, view, change }: SwarmAccess,
   table: FileTable,
+  openRepository?: OpenRepository,
 ): SecretBackend {
   return {
     list: async () => [...(await view()).table(table).all()],
@@ -31,7 +35,9 @@ function createTableBackend(
       const timestamp = clock.now();
       if (table === "secrets") {
         const before = await view();
-        await checkCertificateRenewal(before, lookUp(before, table, reference), spec, timestamp);
+        const secret = lookUp(before, table, reference);
+        await checkCertificateRenewal(before, secret, spec, timestamp);
+        if (openRepository) await checkPasswordChange(before, secret, spec.data, openRepository);
       }
       await change(reference, (current) =>
         updateFile(current, table, reference, version, spec, random, timestamp),
