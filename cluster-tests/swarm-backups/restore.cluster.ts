@@ -76,10 +76,18 @@ describe.runIf(hasRestic)("a swarm with scheduled backups", { timeout: 180_000 }
     expect(await site.shoal(old, "info")).toContain("services, secrets and images: everything");
     await inDatabase(old, "echo 1 > /data/rows");
     await site.shoal(old, "volume backup shop_db");
-    expect(await site.shoal(old, "swarm update --backup offsite")).toMatch(/state and 1 image\.$/);
+    // A scheduled backup would change what the later tests restore.
+    const update = "swarm update --backup offsite --backup-schedule '0 0 1 1 *'";
+    expect(await site.shoal(old, update)).toMatch(/state and 1 image\.$/);
     const info = await site.shoal(old, "info");
     expect(info).toMatch(/services, secrets and images: the changes since .* ago/);
     expect(info).toMatch(/volume shop_cache: everything .*\n +volume shop_db: the changes since/);
+  });
+
+  test("keeps the password that opens its backups", async () => {
+    await site.shell("sed s/sesame/sesam/ restic.env > typo.env");
+    const update = "secret update --label-add shoal.renew=auto offsite typo.env";
+    await expect(site.shoal(old, update)).rejects.toThrow("does not open the repository");
   });
 
   test("is not restored while it answers, or on its own server", async () => {
@@ -90,6 +98,13 @@ describe.runIf(hasRestic)("a swarm with scheduled backups", { timeout: 180_000 }
   });
 
   test("is restored from an earlier snapshot if the newest one is damaged", async () => {
+    const mount = "type=volume,src=late,dst=/data,volume-label=shoal.backup=offsite";
+    await site.shoal(
+      old,
+      `service create --name late --mount ${mount} busybox sh -c 'echo 7 > /data/rows; sleep 1d'`,
+    );
+    await site.shoal(old, "volume backup late");
+    expect(await site.shoal(old, "info")).toMatch(/volume late: .*need its own restore/);
     const before = await listPacks();
     await inDatabase(old, "echo 2 >> /data/rows; head -c 300000 /dev/urandom > /data/blob");
     await site.shoal(old, "volume backup shop_db");
@@ -98,7 +113,6 @@ describe.runIf(hasRestic)("a swarm with scheduled backups", { timeout: 180_000 }
       if (before.includes(path) || (await stat(path)).size < 300_000) continue;
       await writeFile(path, (await readFile(path)).fill(0, 1_000, 1_100));
     }
-    await site.shell("sed s/sesame/sesam/ restic.env > typo.env");
     expect(await refuse([first], "--restore typo.env")).toContain("wrong password");
     await second.docker("volume", "create", "precious");
     expect(await refuse([first, second], "--restore restic.env")).toContain("volumes/precious");
@@ -124,6 +138,8 @@ describe.runIf(hasRestic)("a swarm with scheduled backups", { timeout: 180_000 }
     );
     expect(await first.tasks("shop_migrate")).toHaveLength(1);
 
+    const plan = await site.shell(`shoal -H unix://${first.socket} stack plan -c stack.yml shop`);
+    expect(plan.out + plan.err).not.toContain("has moved");
     await first.docker("service", "update", "-d", "--force", "shop_cache");
     const repeated = await site.createSwarm([first, second], `--restore restic.env ${earlier}`);
     expect(repeated).toMatchObject({
@@ -131,6 +147,9 @@ describe.runIf(hasRestic)("a swarm with scheduled backups", { timeout: 180_000 }
       out: expect.stringContaining("The restore is complete."),
     });
     expect(await inDatabase(holder, "cat /data/rows")).toBe("1\n3");
+    const [, advice] = /Volume late is not restored.*run "shoal (.*)"/.exec(out) ?? [];
+    await site.shoal(first, advice ?? "");
+    expect(await site.shoal(first, "volume ls")).toMatch(/^late +.*ready/m);
     await until(
       "the new swarm's first backup",
       async () =>

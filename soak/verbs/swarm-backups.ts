@@ -45,7 +45,7 @@ const scheduleBackups: Verb = {
     confirm(/images: the changes since/.test(info), "the swarm's backup is not shown", info);
     const { plan, problems } = await survey(operator, snapshot);
     // A volume whose data was replaced can have snapshots between which an operator must choose.
-    const faults = problems.filter((problem) => !problem.startsWith("Several snapshots"));
+    const faults = problems.filter((problem) => !problem.startsWith("Choose the snapshot"));
     if (plan !== null && faults.length === 0) return;
     throw new BrokenPromise("backups", "the swarm's backup does not restore", problems.join("\n"));
   },

@@ -43,6 +43,7 @@ test("a failed backup of the swarm warns, missed ones are critical, and the end 
     at: overdueAt,
     index: 1,
     imageCount: 0,
+    missingSnapshotIds: [],
     warning: null,
   };
   proposer.commit([writeBackupState(store.view(), { last })]);

@@ -5,13 +5,17 @@ import type { Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
+import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { decodeBackup } from "../../../membership/recovery/backup-content.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
 import type { ImageStore } from "../../../specs/image/image-store.ts";
 import type { ActionGroup, Feature, View } from "../../../store/types.ts";
 import { parseBackupRepository } from "../../volumes/model/backup-repository.ts";
+import { toStoredSnapshot } from "../../volumes/model/backup-snapshot.ts";
+import { lineageOf } from "../../volumes/model/managed-volume.ts";
 import { describeBackups } from "../control/exposure.ts";
 import {
+  awaitsData,
   describeRestore,
   labelNodes,
   releaseTasks,
@@ -20,7 +24,10 @@ import {
 } from "../control/progress.ts";
 import { rebuildSwarm } from "../control/rebuild.ts";
 import { requestBackup } from "../control/schedule.ts";
+import type { PlannedVolume } from "../model/plan.ts";
 import type { OpenRepository } from "../repository/swarm-repository.ts";
+
+const listMsMax = 30_000;
 
 /** What a restore needs of the node itself. */
 export interface RestoreHost {
@@ -50,6 +57,22 @@ export function createSwarmBackupBackend(
   const change = async (decide: (view: View) => ActionGroup) => {
     if (decide(await store.view()).length === 0) return;
     await store.change("restore", (view) => ({ group: decide(view) }));
+  };
+  /** The living swarm may have replaced the snapshot that a drill has planned with a newer one. */
+  const followLivingSwarm = async (planned: PlannedVolume): Promise<PlannedVolume> => {
+    const view = await store.view();
+    const secret = view.table("secrets").get(planned.secretId);
+    if (secret === undefined || !awaitsData(planned.name, view)) return planned;
+    const { repository } = open(secret.spec.data, AbortSignal.timeout(listMsMax));
+    // If the repository cannot be read, the restore of the volume reports that.
+    const snapshots = await repository.listVolume(planned.name).catch(() => []);
+    if (snapshots.some(({ id }) => id === planned.snapshot.id)) return planned;
+    const volume = findVolume(view, planned.name);
+    const lineage = planned.lineage ?? (volume && lineageOf(volume));
+    const newest = snapshots.findLast(
+      ({ time, origin }) => time > planned.snapshot.time && origin?.lineage === lineage,
+    );
+    return newest === undefined ? planned : { ...planned, snapshot: toStoredSnapshot(newest) };
   };
   return {
     status: () => store.read(describeBackups),
@@ -82,8 +105,10 @@ export function createSwarmBackupBackend(
     async continueRestore() {
       const { plan } = requireRestore(await store.view());
       await change(labelNodes);
-      for (const volume of plan.volumes)
+      for (const planned of plan.volumes) {
+        const volume = plan.isDrill ? await followLivingSwarm(planned) : planned;
         await change((view) => restoreVolume(view, volume, clock.now(), random));
+      }
       await change(releaseTasks);
     },
     restoreStatus: () => store.read((view) => describeRestore(view, clock.now())),

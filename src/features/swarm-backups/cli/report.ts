@@ -36,8 +36,11 @@ export function formatPlan(plan: RestorePlan, nowMs: number): string {
   );
   const lines = [
     ...plan.lostVolumes.map(
-      ({ name, reason }) => `Volume ${name} is not restored, because ${reason}. Its tasks wait.`,
+      ({ name, reason }) => `Volume ${name} is not restored, because ${reason}.`,
     ),
+    ...(plan.lostVolumes.length === 0
+      ? []
+      : ["Tasks wait for the volumes that have lost their data."]),
     ...plan.nodeLabels.map(({ hostname, labels }) => {
       const texts = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
       return `${hostname} gets the labels of lost nodes: ${texts.join(", ")}`;

@@ -7,9 +7,10 @@ import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import type { View } from "../../../store/types.ts";
 import { findSecret } from "../../volumes/control/backups/jobs.ts";
 import { isDirectoryRepository } from "../../volumes/model/backup-repository.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { listedExposuresMax } from "../model/limits.ts";
 import type { ExposureJson, SwarmBackupStatusJson } from "../model/status.ts";
-import { getBackupPolicy, getBackupState } from "./lookup.ts";
+import { getBackupPolicy, getBackupState, listVolumesWithLostBackup } from "./lookup.ts";
 
 export function* describeBackups(view: View): Steps<SwarmBackupStatusJson> {
   const policy = getBackupPolicy(view);
@@ -33,7 +34,7 @@ export function* describeBackups(view: View): Steps<SwarmBackupStatusJson> {
 }
 
 function* describeState(view: View): Steps<ExposureJson> {
-  const { last } = getBackupState(view);
+  const { last, failure } = getBackupState(view);
   const Subject = "services, secrets and images";
   if (last === null) {
     const isOff = getBackupPolicy(view) === null;
@@ -45,26 +46,23 @@ function* describeState(view: View): Steps<ExposureJson> {
     if (specVersion > last.index) changed += 1;
   });
   const count = changed === 1 ? "1 service has" : `${changed} services have`;
-  const notes = [changed === 0 ? [] : `${count} changed`, describeDirectory(last.secretName, view)];
+  const doubt =
+    failure === null ? [] : "a later backup has failed, so the repository may be unusable";
+  const notes = [
+    doubt,
+    changed === 0 ? [] : `${count} changed`,
+    describeDirectory(last.secretName, view),
+  ];
   return { Subject, Since: formatTime(last.at), Note: notes.flat().join("; ") };
 }
 
 /** The volumes without a backup come first, and then those with the oldest one. */
 function* listVolumes(view: View): Steps<readonly ExposureJson[]> {
   const exposures: ExposureJson[] = [];
-  yield* eachInSteps(view.table("volumes").all(), ({ name, labels, backup, keptFrom, state }) => {
-    if (keptFrom !== undefined || state === "unplaced") return;
-    const [policy, Since] = [
-      readBackupPolicy(labels),
-      formatTime(backup?.last?.snapshot.time ?? null),
-    ];
-    const Note =
-      policy === null
-        ? "it has no label shoal.backup"
-        : Since === null
-          ? `run "shoal volume backup ${name}"`
-          : "";
-    exposures.push({ Subject: `volume ${name}`, Since, Note });
+  const lost = new Set(listVolumesWithLostBackup(view));
+  yield* eachInSteps(view.table("volumes").all(), (volume) => {
+    if (volume.keptFrom !== undefined || volume.state === "unplaced") return;
+    exposures.push(describeVolume(volume, lost.has(volume.name), view));
   });
   const ordinary = new Set<string>();
   yield* eachInSteps(view.table("services").by("mounts-volumes", "yes"), (service) => {
@@ -78,6 +76,24 @@ function* listVolumes(view: View): Steps<readonly ExposureJson[]> {
     });
   }
   return exposures.sort((a, b) => (a.Since ?? "").localeCompare(b.Since ?? ""));
+}
+
+function describeVolume(
+  { name, labels, backup, meta }: ManagedVolume,
+  isBackupLost: boolean,
+  view: View,
+): ExposureJson {
+  const [Subject, advice] = [`volume ${name}`, `run "shoal volume backup ${name}"`];
+  if (isBackupLost)
+    return { Subject, Since: null, Note: `the repository lacks its last backup; ${advice}` };
+  const Since = formatTime(backup?.last?.snapshot.time ?? null);
+  if (readBackupPolicy(labels) === null)
+    return { Subject, Since, Note: "it has no label shoal.backup" };
+  if (Since === null) return { Subject, Since, Note: advice };
+  const { last } = getBackupState(view);
+  const isNewer = last !== null && (meta.createdVersion ?? 0) > last.index;
+  const Note = "it is newer than the swarm's backup, so it would need its own restore";
+  return { Subject, Since, Note: isNewer ? Note : "" };
 }
 
 function limit(exposures: readonly ExposureJson[]): readonly ExposureJson[] {

@@ -28,6 +28,15 @@ export function writeBackupState(view: View, changes: Partial<SwarmBackupFields>
   return insertRow("swarmBackups", { id: swarmBackupStateId, ...initialState, ...changes });
 }
 
+/** Returns the volumes whose last backup was not in the repository when the swarm was backed up. */
+export function listVolumesWithLostBackup(view: View): readonly string[] {
+  const missing = new Set(getBackupState(view).last?.missingSnapshotIds);
+  if (missing.size === 0) return [];
+  return [...view.table("volumes").all()].flatMap(({ name, backup }) =>
+    missing.has(backup?.last?.snapshot.id ?? "") ? [name] : [],
+  );
+}
+
 export function getBackupPolicy(view: View): SwarmBackupPolicy | null {
   return readSwarmBackupPolicy(swarmLabels(view));
 }

@@ -73,7 +73,7 @@ export function* describeRestore(view: View, now: InstantMs): Steps<RestoreStatu
   return { Plan: plan, Volumes: volumes, Services: services };
 }
 
-function awaitsData(name: string, view: View): boolean {
+export function awaitsData(name: string, view: View): boolean {
   const volume = findVolume(view, name);
   return volume?.state === "missing" && volume.nodeId === null && volume.transfer === null;
 }

@@ -15,7 +15,12 @@ import { computeOverdueTime, findSecret } from "../../volumes/control/backups/jo
 import { findSecretProblem } from "../../volumes/control/backups/status.ts";
 import { reasonLengthMax, retryDelayMs } from "../model/limits.ts";
 import type { CompletedSwarmBackup, SwarmBackupFields, SwarmBackupJob } from "../model/state.ts";
-import { getBackupPolicy, getBackupState, writeBackupState } from "./lookup.ts";
+import {
+  getBackupPolicy,
+  getBackupState,
+  listVolumesWithLostBackup,
+  writeBackupState,
+} from "./lookup.ts";
 
 export type ScheduleStep =
   | { readonly kind: "write"; readonly group: ActionGroup }
@@ -142,7 +147,8 @@ export function findBackupProblems(
   if (setting === null || isDrill(view) || restore?.isJoining === true) {
     return { failed: null, overdue: null };
   }
-  const warning = last?.warning == null ? null : `the swarm was backed up, but ${last.warning}`;
+  const flaw = describeLostBackups(view) ?? last?.warning ?? null;
+  const warning = flaw === null ? null : `the swarm was backed up, but ${flaw}`;
   const failed =
     failure === null ? warning : `the last backup of the swarm failed: ${failure.reason}`;
   const age =
@@ -150,4 +156,11 @@ export function findBackupProblems(
       ? "no backup of the swarm has succeeded yet"
       : `the last backup of the swarm is from ${new Date(last.at).toISOString().replace(/\.\d+/, "")}`;
   return { failed, overdue: overdueAt !== null && overdueAt <= now ? age : null };
+}
+
+function describeLostBackups(view: View): string | null {
+  const [name, ...others] = listVolumesWithLostBackup(view);
+  if (name === undefined) return null;
+  const more = others.length === 0 ? "" : ` and of ${others.length} more, which "shoal info" lists`;
+  return `the repository lacks the last backup of volume ${name}${more}; run "shoal volume backup ${name}"`;
 }

@@ -47,9 +47,10 @@ export async function backUpSwarm(
   const { recoveries, maintainedAt } = getBackupState(view);
   const swarm = getSwarmIdentity(view);
   // The volumes of a repository check and prune it, and read a part of its data too.
-  const isShared = [...view.table("volumes").all()].some(
-    ({ backup }) => backup?.last?.secretId === secret.id,
+  const volumeSnapshotIds = [...view.table("volumes").all()].flatMap(({ backup }) =>
+    backup?.last?.secretId === secret.id ? [backup.last.snapshot.id] : [],
   );
+  const isShared = volumeSnapshotIds.length > 0;
   const repository = context.openRepository(
     parseBackupRepository(secretName, secret.spec.data),
     signal,
@@ -82,6 +83,13 @@ export async function backUpSwarm(
     work().catch(
       (error: unknown) => void warnings.push(`${activity} failed: ${errorMessage(error)}`),
     );
+  let missingSnapshotIds: readonly string[] = [];
+  if (isShared) {
+    await attempt("looking for the backups of volumes", async () => {
+      const ids = await repository.listIds();
+      missingSnapshotIds = volumeSnapshotIds.filter((id) => !ids.has(id));
+    });
+  }
   // A snapshot that could not be read may need any image.
   const mayRemove = context.isClockTrusted() && !all.isPartial;
   if (mayRemove && retention !== null) {
@@ -100,6 +108,7 @@ export async function backUpSwarm(
       at,
       index,
       imageCount: images.ids.length,
+      missingSnapshotIds,
       warning,
     },
     isMaintained: isDue && warnings.length === warningCount,
@@ -118,7 +127,7 @@ async function listOrCreate(
     if (!mayCreate) {
       throw failure(
         "not-found",
-        'the repository that holds the earlier backups does not exist on the leader; mount it on every manager, correct the secret, or create a new one with "restic -r REPOSITORY init"',
+        'the repository that holds the earlier backups does not exist on the leader; correct the secret, mount the repository on every manager if it is a directory, or create a new one with "restic -r REPOSITORY init"',
         error,
       );
     }

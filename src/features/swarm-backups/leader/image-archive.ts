@@ -1,4 +1,4 @@
-/** Writes one image as an OCI layout. It keeps the manifests, so that a pinned digest resolves after a load. */
+/** Writes one image as an archive, after whose load its tag and its digest resolve as before. */
 
 import { createHash } from "node:crypto";
 import { computeDigest } from "../../../image/store/content/content-store.ts";
@@ -23,8 +23,11 @@ export interface ImageArchive {
   readonly sizeBytes: number;
   /** True if the manifest's configuration has this digest, so that no registry can resolve it. */
   hasId(digest: string): boolean;
-  /** `name` is the tag that a load gives to the image, or null. */
-  open(name: string | null): AsyncIterable<Uint8Array>;
+  /**
+   * `name` is the tag that a load gives to the image, or null. If `id` is the image's ID, the load
+   * records no manifest. Otherwise the tag would resolve to that, and the next deployment would replace the tasks.
+   */
+  open(name: string | null, id?: Digest): AsyncIterable<Uint8Array>;
 }
 
 /** Reads the manifests. Of an index, the archive has the platforms that the source has. */
@@ -35,7 +38,7 @@ export async function prepareArchive(
 ): Promise<ImageArchive> {
   const manifests = new Map<Digest, Uint8Array>();
   const blobs = new Map<Digest, Descriptor>();
-  const ids = new Set<string>();
+  const layersById = new Map<string, readonly Descriptor[]>();
   const visit = async (current: Digest, depth: number): Promise<keyof typeof mediaTypes> => {
     const { bytes } = await source.manifest(current, signal);
     if (computeDigest(bytes) !== current)
@@ -44,7 +47,7 @@ export async function prepareArchive(
     const kind = manifestKind(bytes, "", `manifest ${current}`);
     if (kind === "manifest") {
       const { config, layers } = parseOciManifest(bytes, `manifest ${current}`);
-      ids.add(config.digest);
+      layersById.set(config.digest, layers);
       for (const blob of [config, ...layers]) blobs.set(blob.digest, blob);
       return kind;
     }
@@ -56,12 +59,13 @@ export async function prepareArchive(
     return kind;
   };
   const kind = await visit(digest, 0);
-  if (ids.size === 0) throw failure("not-found", `the node has no platform of index ${digest}`);
+  if (layersById.size === 0)
+    throw failure("not-found", `the node has no platform of index ${digest}`);
   const root = { mediaType: mediaTypes[kind], digest, size: manifests.get(digest)?.byteLength };
   return {
     sizeBytes: [...blobs.values()].reduce((sum, { size }) => sum + size, 0),
-    hasId: (id) => ids.has(id),
-    async *open(name) {
+    hasId: (id) => layersById.has(id),
+    async *open(name, id) {
       for (const blob of blobs.values()) {
         yield* tarFile(
           blobPath(blob.digest),
@@ -70,7 +74,11 @@ export async function prepareArchive(
         );
       }
       const annotations = name === null ? {} : { "io.containerd.image.name": name };
+      const Layers = layersById.get(id ?? "")?.map((layer) => blobPath(layer.digest));
+      const saved = id && Layers && { Config: blobPath(id), RepoTags: name ? [name] : [], Layers };
       const files = [
+        // A load prefers the format of `docker save` to the OCI layout.
+        ...(saved ? ([["manifest.json", encode([saved])]] as const) : []),
         ...[...manifests].map(([one, bytes]) => [blobPath(one), bytes] as const),
         ["index.json", encode({ schemaVersion: 2, manifests: [{ ...root, annotations }] })],
         ["oci-layout", encode({ imageLayoutVersion: "1.0.0" })],

@@ -131,7 +131,7 @@ describe.runIf(hasRootAndCore && hasRestic)(
         target.find(reference)?.id,
       ]);
       expect(Object.fromEntries(found)).toEqual(expected);
-      expect(target.find("app:1")?.id).toBe(current);
+      expect(target.find("app:1")).toMatchObject({ id: current, digests: [] });
     });
 
     test("are uploaded again only if a tag has moved, and outlast the loss of their node", async () => {

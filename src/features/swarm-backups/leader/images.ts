@@ -96,7 +96,7 @@ async function saveImage(
       if (hosted === null && named === null && !archive.hasId(digest)) return "in-registry";
       const tags = writeImageTags({ swarm, reference, digest, sizeBytes: archive.sizeBytes });
       const name = chooseTag(reference, archive.hasId(digest));
-      return { id: await repository.writeImage(() => archive.open(name), tags) };
+      return { id: await repository.writeImage(() => archive.open(name, digest), tags) };
     } catch (error) {
       if (!(error instanceof ShoalError) || error instanceof ResticError) throw error;
       lastError = error;

@@ -36,6 +36,7 @@ function start(labels: Labels = {}) {
   const openRepository = (_: unknown, signal: AbortSignal) =>
     ({
       list: async () => ({ ...readSwarmSnapshots(world.listed), isPartial: false }),
+      listIds: async () => new Set(world.listed.map(({ id }) => id)),
       async writeState(_content, getTags) {
         if (world.isStuck)
           await new Promise((_, reject) => signal.addEventListener("abort", reject));
@@ -159,6 +160,24 @@ describe("the leader", () => {
       { Subject: "volume db", Since: null },
       { Subject: "volume tmp", Since: null },
     ]);
+  });
+
+  test("reports a volume whose last backup the repository lacks, until it has a new one", async () => {
+    const { lead, pass, fixture, run, setVolume, view, problems } = start();
+    fixture.createService("db", spec([testVolumeMount("db", follow)]));
+    await run(1_000);
+    const setLast = (id: string) => {
+      const last = { secretId: "s1", snapshot: { id, time: fixture.clock.now() } } as never;
+      setVolume("db", { backup: { ...withSchedule(undefined, "off", fixture.clock.now()), last } });
+    };
+    const getExposure = () => runToCompletion(describeBackups(view())).Exposure[1];
+    setLast("gone");
+    lead();
+    await pass(1_000);
+    expect(problems().failed).toContain('volume db; run "shoal volume backup db"');
+    expect(getExposure()).toMatchObject({ Since: null, Note: expect.stringContaining("lacks") });
+    setLast("new");
+    expect([problems().failed, getExposure()?.Since]).toEqual([null, expect.any(String)]);
   });
 
   test("keeps itself and the volumes from creating a second repository", async () => {

@@ -12,6 +12,8 @@ export const defaultKeep = "24h,7d,4w,6m";
  */
 export const backedUpImagesMax = 2_000;
 
+/** A drill takes no lock, so a snapshot stays for at least this long after the next one is made. */
+export const supersededGraceMs: number = 30 * 60_000;
 export const retryDelayMs: number = 10 * 60_000;
 export const maintenanceIntervalMs: number = 7 * 24 * 3_600_000;
 /** The time for one backup, including its wait for the backups of volumes. */

@@ -58,7 +58,9 @@ test("retention removes expired states and then the images that no state of any 
     image("5", recovered),
     state("a", 1, { uses: [toId("1"), toId("2")] }),
     state("b", 2, { ...later, uses: [toId("2")] }),
+    // A drill may still be reading this one, which was the newest until now.
     state("c", 3, { uses: [toId("3")] }),
+    state("d", 4),
   ]);
   const created = all.states.at(-1) as StateSnapshot;
   expect(findObsoleteSnapshots(all, created, { last: 1 }).map(toName)).toEqual(["a", "1", "4"]);

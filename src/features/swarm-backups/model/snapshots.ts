@@ -8,6 +8,7 @@ import { isSameSwarm } from "../../volumes/model/backup-owner.ts";
 import type { BackupRetention } from "../../volumes/model/backup-retention.ts";
 import type { BackupSnapshot, SwarmIdentity } from "../../volumes/model/backup-snapshot.ts";
 import { formatSwarm, readSnapshot, readTag } from "../../volumes/model/backup-tags.ts";
+import { supersededGraceMs } from "./limits.ts";
 
 /** The host name of these snapshots. No volume can have it. */
 export const swarmHost = "_swarm";
@@ -115,8 +116,10 @@ export function findObsoleteSnapshots(
   retention: BackupRetention,
 ): readonly string[] {
   const own = listOwn(all.states, created.swarm);
+  const graceStart = created.time - supersededGraceMs;
+  const newestThen = own.findLast(({ time }) => time <= graceStart);
   const expired = findExpiredSnapshots(own, retention, created.time).filter(
-    ({ id }) => id !== created.id,
+    (state) => state.time <= graceStart && state !== newestThen,
   );
   const used = new Set(all.states.flatMap((state) => (expired.includes(state) ? [] : state.uses)));
   const unused = listOwn(all.images, created.swarm).filter(({ id }) => !used.has(abbreviate(id)));

@@ -39,6 +39,8 @@ export interface CompletedSwarmBackup {
   readonly at: InstantMs;
   readonly index: number;
   readonly imageCount: number;
+  /** The snapshots that were the last backups of volumes, and that the repository lacked. */
+  readonly missingSnapshotIds: readonly string[];
   /** A problem that did not prevent the backup, or null. */
   readonly warning: string | null;
 }

@@ -6,7 +6,7 @@ import { backupBytesMax } from "../../../membership/recovery/backup-content.ts";
 import { packBackup, unpackBackup } from "../../../membership/recovery/backup-file.ts";
 import type { Proxies } from "../../../model/proxies.ts";
 import { backupTimeouts } from "../../volumes/backup/adapters/limits.ts";
-import { Restic } from "../../volumes/backup/adapters/restic.ts";
+import { Restic, type ResticSnapshot } from "../../volumes/backup/adapters/restic.ts";
 import { readSnapshotList } from "../../volumes/backup/adapters/snapshot-list.ts";
 import type { BackupRepository } from "../../volumes/model/backup-repository.ts";
 import type { BackupSnapshot } from "../../volumes/model/backup-snapshot.ts";
@@ -32,6 +32,9 @@ export type OpenRepository = (repository: BackupRepository, signal: AbortSignal)
 export interface SwarmRepository {
   list(): Promise<SwarmSnapshots & { readonly isPartial: boolean }>;
   listVolume(name: string): Promise<readonly BackupSnapshot[]>;
+  /** Returns the snapshots of all volumes, by name. It reads every snapshot of the repository. */
+  listVolumes(): Promise<ReadonlyMap<string, readonly BackupSnapshot[]>>;
+  listIds(): Promise<ReadonlySet<string>>;
   create(): Promise<void>;
   writeState(
     content: Uint8Array,
@@ -64,6 +67,21 @@ export function createRepositoryOpener(environment: RepositoryEnvironment): Open
         return { ...readSwarmSnapshots(all), isPartial };
       },
       listVolume: async (name) => readSnapshotList(await restic.snapshots(name, signal)).complete,
+      async listVolumes() {
+        const { all, isPartial } = await restic.snapshots(null, signal);
+        const byName = new Map<string, ResticSnapshot[]>();
+        for (const snapshot of all) {
+          const name = snapshot.hostname ?? "";
+          if (byName.get(name)?.push(snapshot) === undefined) byName.set(name, [snapshot]);
+        }
+        return new Map(
+          [...byName].map(([name, own]) => [
+            name,
+            readSnapshotList({ all: own, isPartial }).complete,
+          ]),
+        );
+      },
+      listIds: () => restic.listSnapshotIds(signal),
       create: () => restic.init(signal),
       async writeState(content, getTags) {
         const file = await packBackup(content, null);

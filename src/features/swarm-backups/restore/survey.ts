@@ -104,6 +104,11 @@ export async function surveyRepository(
       [...images, ...volumes].map(({ piece }) => piece),
       context,
     );
+  const later = await findLaterVolumes(state, view, layout.volumes, context);
+  const lost = [
+    ...found.flatMap((one) => (one !== null && "reason" in one ? [one] : [])),
+    ...listOrdinaryVolumes(view),
+  ];
   const plan: RestorePlan = {
     request: describeRequest(request),
     clusterId,
@@ -113,10 +118,7 @@ export async function surveyRepository(
     state: { id: state.id, time: state.time, sizeBytes: state.sizeBytes ?? 0 },
     images: images.map(({ planned }) => planned),
     volumes: layout.volumes,
-    lostVolumes: [
-      ...found.flatMap((one) => (one !== null && "reason" in one ? [one] : [])),
-      ...listOrdinaryVolumes(view),
-    ],
+    lostVolumes: [...lost.filter(({ name }) => !later.some((one) => one.name === name)), ...later],
     nodeLabels: layout.nodeLabels,
   };
   return { plan, problems, warnings: layout.warnings };
@@ -233,7 +235,7 @@ async function findVolume(
           };
     const offers = choices.slice(0, offeredSnapshotsMax).map(offer).join(", or ");
     context.problems.push(
-      `Several snapshots of volume ${name} may be meant, because ${reason}. Add ${offers}. ${leaveOut}`,
+      `Choose the snapshot of volume ${name}, because ${reason}. Add ${offers}. ${leaveOut}`,
     );
     return null;
   }
@@ -255,6 +257,30 @@ async function findVolume(
       advice: offerEarlier(earlier, name),
     },
   };
+}
+
+/** Returns the volumes that got their backups only after the state was saved, so that it cannot name them. */
+async function findLaterVolumes(
+  state: StateSnapshot,
+  view: View,
+  planned: readonly PlannedVolume[],
+  context: Context,
+): Promise<RestorePlan["lostVolumes"]> {
+  if (context.problems.length > 0) return [];
+  const all = await attempt(context, "Reading the repository failed", "", () =>
+    context.repository.listVolumes(),
+  );
+  const known = new Set([...planned.map(({ name }) => name), ...context.request.without]);
+  const secretName = getBackupPolicy(view)?.secretName;
+  return [...(all ?? [])].flatMap(([name, snapshots]) => {
+    const newest = snapshots.findLast(
+      ({ origin }) => origin !== undefined && isSameSwarm(origin, state.swarm),
+    );
+    if (known.has(name) || newest === undefined || newest.time <= state.time) return [];
+    const command = `shoal volume restore --secret ${secretName} --at ${abbreviate(newest.id)} ${name}`;
+    const reason = `its backups began after the swarm's state was saved; afterward, run "${command}"`;
+    return [{ name, reason }];
+  });
 }
 
 function listOrdinaryVolumes(view: View): RestorePlan["lostVolumes"] {

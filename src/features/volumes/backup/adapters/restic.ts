@@ -47,6 +47,7 @@ export interface ResticOptions {
 export interface ResticSnapshot {
   readonly id: string;
   readonly time: string;
+  readonly hostname?: string;
   readonly tags?: readonly string[];
   /** The ID that the snapshot had before its tags were changed. */
   readonly original?: string;
@@ -119,7 +120,7 @@ export class Restic {
   }
 
   /** Lists the snapshots of a host, oldest first. It works in a locked repository. */
-  async snapshots(host: string, signal: AbortSignal): Promise<ResticListing> {
+  async snapshots(host: string | null, signal: AbortSignal): Promise<ResticListing> {
     const abort = new AbortController();
     let attempts = 0;
     // restic 0.18 retries for 15 minutes, even if the bucket does not exist or the keys are wrong.
@@ -129,7 +130,8 @@ export class Restic {
         abort.abort(`unable to open config file: ${cause}`);
     };
     let lastLine = "";
-    const errorOutput = await this.#run(["snapshots", "--json", "--no-lock", `--host=${host}`], {
+    const filter = host === null ? [] : [`--host=${host}`];
+    const errorOutput = await this.#run(["snapshots", "--json", "--no-lock", ...filter], {
       signal: AbortSignal.any([signal, abort.signal]),
       timeoutMs: this.#options.timeouts.listMs,
       onLine: (line) => (lastLine = line || lastLine),
@@ -138,6 +140,17 @@ export class Restic {
     const snapshots: ResticSnapshot[] | null = JSON.parse(lastLine);
     const all = (snapshots ?? []).sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
     return { all, isPartial: /could not load|Ignoring/.test(errorOutput) };
+  }
+
+  /** Returns the IDs of all snapshots, without reading any of them. */
+  async listSnapshotIds(signal: AbortSignal): Promise<ReadonlySet<string>> {
+    const ids = new Set<string>();
+    await this.#run(["list", "snapshots", "--no-lock"], {
+      signal,
+      timeoutMs: this.#options.timeouts.listMs,
+      onLine: (line) => void ids.add(line),
+    });
+    return ids;
   }
 
   /** Creates a snapshot. Returns its ID, which restic 0.14 abbreviates, and its size. */
