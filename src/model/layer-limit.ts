@@ -25,5 +25,5 @@ export function findStorageOptionProblem(options: Readonly<Record<string, string
 
 export function describeLayerExcess(bytes: number, limitBytes: number): string {
   const limit = `${Number((limitBytes / 1024 ** 2).toFixed(1))} MiB`;
-  return `killed because its writable layer has ${formatDiskSize(bytes)}, which exceeds its limit of ${limit}`;
+  return `killed because its writable layer has ${formatDiskSize(bytes)}, which exceeds its limit of ${limit}; raise the limit, or write to a volume`;
 }
