@@ -128,19 +128,13 @@ export interface VerdictHooks {
   /** Returns warnings that only `docker info` shows. */
   warnAboutService?(service: Service, view: View): readonly string[];
   /** Returns sentences about what the swarm gives up with a node that is about to be removed. */
-  warnAboutNodeRemoval?(node: Node, view: View): readonly NodeRemovalWarning[];
+  warnAboutNodeRemoval?(node: Node, view: View): readonly string[];
   /** Makes the verdict on a service more specific. */
   refineVerdict?(verdict: Verdict, context: VerdictContext): Verdict;
   /** Returns a sentence that tells how a service can leave a blocked node, or null. */
   adviseOnBlockedNode?(nodeId: string, context: VerdictContext): string | null;
   /** Returns clauses for `shoal service explain`. Those that its first clause contains are left out. */
   explainTask?(task: Task, view: View): readonly string[];
-}
-
-export interface NodeRemovalWarning {
-  readonly text: string;
-  /** If true, only a forced removal goes on, because the Docker CLI prints no warnings. */
-  readonly needsForce: boolean;
 }
 
 export type Verdict = Pick<ServiceHealth, "state" | "summary"> &

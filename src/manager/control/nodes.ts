@@ -9,7 +9,7 @@ import { checkRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { listNodeFamilies, requireSharedFamily } from "../address-families.ts";
 import { requireManagerCandidate } from "../common/feature-levels.ts";
-import { lookUp, nodeName, requireCluster } from "../common/lookup.ts";
+import { lookUp, requireCluster } from "../common/lookup.ts";
 import { hooksOf } from "../hooks.ts";
 import { quorumWithout } from "../raft-membership.ts";
 import { rpcError } from "./commit.ts";
@@ -79,8 +79,8 @@ function keepsQuorum(view: View, leavingRaftId: string, raft: RaftStatus): boole
 }
 
 /**
- * Returns the actions that remove a node and revoke its certificate. A node that is ready or has
- * needed data requires `force`, and a manager must be demoted first.
+ * Returns the actions that remove a node and revoke its certificate. A ready node requires `force`,
+ * and a manager must be demoted first.
  */
 export function removeNode(
   view: View,
@@ -99,15 +99,12 @@ export function removeNode(
     (hooks) => hooks.warnAboutNodeRemoval?.(node, view) ?? [],
   );
   const warnings = [
-    ...ofFeatures.map(({ text }) => text),
+    ...ofFeatures,
     ...warnAboutTasks(node, view),
     ...warnAboutOrdinaryVolumes(node, view),
   ];
-  if (!force && (node.state === "ready" || ofFeatures.some(({ needsForce }) => needsForce))) {
-    const refusal =
-      node.state === "ready"
-        ? `node ${node.id} is not down and can't be removed`
-        : `node ${nodeName(view, node.id)} has data that the swarm needs; start it or recover its volumes first, or use --force`;
+  if (!force && node.state === "ready") {
+    const refusal = `node ${node.id} is not down and can't be removed`;
     throw rpcError("failed-precondition", [refusal, warnings.join(" ")].filter(Boolean).join(". "));
   }
   const cluster = requireCluster(view);

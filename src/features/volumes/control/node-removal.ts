@@ -1,33 +1,26 @@
 /** Tells an operator which data the swarm gives up with a node. */
 import { nodeName } from "../../../manager/common/lookup.ts";
-import type { NodeRemovalWarning } from "../../../manager/hooks.ts";
 import type { Node } from "../../../model/node.ts";
 import type { View } from "../../../store/types.ts";
 import { findSpareCopy } from "../model/copies.ts";
 import { isInDoubt, type ManagedVolume } from "../model/managed-volume.ts";
 import { isDataAvailable } from "./status.ts";
 
-export function warnAboutNodeRemoval(
-  { id, silence }: Node,
-  view: View,
-): readonly NodeRemovalWarning[] {
+export function warnAboutNodeRemoval({ id }: Node, view: View): readonly string[] {
   const volumes = [...view.table("volumes").by("node", id)];
   const node = nodeName(view, id);
   const warn = (
     isListed: (volume: ManagedVolume) => boolean,
     describe: (names: string) => string,
-    needsForce = false,
   ) => {
     const names = volumes
       .filter(isListed)
       .map(({ name }) => name)
       .sort();
-    return names.length === 0 ? [] : [{ text: describe(names.join(", ")), needsForce }];
+    return names.length === 0 ? [] : [describe(names.join(", "))];
   };
   const isHeld = (volume: ManagedVolume) =>
     volume.nodeId === id && volume.state !== "missing" && volume.keptFrom === undefined;
-  // The entry of a node that has left is in the way when the node joins again.
-  const mayReturn = silence?.hasLeft !== true;
   return [
     ...warn(
       (volume) => isHeld(volume) && !isInDoubt(volume),
@@ -35,7 +28,6 @@ export function warnAboutNodeRemoval(
         `Node ${node} has the valid copy of these volumes: ${names}. ` +
         "Without the node, their tasks wait until you recover the volumes, and only the data on its disk has the latest writes. " +
         '"shoal volume ls" shows how to recover them.',
-      mayReturn,
     ),
     ...warn(
       (volume) => isHeld(volume) && isInDoubt(volume),
@@ -50,7 +42,6 @@ export function warnAboutNodeRemoval(
         !isDataAvailable(volume, view),
       (names) =>
         `Node ${node} has the newest spare copy of these unavailable volumes: ${names}. Without the node, it cannot be promoted.`,
-      mayReturn,
     ),
     ...warn(
       ({ nodeId, keptFrom, copies }) =>

@@ -107,14 +107,14 @@ describe("a volume whose node is down", () => {
     },
   );
 
-  test("keeps its node from being removed without force until it is recovered", async () => {
+  test("is named when a node with one of its copies is removed", async () => {
     const { fixture, view, execute, run } = await start();
     const remove = (nodeId: string) => removeNode(view(), nodeId, false, fixture.clock.now());
     for (const nodeId of ["n1", "n2"]) fixture.setNode(nodeId, { state: "down" });
-    expect(() => remove("n1")).toThrow(
-      /or use --force\. Node n1 has the valid copy of these volumes: db/,
+    expect(remove("n1").warnings.join()).toContain("has the valid copy of these volumes: db");
+    expect(remove("n2").warnings.join()).toContain(
+      "newest spare copy of these unavailable volumes: db",
     );
-    expect(() => remove("n2")).toThrow("newest spare copy of these unavailable volumes: db");
     fixture.setNode("n2", { state: "ready" });
     execute("shoal volume promote db");
     await run(8_000);
