@@ -499,7 +499,7 @@ test.for([
 test("the removal of a node names the volumes whose valid copy it has", async () => {
   const { view } = await startAndMove();
   expect(() => removeNode(view(), "n2", false, 0 as InstantMs)).toThrow(
-    /can't be removed\n.*these volumes: db\./,
+    /can't be removed\. .*these volumes: db\./,
   );
   expect(warnAboutNodeRemoval(lookUp(view(), "nodes", "n1"), view())).toEqual([]);
 });
