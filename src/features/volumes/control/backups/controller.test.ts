@@ -325,12 +325,16 @@ test("the label shoal.backup.check is refused while a manager would ignore it", 
 });
 
 test("a volume that has left the directory with its backups says so until the next backup", () => {
-  const { request, finish, change, notice } = setUp("a");
+  const { request, finish, change, notice, setNodeState } = setUp("a");
   request("a");
   finish("a");
   expect(notice("a")).toBeNull();
   change("a", { nodeId: "n2", nodeName: "n2" });
   expect(notice("a")).toMatch(/last backed up to a directory on .*; unless n2 mounts the same one/);
+  expect(notice("a")).toContain('"shoal volume move a host"');
+  setNodeState("down");
+  expect(notice("a")).not.toContain("volume move");
+  setNodeState("ready");
   request("a");
   finish("a", null, "n2");
   expect(notice("a")).toBeNull();

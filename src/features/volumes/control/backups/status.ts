@@ -80,8 +80,12 @@ function describeDistantDirectory(volume: ManagedVolume, view: View): string[] {
   const writer = view.table("nodes").get(findDirectoryNodeId(volume, view) ?? "");
   if (writer === undefined || nodeId === null || writer.id === nodeId) return [];
   const former = nodeName(view, writer.id);
+  const wayBack =
+    writer.state === "ready"
+      ? `, or make ${former} active and run "shoal volume move ${name} ${former}"`
+      : "";
   return [
-    `volume ${name} was last backed up to a directory on ${former}; unless ${volume.nodeName} mounts the same one, backups and restores fail until you use S3 or SFTP, or make ${former} active and run "shoal volume move ${name} ${former}"`,
+    `volume ${name} was last backed up to a directory on ${former}; unless ${volume.nodeName} mounts the same one, backups and restores fail until you use S3 or SFTP${wayBack}`,
   ];
 }
 
