@@ -107,14 +107,14 @@ async function find(pattern: RegExp): Promise<string> {
 }
 
 /**
- * Lists the checksums of the files that a failed start must not change. Locks and reserved space
- * are excluded. LevelDB rewrites its own files when it opens.
+ * Lists the checksums of the files that a failed start must not change. Locks, reserved space and
+ * the last known time are excluded. LevelDB rewrites its own files when it opens.
  */
 async function inventory(): Promise<string> {
   return await node.inside(
     "sh",
     "-c",
-    `cd ${node.dataRoot} && find . -type f -not -name lock -not -path '*/worker/db/*' -not -name spare | sort | xargs sha256sum`,
+    `cd ${node.dataRoot} && find . -type f -not -name lock -not -path '*/worker/db/*' -not -name spare -not -name 'clock.json*' | sort | xargs sha256sum`,
   );
 }
 
