@@ -1,3 +1,4 @@
+/** Runs a drill beside a swarm with real databases, and then destroys the swarm and restores it. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { RouteList } from "../../src/features/http/model/status.ts";
 import { isLong, until } from "../lib/command.ts";

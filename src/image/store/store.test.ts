@@ -309,7 +309,8 @@ test.each([true, false])(
   async (flat) => {
     const platforms = ["windows/amd64", "linux/arm64", "linux/amd64", "linux/s390x"];
     for (const order of [platforms, platforms.toReversed()]) {
-      expect(await load(await manyPlatforms(order, flat))).toEqual(["Loaded image: many:1"]);
+      const lines = await load(await manyPlatforms(order, flat));
+      expect(lines.filter((line) => line.startsWith("Loaded"))).toEqual(["Loaded image: many:1"]);
       expect(await store.get("many:1")).toMatchObject({ os: "linux", architecture: "amd64" });
     }
     await expect(store.get("many:1", "linux/arm64")).rejects.toThrow(

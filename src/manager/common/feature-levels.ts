@@ -79,15 +79,15 @@ export function requireManagerCandidate(view: View, level: number, name: string)
 }
 
 function unsupportedFeature(view: View, level: number): string | undefined {
+  for (const { name, managerLevel } of labelsInUse(view)) {
+    if (managerLevel > level) return `the label ${name}, which this swarm uses`;
+  }
   for (const table of tableNames) {
     const { level: requiredLevel, feature } = tableDefinitions[table];
     if (level >= requiredLevel) continue;
     // Even an empty table counts if all managers support it, because the log may contain rows that
     // were since removed.
     if (view.table(table).size > 0 || managersHaveLevel(view, requiredLevel)) return feature;
-  }
-  for (const { name, managerLevel } of labelsInUse(view)) {
-    if (managerLevel > level) return `the label ${name}, which this swarm uses`;
   }
   if (level >= featureLevels.runtimes) return undefined;
   for (const { spec } of view.table("services").all()) {

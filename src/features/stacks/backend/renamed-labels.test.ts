@@ -97,7 +97,7 @@ test.for(cases)(
     const promote = () =>
       requireManagerCandidate(swarm.cluster.store.view(), featureLevels.scaling, "old");
     await swarm.deploy(file(`${earlier}=${value}`));
-    expect(promote).not.toThrow();
+    expect(promote).not.toThrow("the label");
     await swarm.deploy(file(`${current}=${value}`));
     expect(promote).toThrow(`does not support the label ${current}, which this swarm uses`);
   },

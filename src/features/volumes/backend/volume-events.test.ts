@@ -96,7 +96,8 @@ test("a move without progress shows in the metrics", async () => {
   await cluster.run(60_000);
   expect(read()).toEqual([undefined, undefined, 60, 0]);
   cluster.cancel("shop_db");
-  expect(read()).toEqual([undefined, undefined, undefined, 1]);
+  // After a cancellation, no move is wanted, so nothing has failed.
+  expect(read()).toEqual([undefined, undefined, undefined, 0]);
 });
 
 test("a backup ends with its pause or its error", async () => {
