@@ -37,7 +37,8 @@ function createTableBackend(
         const before = await view();
         const secret = lookUp(before, table, reference);
         await checkCertificateRenewal(before, secret, spec, timestamp);
-        if (openRepository) await checkPasswordChange(before, secret, spec.data, openRepository);
+        if (openRepository)
+          await checkPasswordChange(await view(), secret, spec.data, openRepository);
       }
       await change(reference, (current) =>
         updateFile(current, table, reference, version, spec, random, timestamp),

@@ -63,12 +63,12 @@ export function createSwarmBackupBackend(
     const view = await store.view();
     const secret = view.table("secrets").get(planned.secretId);
     if (secret === undefined || !awaitsData(planned.name, view)) return planned;
+    const volume = findVolume(view, planned.name);
+    const lineage = planned.lineage ?? (volume && lineageOf(volume));
     const { repository } = open(secret.spec.data, AbortSignal.timeout(listMsMax));
     // If the repository cannot be read, the restore of the volume reports that.
     const snapshots = await repository.listVolume(planned.name).catch(() => []);
     if (snapshots.some(({ id }) => id === planned.snapshot.id)) return planned;
-    const volume = findVolume(view, planned.name);
-    const lineage = planned.lineage ?? (volume && lineageOf(volume));
     const newest = snapshots.findLast(
       ({ time, origin }) => time > planned.snapshot.time && origin?.lineage === lineage,
     );

@@ -72,9 +72,13 @@ export function createVolumeDataBackend({
     const unknown = (reason: string) => [
       `it is unknown whether ${hostnameOf(node)} has the images of the tasks: ${reason}`,
     ];
+    // The view cannot be read after a request to the node.
+    const warnings = new Map(
+      images.map((image) => [image, describeMissingImage(volume, node.id, image, view)]),
+    );
     return await ask(node, { operation: "probe", name, images }).then(
       ({ missingImages }) =>
-        missingImages?.map((image) => describeMissingImage(volume, node.id, image, view)) ??
+        missingImages?.flatMap((image) => warnings.get(image) ?? []) ??
         unknown("the node runs an earlier release"),
       (error: unknown) => unknown(errorMessage(error)),
     );
@@ -131,6 +135,8 @@ export function createVolumeDataBackend({
       const managedStack = managed && getVolumeStack(view, managed);
       if (managed !== undefined && !isVisible(managedStack)) throw notFound(request);
       const { volume, node } = planRemoval(view, request, isVisible);
+      // The view cannot be read after a request to the node.
+      const warnings = describeRemoval(request, { volume, node }, view, isVisible);
       if (node !== undefined) {
         const found = await ask(node, { operation: "probe", name });
         const stack = volume === undefined ? found.stack : managedStack;
@@ -139,7 +145,6 @@ export function createVolumeDataBackend({
         checkLoss(request, volume, node, found);
         await ask(node, { operation: "remove", name, copyId: found.copyId ?? null });
       }
-      const warnings = describeRemoval(request, { volume, node }, view, isVisible);
       if (volume === undefined) return warnings;
       await change(name, (current) => {
         const row = current.table("volumes").get(volume.id);
