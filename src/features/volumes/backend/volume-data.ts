@@ -95,9 +95,13 @@ export function createVolumeDataBackend({
       const unknown = (reason: string) => [
         `it is unknown whether ${hostnameOf(node)} has the images of the tasks: ${reason}`,
       ];
+      // The view cannot be read after a request to the node.
+      const warnings = new Map(
+        images.map((image) => [image, describeMissingImage(volume, node.id, image, view)]),
+      );
       return await ask(node, { operation: "probe", name, images }).then(
         ({ missingImages }) =>
-          missingImages?.map((image) => describeMissingImage(volume, node.id, image, view)) ??
+          missingImages?.flatMap((image) => warnings.get(image) ?? []) ??
           unknown("the node runs an earlier release"),
         (error: unknown) => unknown(errorMessage(error)),
       );
