@@ -2,17 +2,19 @@
 
 import { compareZones, getZone } from "../../features/distance/model/zones.ts";
 import { reachableAt } from "../../features/mesh/model/addresses.ts";
+import { isStandbyCopy } from "../../features/volumes/model/copies.ts";
 import { listImages } from "../../model/image-mounts.ts";
 import type { Node } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
+import { findVolume, serviceVolumes } from "../common/task-volumes.ts";
 
 const holdersMax = 5;
 /** Every node asks when a large service starts, so the search must stay short. */
 const searchedTasksMax = 1_000;
 
 /**
- * Returns the `host:port` of ready nodes that have run `image` for a service that still uses it.
- * Those in the zone of `nodeId` come first.
+ * Returns the `host:port` of ready nodes that have run `image` for a service that still uses it, or
+ * keep it for a standby copy of that service's volume. Those in the zone of `nodeId` come first.
  */
 export function findImageHolders(view: View, image: string, nodeId: string): readonly string[] {
   const near = listHolders(view, image, createNeighborFilter(view, nodeId));
@@ -36,14 +38,21 @@ function createNeighborFilter(view: View, nodeId: string): (other: Node) => bool
 
 function listHolders(view: View, image: string, isAllowed: (node: Node) => boolean): string[] {
   const addresses = new Set<string>();
+  const add = (nodeId: string | null) => {
+    const node = view.table("nodes").get(nodeId ?? "");
+    if (node?.state === "ready" && isAllowed(node)) addresses.add(reachableAt(node));
+  };
   let searchedCount = 0;
   for (const service of view.table("services").all()) {
     if (!listImages(service.spec.task.container).includes(image)) continue;
     for (const task of view.table("tasks").by("service", service.id)) {
       if (++searchedCount > searchedTasksMax || addresses.size >= holdersMax) return [...addresses];
       if (task.runningAt == null || !listImages(task.spec.container).includes(image)) continue;
-      const node = view.table("nodes").get(task.nodeId ?? "");
-      if (node?.state === "ready" && isAllowed(node)) addresses.add(reachableAt(node));
+      add(task.nodeId);
+    }
+    for (const { name } of serviceVolumes(service, view)) {
+      if (addresses.size >= holdersMax) return [...addresses];
+      add(findVolume(view, name)?.copies.find(isStandbyCopy)?.nodeId ?? null);
     }
   }
   return [...addresses];

@@ -5,6 +5,7 @@ import { present } from "../../../lib/assert.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
+import { findImageHolders } from "../../../manager/control/image-holders.ts";
 import { removeNode } from "../../../manager/control/nodes.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
 import { healthyPlan } from "../../../manager/testing/cluster-fixture.ts";
@@ -12,9 +13,10 @@ import type { ServiceSpec } from "../../../model/service.ts";
 import { insertRow } from "../../../store/actions.ts";
 import type { ActionGroup } from "../../../store/types.ts";
 import { isOwnVolumeName } from "../../access/control/names.ts";
+import { reachableAt } from "../../mesh/model/addresses.ts";
 import { newManagedVolume } from "../model/managed-volume.ts";
 import { withSchedule } from "./backups/controller.ts";
-import { startRestore } from "./backups/requests.ts";
+import { chooseRestoreNode, startRestore } from "./backups/requests.ts";
 import { doubtLocations } from "./locate.ts";
 import { storeVolumeList } from "./node-lists.ts";
 import { registerVolume } from "./register.ts";
@@ -127,6 +129,23 @@ describe("a volume whose node is down", () => {
     expect(listCommands()).toEqual(commands.slice(1));
     expect(notice()).toContain("can be promoted when n2 is ready again");
   });
+
+  test.for(["n2", "n3"])(
+    "is restored beside its standby copy on %s, which has the image",
+    async (id) => {
+      const { fixture, view, setVolume, setCondition } = await start();
+      const choose = () =>
+        chooseRestoreNode(view(), { name: "db", sourceName: "db" }, null, fixture.clock.now()).id;
+      setVolume("db", { copies: [testCopy("standby", id, "spare")] });
+      fixture.setNode("n1", { state: "down" });
+      expect(choose()).toBe(id);
+      expect(findImageHolders(view(), db.task.container.image, "n1")).toEqual([
+        reachableAt(fixture.node(id)),
+      ]);
+      setCondition(id, "low-disk", "avoid");
+      expect(choose()).not.toBe(id);
+    },
+  );
 
   test("warns of a promotion to a drained node", async () => {
     const { fixture, view, drain, random } = await start();

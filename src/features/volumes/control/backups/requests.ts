@@ -9,13 +9,16 @@ import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels, hasLevel } from "../../../../model/feature-level.ts";
 import { shoalLabels } from "../../../../model/labels.ts";
 import type { Node } from "../../../../model/node.ts";
+import { conditionsOf } from "../../../../model/node-conditions.ts";
 import type { Secret } from "../../../../model/secret.ts";
 import { isVolumeName } from "../../../../model/volume.ts";
 import { insertRow, updateRow } from "../../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../../store/types.ts";
 import { namesBackupRepository } from "../../model/backup-repository.ts";
 import { type BackupSnapshot, toStoredSnapshot } from "../../model/backup-snapshot.ts";
+import { isStandbyNode } from "../../model/copies.ts";
 import {
+  findImageError,
   type ManagedVolume,
   newManagedVolume,
   withoutStandbyRun,
@@ -23,7 +26,13 @@ import {
 import type { RestoreSource } from "../../model/volume-backup.ts";
 import { managedVolumesMax } from "../limits.ts";
 import { requireVolume, servicesUsing } from "../lookup.ts";
-import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../targets.ts";
+import {
+  chooseTarget,
+  findGroup,
+  findVolumeUsers,
+  targetProblem,
+  type VolumeGroup,
+} from "../targets.ts";
 import { newTransfer } from "../transfers.ts";
 import { requireNoTransfer } from "../volumes.ts";
 import { withSchedule } from "./controller.ts";
@@ -167,7 +176,7 @@ export function chooseRestoreNode(
     reference !== null
       ? lookUp(view, "nodes", reference).id
       : (linked?.nodeId ??
-        (isHolderUsable ? holder.id : chooseTarget(group, allowsNode, view, now)));
+        (isHolderUsable ? holder.id : chooseOtherNode(volume, group, allowsNode, view, now)));
   if (nodeId === null) throw refusal("restore", name, "no node can run its tasks");
   const problem =
     linked !== undefined && linked.nodeId !== nodeId
@@ -209,6 +218,21 @@ export function startRestore(
   const identity = { id: random.id(), name, labels, copyId: random.id() };
   const row = newManagedVolume({ ...identity, stack, state: "missing", transfer });
   return { group: [insertRow("volumes", row)], transferId: fields.id };
+}
+
+/** Prefers the node of the standby copy, which may be the last one that has the tasks' images. */
+function chooseOtherNode(
+  volume: ManagedVolume | undefined,
+  group: VolumeGroup,
+  allowsNode: (nodeId: string) => boolean,
+  view: View,
+  now: InstantMs,
+): string | null {
+  const hasImages = (id: string) =>
+    volume !== undefined && isStandbyNode(volume, id) && findImageError(volume)?.nodeId !== id;
+  const isPreferred = (id: string) =>
+    allowsNode(id) && hasImages(id) && conditionsOf(view.table("nodes").get(id)).length === 0;
+  return chooseTarget(group, isPreferred, view, now) ?? chooseTarget(group, allowsNode, view, now);
 }
 
 /** Returns another volume on a ready node that a task mounts together with this one. */
