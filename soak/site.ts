@@ -72,6 +72,8 @@ export interface Site {
   loadImages(names: readonly string[], node?: string): Promise<void>;
   /** Starts an empty server that is in no swarm, adds it to the list of `role`, and returns its name. */
   addServer(role: Role): Promise<string>;
+  /** Runs a command on a server that was added, as on a host with Shoal's package. */
+  runOnServer(node: string, line: string, timeoutMs: number): Promise<Outcome>;
   /** Provides the images, and returns the secret of a new backup repository. */
   prepare(): Promise<string>;
   /** Gives a user a new certificate. Returns false if the manager refuses. */

@@ -10,7 +10,6 @@ export const unusedCommands: Readonly<Record<string, string>> = {
   machine: "It is the harness itself, which creates the nodes and injects their faults.",
   raft: "It works on the files of a stopped manager, and the operator works through the API.",
   "swarm abort-upgrade": "The nodes of the harness have no packages, so no upgrade can begin.",
-  "swarm create": "It installs packages on empty servers, and the harness creates the nodes.",
   "swarm init": "The harness creates the swarm, and all episodes of a run share it.",
   "system dial-stdio": "Clients run it over SSH, which the nodes of the harness do not have.",
 };

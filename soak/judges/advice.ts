@@ -22,7 +22,7 @@ export function readOffers(output: string): readonly Offer[] {
   return [...losses].map(([line, lossAfter]) => ({ line, lossAfter }));
 }
 
-function readLoss(clause: string): number {
+export function readLoss(clause: string): number {
   const time = /\d{4}-\d\d-\d\dT[\d:.]+Z/.exec(clause)?.[0];
   if (time !== undefined) return Date.parse(time) - reportMs;
   return /without the data/.test(clause) ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;

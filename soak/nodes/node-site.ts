@@ -14,6 +14,8 @@ import {
 } from "../../cluster-tests/lib/receivers.ts";
 import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
 import { getProxyContainerId } from "../../src/daemon/open-http-proxy.ts";
+import { shellQuote } from "../../src/io/ssh/shell-quote.ts";
+import { defaultSocketPath } from "../../src/io/ssh/ssh-destination.ts";
 import { present } from "../../src/lib/assert.ts";
 import { Inbox } from "../inbox.ts";
 import type {
@@ -136,6 +138,21 @@ export class NodeSite implements Site {
     this.#addresses.set(name, await swarm.machine("ip", name));
     (role === "manager" ? this.managers : this.workers).push(name);
     return name;
+  }
+
+  /** The machines share the host's files, so the package's files exist only in a mount namespace. */
+  runOnServer(node: string, line: string, timeoutMs: number): Promise<Outcome> {
+    const script = `set -e
+ln -sf ${this.swarm.socket(node)} ${defaultSocketPath}
+for path in /usr/local/sbin /var/cache; do mount -t tmpfs none $path; done
+printf '#!/bin/sh\\nexec %s %s "$@"\\n' ${process.execPath} ${this.#shoal} > /usr/local/sbin/shoal
+chmod 755 /usr/local/sbin/shoal
+ln -s "$(command -v docker)" /usr/local/sbin/docker
+PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
+    const login = ["machine", "--storage-path", this.swarm.storage, "ssh", node];
+    return run(this.#shoal, [...login, `unshare --mount sh -c ${shellQuote(script)}`], {
+      timeoutMs,
+    });
   }
 
   close(): Promise<void> {

@@ -106,6 +106,10 @@ export class SimulatedSite implements Site {
     return name;
   }
 
+  runOnServer(): Promise<Outcome> {
+    return Promise.reject(new Error("a simulated node has no shell"));
+  }
+
   /** A restored manager has the ID of a lost one. */
   readonly #findById = (id: string) => this.#nodes.findLast(({ machine }) => machine.nodeId === id);
   #node(name: string): SimNode {

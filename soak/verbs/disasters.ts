@@ -11,6 +11,7 @@ import type { Operator } from "../operator.ts";
 import { recoveryMs } from "../promises.ts";
 import { backupSecret, images, listRouteLabels, renderStackFile } from "../stack-file.ts";
 import { injectFault } from "./faults.ts";
+import { backUpSwarm, restoreSwarm } from "./swarm-backups.ts";
 import { settled, type Turn, type Verb } from "./verb.ts";
 
 /** The nodes with the valid copy and the standby copy of the stack's database. */
@@ -135,22 +136,46 @@ const loseQuorum = disaster("lose-quorum", async ({ operator, random }, copies, 
   await loadArchives(operator, standby);
 });
 
-/** No node is left to give advice, so the first steps are those of docs/operate/swarm-backups.md. */
-const loseEverything = disaster("lose-everything", async ({ operator, random }, { holder }) => {
+async function joinWorker(operator: Operator, manager: string): Promise<void> {
+  const invitation = await operator.insist("shoal swarm join-token worker", { node: manager });
+  const [, token, address] = /--token (\S+) (\S+)/.exec(invitation) ?? [];
+  const node = await operator.site.addServer("worker");
+  await operator.insist(`shoal swarm join --token ${token} ${address}`, { node });
+}
+
+/** Returns the new manager. */
+async function restoreFile({ operator, random }: Turn, holder: string): Promise<string> {
   const { site } = operator;
   const path = site.provideFile(`The backup ${random.id()} replaces this file.`);
   const source = site.managers.includes(holder) ? holder : operator.manager();
   await outputOf(operator, "root", `shoal swarm backup ${path}`, { node: source });
   await site.sleep(random.between(0, 5_000));
   await destroy(operator, operator.nodes);
-  const manager = await site.addServer("manager");
+  const node = await site.addServer("manager");
   await loadArchives(operator, null);
-  const options = { node: manager, timeoutMs: recoveryMs };
-  await operator.insist(`shoal swarm restore ${path}`, options);
-  const invitation = await operator.insist("shoal swarm join-token worker", options);
-  const [, token, address] = /--token (\S+) (\S+)/.exec(invitation) ?? [];
-  const node = await site.addServer("worker");
-  await operator.insist(`shoal swarm join --token ${token} ${address}`, { node });
+  await operator.insist(`shoal swarm restore ${path}`, { node, timeoutMs: recoveryMs });
+  return node;
+}
+
+/** Returns the new manager. The operator has only the repository's file, and no images. */
+async function restoreRepository({ operator, random }: Turn): Promise<string> {
+  await backUpSwarm(operator);
+  await operator.site.sleep(random.between(0, 5_000));
+  await destroy(operator, operator.nodes);
+  const node = await operator.site.addServer("manager");
+  await restoreSwarm(operator, node);
+  return node;
+}
+
+/** No node is left to give advice, so the first steps are those of docs/operate/swarm-backups.md. */
+const loseEverything = disaster("lose-everything", async (turn, { holder }) => {
+  const { operator, random } = turn;
+  const { isSimulated, isEarlierBuild } = operator.site;
+  const usesFile = isSimulated || isEarlierBuild || random.chance(250);
+  await joinWorker(
+    operator,
+    await (usesFile ? restoreFile(turn, holder) : restoreRepository(turn)),
+  );
 });
 
 export const disasterVerbs: readonly Verb[] = [loseNode, removeNode, loseQuorum, loseEverything];
