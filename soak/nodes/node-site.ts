@@ -122,10 +122,10 @@ export class NodeSite implements Site {
     );
   }
 
-  #machineFlags(): readonly string[] {
+  #machineFlags(disk = "600m"): readonly string[] {
     const hasClockFault = this.faults.some((fault) => fault.startsWith("clock"));
     return [
-      ...["--disk", "600m", "--memory", "700m"],
+      ...["--disk", disk, "--memory", "700m"],
       ...(hasClockFault ? ["--fake-clock"] : []),
       ...(this.isEarlierBuild ? [] : ["--engine-opt", `reboot-command=touch ${rebootMark}`]),
     ];
@@ -134,7 +134,8 @@ export class NodeSite implements Site {
   async addServer(role: Role): Promise<string> {
     const { swarm } = this;
     const name = `${swarm.name}-new${this.#addresses.size}`;
-    await swarm.machine("create", "--subnet", swarm.subnet, ...this.#machineFlags(), name);
+    // `shoal swarm create` refuses a disk as small as those that the faults fill.
+    await swarm.machine("create", "--subnet", swarm.subnet, ...this.#machineFlags("3g"), name);
     this.#addresses.set(name, await swarm.machine("ip", name));
     (role === "manager" ? this.managers : this.workers).push(name);
     return name;
