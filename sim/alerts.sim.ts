@@ -287,10 +287,11 @@ scenario(
     await scene.create("back", "--update-failure-action rollback");
     await scene.create("canary", "--replicas 2 --label shoal.canary=1");
     await scene.create("held", "--replicas 2 --label shoal.canary=1");
-    await scene.create("paused");
+    await scene.create("paused", "--replicas 2 --update-delay 20s");
+    await scene.create("single");
     await scene.wait(0.2);
     const update = "shoal service update -d --no-resolve-image --env-add";
-    for (const name of ["back", "canary", "paused"])
+    for (const name of ["back", "canary", "paused", "single"])
       await scene.run(`${update} FLAW=crash ${name}`);
     await scene.run(`${update} A=1 held`);
     await scene.create("job", "--mode replicated-job --restart-condition none --env FLAW=crash");
@@ -301,14 +302,15 @@ scenario(
       canary: "SwarmUpdateRolledBack",
       held: "SwarmUpdateHeld",
       paused: "SwarmUpdatePaused",
+      single: "SwarmServiceCrashLoop",
       job: "SwarmServiceGivenUp",
     });
-    expect(firing).toHaveLength(5);
+    expect(firing).toHaveLength(6);
     for (const { Advice } of firing)
       await scene.run(/"(.*?)"/.exec(Advice)?.[1]?.replace(/(rollback|promote) /, "$1 -d ") ?? "");
     await scene.run("docker service rm job");
     await scene.wait(7);
-    expect(scene.entries().filter(({ State }) => State === "resolved")).toHaveLength(5);
+    expect(scene.entries().filter(({ State }) => State === "resolved")).toHaveLength(6);
   },
 );
 

@@ -53,6 +53,11 @@ test.runIf(isLong)(
       await swarm.createService("--name", "late", "busybox", "sleep", "1d");
       const { CreatedAt } = await swarm.api<{ CreatedAt: string }>(other, "/services/late");
       expect(Math.abs(Date.parse(CreatedAt) - Date.now())).toBeLessThan(60_000);
+      const repository = `RESTIC_REPOSITORY=${join(swarm.storage, "repository")}\nRESTIC_PASSWORD=word`;
+      await swarm.dockerRun(other, ["secret", "create", "offsite", "-"], repository);
+      await swarm.shoal(other, "swarm", "update", "--backup", "offsite");
+      const { Last } = await swarm.api<{ Last: { At: string } }>(other, "/shoal/v1/swarm/backups");
+      expect(Math.abs(Date.parse(Last.At) - Date.now())).toBeLessThan(60_000);
       const refusal = /not renewed: the leader's clock is 100 days ahead of the other nodes/;
       await expect(swarm.shoal(other, "http", "renew", "web.test")).rejects.toThrow(refusal);
       await swarm.warning(other, `Node ${leader} has the condition clock-offset`, /100 days/);

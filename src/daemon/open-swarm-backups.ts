@@ -7,7 +7,7 @@ import type { SwarmImages } from "../features/swarm-backups/leader/images.ts";
 import { createRepositoryOpener } from "../features/swarm-backups/repository/swarm-repository.ts";
 import { managersAsPeers, managersToQuery } from "../image/distribution/peers.ts";
 import { findPeers } from "../image/store/content/peer-images.ts";
-import type { Clock } from "../lib/clock.ts";
+import { type Clock, corrected } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { findImageHolders } from "../manager/control/image-holders.ts";
@@ -34,18 +34,19 @@ export function openSwarmBackups(environment: SwarmBackupEnvironment): RestoreHo
   const { config, swarm, images, clock, random, log } = environment;
   const workDirectory = join(config.dataRoot, "restic");
   const openRepository = createRepositoryOpener({ workDirectory, proxies: config.proxies, clock });
+  const swarmClock = corrected(clock);
   const start = async (manager: Manager, term: number, signal: AbortSignal) => {
     const { runSwarmBackups } = await import("../features/swarm-backups/leader/runner.ts");
     await runSwarmBackups({
       store: manager.store,
-      clock,
+      clock: swarmClock,
       random,
       log,
       signal,
       openRepository,
       images: findSwarmImages(manager, environment),
       proposer: { propose: (groups) => manager.raft.propose(groups, term) },
-      readState: () => takeBackup(manager, swarm.state()?.nodeId ?? "", clock.now()),
+      readState: () => takeBackup(manager, swarm.state()?.nodeId ?? "", swarmClock.now()),
       isClockTrusted: () => manager.findClockDoubt() === null,
     });
   };

@@ -63,6 +63,8 @@ export interface ServiceHealth {
   readonly error: string | null;
   /** True if the service waits because the scheduler finds no suitable node for a task. */
   readonly isUnplaceable?: boolean;
+  /** True if all tasks are in a crash loop, also if the state names another problem. */
+  readonly areAllLooping?: boolean;
   /** The next step for an operator, or null if none is needed. */
   readonly advice: string | null;
   /** Set while the managers' disks restrict the swarm's state, in which case the verdict may be outdated. */

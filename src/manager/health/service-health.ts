@@ -75,11 +75,13 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   const condition = awaitsCondition && { advice: adviseOnCondition(survey, context) };
   const advised = withHoldAdvice({ ...refined, ...condition }, service);
   const placement = blocked?.status.reason?.kind === "no-suitable-node" && { isUnplaceable: true };
+  const loop = wanted > 0 && survey.loopingSlots >= wanted && { areAllLooping: true };
   const health = {
     error: null,
     advice: null,
     ...advised,
     ...placement,
+    ...loop,
     ...counts,
     skippedRuns,
     nextRunAt,

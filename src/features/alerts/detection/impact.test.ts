@@ -16,6 +16,7 @@ import {
 } from "../../../model/testing/rows.ts";
 import { insertRow } from "../../../store/actions.ts";
 import type { HttpHost } from "../../http/model/host.ts";
+import { testCopy } from "../../volumes/control/testing/volume-fixture.ts";
 import { type ManagedVolume, newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { backup, dayMs, Swarm, withConditions } from "./testing/swarm.ts";
 
@@ -259,4 +260,23 @@ test("a dead node is to be removed only after its volumes are recovered", () => 
   swarm.set("volumes", "v", { nodeId: "w2", copies: [] });
   swarm.pass(1 / 30, 2_000);
   expect(swarm.open[0]?.Advice).toMatch(/^[^"]*"docker node rm w1"\.$/);
+});
+
+test("the commands in a cause are offered only while they apply", () => {
+  const swarm = new Swarm();
+  const copies = [testCopy("standby", "w2", "spare")];
+  swarm.commit(insertRow("nodes", aNode("w2", { state: "ready" })));
+  addVolume(swarm, { state: "missing", problem: "it is gone", copies });
+  swarm.pass(6);
+  expect(swarm.open[0]?.Cause).toContain('"shoal volume promote data"');
+  swarm.set("volumes", "v", { copies: [] });
+  swarm.pass(1 / 6);
+  expect(swarm.open[0]?.Cause).toMatch(/run "shoal volume forget data"/);
+  swarm.set("volumes", "v", { state: "ready", problem: null });
+  swarm.pass(0.5);
+  expect(swarm.open).toMatchObject([{ State: "recovering", Cause: expect.stringMatching(/gone/) }]);
+  expect(swarm.open[0]?.Cause).not.toContain("shoal volume");
+  swarm.pass(10);
+  expect(swarm.sent.at(-1)).toMatchObject({ State: "resolved" });
+  expect(swarm.sent.at(-1)?.Cause).not.toContain("shoal volume");
 });

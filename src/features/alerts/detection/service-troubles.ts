@@ -91,8 +91,11 @@ export function* findServiceTroubles(
   findings.add(key, troubles, cause);
 }
 
-function selectRules({ spec }: Service, { state, running, wanted }: ServiceHealth): RuleName[] {
+function selectRules({ spec }: Service, health: ServiceHealth): RuleName[] {
+  const { state, running, wanted, areAllLooping } = health;
   const rules = new Set(rulesByState[state] ? [rulesByState[state]] : []);
+  // A paused update is only a warning while tasks of the previous version serve.
+  if (state === "update-failed" && areAllLooping) rules.add("SwarmServiceCrashLoop");
   if (isJob(spec) || running >= wanted) return [...rules];
   // A rolling update is expected to stop some tasks.
   if (state !== "updating") rules.add("SwarmServiceShort");

@@ -20,7 +20,7 @@ import {
   resolvedAlertsMax,
 } from "../model/limits.ts";
 import { alertRules, rankOf } from "../model/rules.ts";
-import { toLine } from "../model/text.ts";
+import { listCommands, toLine } from "../model/text.ts";
 import { describeEnd, findDismissal } from "./endings.ts";
 import { readTiming, type Timing } from "./timing.ts";
 import { describeTrouble, type Findings, type Trouble } from "./trouble.ts";
@@ -163,14 +163,21 @@ function continueAlert(alert: Alert, trouble: Trouble | undefined, now: InstantM
   const { kind } = trouble.subject;
   const hasShrunk = kind !== "service" && (trouble.down?.length ?? 0) < known.length;
   const isDue = Math.abs(now - alert.meta.updatedAt) >= (hasShrunk ? quietMs : refreshMs);
-  // The command that recovers a volume must not be offered again after it has run.
-  const isOutdated = kind === "node" && describeTrouble(trouble).advice !== alert.advice;
-  if (!isWorse && resumed === null && !isDue && !isOutdated) return null;
+  if (!isWorse && resumed === null && !isDue && !isOutdated(alert, trouble)) return null;
   const next = readTrouble(trouble);
   const isChanged = (Object.keys(next) as (keyof typeof next)[]).some(
     (field) => JSON.stringify(next[field]) !== JSON.stringify(alert[field]),
   );
   return isChanged ? { ...next, calmSince: null } : resumed;
+}
+
+/** The command that recovers a volume must not be offered again after it has run. */
+function isOutdated({ subject, cause, advice }: Alert, trouble: Trouble): boolean {
+  if (subject.kind === "node") return describeTrouble(trouble).advice !== advice;
+  const offered = listCommands(cause);
+  if (offered.length === 0) return false;
+  const current = describeTrouble(trouble).cause;
+  return offered.some((command) => !current.includes(command));
 }
 
 function calmAlert(

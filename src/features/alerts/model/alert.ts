@@ -8,6 +8,7 @@ import type {
   ReceiverFormat,
   SubjectKind,
 } from "./status.ts";
+import { withoutCommands } from "./text.ts";
 
 export interface Subject {
   readonly kind: SubjectKind;
@@ -123,6 +124,7 @@ export function toAlertJson(
   silencedUntil: InstantMs | null,
 ): AlertJson {
   const { subject, calmSince, endedAt } = alert;
+  const isFiring = calmSince === null && endedAt === null;
   return {
     ID: alert.id,
     Rule: alert.rule,
@@ -130,11 +132,11 @@ export function toAlertJson(
     State: endedAt !== null ? "resolved" : calmSince === null ? "firing" : "recovering",
     Subject: { Kind: subject.kind, ID: subject.id, Name: subject.name, Stack: subject.stack },
     Summary: alert.summary,
-    Cause: alert.cause,
-    // The advice could undo the repair that has ended the trouble.
-    Advice: calmSince === null ? alert.advice : "",
+    // A command could undo the repair that has ended the trouble.
+    Cause: isFiring ? alert.cause : withoutCommands(alert.cause),
+    Advice: isFiring ? alert.advice : "",
     Services: alert.services,
-    Down: calmSince === null && endedAt === null ? (alert.down ?? []) : [],
+    Down: isFiring ? (alert.down ?? []) : [],
     StartedAt: formatTime(alert.startedAt),
     EndedAt: formatTime(endedAt),
     SilencedUntil: formatTime(silencedUntil),

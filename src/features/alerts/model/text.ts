@@ -6,3 +6,15 @@ import { textLengthMax } from "./limits.ts";
 export function toLine(text: string, lengthMax: number = textLengthMax): string {
   return abbreviate(text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]+/gu, " ").trim(), lengthMax);
 }
+
+const commandPattern = /"(?:shoal|docker) [^"]+"/g;
+
+export function listCommands(text: string): readonly string[] {
+  return text.match(commandPattern) ?? [];
+}
+
+/** Returns the clauses before the first one that quotes a command. */
+export function withoutCommands(cause: string): string {
+  const start = cause.search(commandPattern);
+  return start < 0 ? cause : cause.slice(0, Math.max(0, cause.lastIndexOf("; ", start)));
+}

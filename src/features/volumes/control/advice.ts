@@ -54,10 +54,11 @@ function explainVolumeWait(
   for (const volume of volumes) {
     const error = isLost(volume, view) ? unavailableReason(volume, view) : null;
     if (error !== null) return { error, advice: recoveryStep };
-    const [silent] =
+    const [silent, other] =
       volume.state === "locating" && volume.transfer === null ? findSilentNodes(volume, view) : [];
     if (silent === undefined) continue;
-    const advice = `Start or reconnect ${nodeName(view, silent.id)}, and no write is lost. Otherwise, use one of the commands in the reason.`;
+    const others = other === undefined ? "" : " and the other nodes that are down";
+    const advice = `Start or reconnect ${nodeName(view, silent.id)}${others}, and no write is lost. Otherwise, use one of the commands in the reason.`;
     return { error: unavailableReason(volume, view), advice };
   }
   const placed = volumes.find(({ nodeId }) => nodeId !== null);

@@ -57,14 +57,16 @@ export function findListedCopies(
 
 /**
  * Returns the nodes that are down, and may have the data of a volume that is being located. After a
- * recovery, the lists are as old as the volume's row, so every node may have it.
+ * recovery, the lists are as old as the volume's row, so every node may have it. The recorded
+ * node is the most likely one, and comes first.
  */
 export function findSilentNodes({ name, nodeId }: ManagedVolume, view: View): readonly Node[] {
-  return [...view.table("nodes").all()].filter(({ id, state, silence }) => {
+  const silent = [...view.table("nodes").all()].filter(({ id, state, silence }) => {
     if (state !== "down" || silence?.hasLeft === true) return false;
     const list = view.table("nodeVolumes").get(id);
     return nodeId !== null || list?.isTruncated || list?.volumes.some((one) => one.name === name);
   });
+  return silent.sort((a, b) => Number(b.id === nodeId) - Number(a.id === nodeId));
 }
 
 export function isStackName(value: unknown): value is string {

@@ -206,6 +206,15 @@ describe("a recovered swarm that waits for a lost node", () => {
     expect(fixture.running("db").map((task) => task.nodeId)).toContain(nodeId);
   });
 
+  test("names the recorded node first, and does not promise that it is enough", async () => {
+    const { fixture, setVolume, notice, explain } = await recover("n1");
+    setVolume("db", { nodeId: "n3", nodeName: "n3" });
+    fixture.setNode("n3", { state: "down" });
+    await fixture.clock.advance(30_000);
+    expect(notice()).toContain("n3 may have it, and is down (as is 1 other)");
+    expect(explain().advice).toMatch(/^Start or reconnect n3 and the other nodes that are down,/);
+  });
+
   test("advises no older data if the recorded node still has the volume", async () => {
     const { listCommands, execute, run, volume } = await recover("n3");
     expect(listCommands()).toEqual(["shoal volume adopt db n1", "docker node rm n3"]);
