@@ -158,4 +158,15 @@ describe.runIf(hasRestic)("a swarm with scheduled backups", { timeout: 180_000 }
     );
     expect(await site.shoal(first, "info")).not.toMatch(/WARNING.*backup/);
   });
+
+  test("gives one image back, as the manual says", async () => {
+    const [empty] = (await site.addServers("empty")) as [LoneNode];
+    const outcome = await site.shell(`set -ae; . ./restic.env; set +a
+id=$(restic snapshots --host _swarm --tag shoal-image | grep -om1 '^[0-9a-f]\\{8\\}')
+restic dump $id image.tar | shoal -H unix://${empty.socket} load`);
+    expect(outcome).toMatchObject({ code: 0 });
+    expect(await empty.docker("images", "-q", "busybox")).toBe(
+      await first.docker("images", "-q", "busybox"),
+    );
+  });
 });

@@ -1,7 +1,7 @@
 /** The checks that `shoal swarm create --restore` makes before it changes a server. */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { readRestore } from "../../features/swarm-backups/cli/restore.ts";
+import { loadImages, readRestore } from "../../features/swarm-backups/cli/restore.ts";
 import {
   describeRequest,
   type RestorePlan,
@@ -114,7 +114,7 @@ export async function checkRestore(
     const [plan = null] = await onEach([first], problems, () =>
       findBegunRestore(installation, first, request),
     );
-    return { plan, problems, warnings: [] };
+    return { plan: plan && withoutAbsentServers(plan, servers), problems, warnings: [] };
   }
   if (problems.length > 0) return { plan: null, problems, warnings: [] };
 
@@ -123,7 +123,12 @@ export async function checkRestore(
     return { hostname, address, role, freeBytes, reachesRepository };
   });
   const [survey] = await onEach([first], problems, () =>
-    runSurvey(installation, first, { ...request, servers: targets }, scratch),
+    runSurvey(
+      installation,
+      first,
+      { ...request, servers: targets, mayChangeRoles: installation.managers === null },
+      scratch,
+    ),
   );
   const general = (texts: readonly string[] = []) => texts.map((text) => ({ server: null, text }));
   const hint =
@@ -135,6 +140,47 @@ export async function checkRestore(
     problems: [...problems, ...general(survey?.problems)],
     warnings: general([...hint, ...(survey?.warnings ?? [])]),
   };
+}
+
+/** Returns the servers with the roles that the restore has chosen. */
+export function withRestoredRoles(
+  { managers }: Installation,
+  plan: CheckedPlan,
+  restorePlan: RestorePlan | null,
+): CheckedPlan {
+  if (restorePlan?.hasOneManager !== true || managers !== null) return plan;
+  const servers = plan.servers.map(
+    (one): PlannedServer => (one.step === "join" ? { ...one, role: "worker" } : one),
+  );
+  return { ...plan, servers };
+}
+
+/**
+ * Gives a second manager the images, so that the loss of the first one takes none away. Returns
+ * warnings, because the swarm runs without these copies.
+ */
+export async function copyImages(
+  installation: Installation,
+  { servers }: CheckedPlan,
+  { file, plan }: { readonly file: string; readonly plan: RestorePlan },
+): Promise<readonly Remark[]> {
+  const first = findFirstManager(servers);
+  const second = servers.find((one) => one.role === "manager" && one !== first);
+  if (second === undefined || plan.isDrill) return [];
+  const [server, failures] = [connectionTo(installation, second), [] as Remark[]];
+  const report = (line: string) => installation.report(server, line);
+  await onEach([second], failures, () => loadImages(server.api, file, plan, report));
+  const consequence = `Some images may be only on ${first.facts.hostname}.`;
+  return failures.map((one) => ({ ...one, text: `${one.text}\n    ${consequence}` }));
+}
+
+/** A repeated command may name a new server in place of one that has failed. */
+function withoutAbsentServers(plan: RestorePlan, servers: readonly PlannedServer[]): RestorePlan {
+  const rename = <T extends { readonly hostname: string | null }>(item: T): T =>
+    item.hostname === null || servers.some(({ facts }) => facts.hostname === item.hostname)
+      ? item
+      : { ...item, hostname: "another server" };
+  return { ...plan, volumes: plan.volumes.map(rename), nodeLabels: plan.nodeLabels.map(rename) };
 }
 
 /** `request` is set for the server that reads the swarm's state. */

@@ -36,7 +36,13 @@ import type { Flags } from "../flag.ts";
 import { packageFile } from "../machine-package.ts";
 import { escapeValues } from "../output/escape.ts";
 import { renderTable } from "../output/table.ts";
-import { checkRestore, type RestoreRequest, readRestoreFlags } from "./swarm-create-restore.ts";
+import {
+  checkRestore,
+  copyImages,
+  type RestoreRequest,
+  readRestoreFlags,
+  withRestoredRoles,
+} from "./swarm-create-restore.ts";
 
 /**
  * @limit Services and the swarm: Servers in one `shoal swarm create`.
@@ -149,13 +155,14 @@ async function run(
     report,
   };
   report(null, `Checking ${servers.length === 1 ? "1 server" : `${servers.length} servers`}`);
-  const plan = await checkServers(installation);
+  let plan = await checkServers(installation);
   try {
     const checked =
       restore === null || plan.problems.length > 0
         ? null
         : await checkRestore(installation, plan, restore, directory);
     const restorePlan = checked?.plan ?? null;
+    plan = withRestoredRoles(installation, plan, restorePlan);
     const contextProblem =
       needsContext && restorePlan !== null
         ? findContextProblem(cli, name, toContextId(restorePlan.clusterId))
@@ -180,10 +187,14 @@ async function run(
     const origin = restore &&
       restorePlan && {
         dataPathPort: restorePlan.dataPathPort,
-        create: (manager: Server, address: string) =>
-          beginRestore(manager.api, { file: restore.file, plan: restorePlan, address }, (line) =>
-            report(manager, line),
-          ),
+        async create(manager: Server, address: string) {
+          const request = { file: restore.file, plan: restorePlan, address };
+          const [warnings] = await Promise.all([
+            copyImages(installation, plan, request),
+            beginRestore(manager.api, request, (line) => report(manager, line)),
+          ]);
+          printRemarks(cli, "Warning", warnings);
+        },
       };
 
     let host: string | null = null;

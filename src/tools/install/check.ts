@@ -2,6 +2,7 @@
 
 import { SshError } from "../../io/ssh/ssh-destination.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { classifyApiError } from "../../model/api-text.ts";
 import { factsScript, parseFacts } from "./facts.ts";
 import { judgeFindings } from "./findings.ts";
 import type { PackageSource } from "./packages.ts";
@@ -49,7 +50,7 @@ export async function checkServers(installation: Installation): Promise<CheckedP
   const [swarm = null] = await onEach(
     servers.filter(({ name }) => name === manager?.name),
     problems,
-    ({ api }) => readSwarm(api),
+    readExistingSwarm,
   );
   const plan = planSwarm(examined, swarm, installation);
   if (problems.length > 0) {
@@ -116,6 +117,19 @@ export async function onEach<S extends { readonly name: string }, T>(
 
 export function connectionTo({ servers }: Installation, planned: ExaminedServer): Server {
   return servers.find(({ name }) => name === planned.name) as Server;
+}
+
+/** A server that fails while the second manager joins leaves the first one without a quorum. */
+async function readExistingSwarm({ name, api }: Server): Promise<SwarmDetails> {
+  return await readSwarm(api).catch((error: unknown) => {
+    if (classifyApiError(error) !== "no-leader") throw error;
+    const recover = `shoal ${name === "localhost" ? "" : `-H ssh://${name} `}swarm recover`;
+    throw failure(
+      "unavailable",
+      `Its swarm has no leader. Start the other managers. Only if they are gone for good, run "${recover}", and then this command without them.`,
+      error,
+    );
+  });
 }
 
 async function examine({ name, host, api, run }: Server): Promise<ExaminedServer> {

@@ -42,17 +42,26 @@ export async function beginRestore(
   }: { readonly file: string; readonly plan: RestorePlan; readonly address: string },
   report: (line: string) => void,
 ): Promise<void> {
-  const post = (path: string, body: object) =>
-    manager.unversionedJson("POST", `${swarmRestoreApiPath}${path}`, {
-      body: { File: file, ...body },
-      signal: AbortSignal.timeout(downloadTimeoutMs),
-    });
-  for (const [index, image] of plan.images.entries()) {
-    report(`Loading image ${index + 1} of ${plan.images.length}, ${formatImageName(image.name)}`);
-    await post("/images", { Image: image });
-  }
+  await loadImages(manager, file, plan, report);
   report(`Restoring the swarm at ${address}`);
-  await post("", { Plan: plan, AdvertiseAddr: address });
+  await post(manager, "", { File: file, Plan: plan, AdvertiseAddr: address });
+}
+
+export async function loadImages(
+  manager: Api,
+  file: string,
+  { images }: RestorePlan,
+  report: (line: string) => void,
+): Promise<void> {
+  for (const [index, image] of images.entries()) {
+    report(`Loading image ${index + 1} of ${images.length}, ${formatImageName(image.name)}`);
+    await post(manager, "/images", { File: file, Image: image });
+  }
+}
+
+function post(manager: Api, path: string, body: object): Promise<unknown> {
+  const signal = AbortSignal.timeout(downloadTimeoutMs);
+  return manager.unversionedJson("POST", `${swarmRestoreApiPath}${path}`, { body, signal });
 }
 
 /** Restores the volumes, waits for the services, and reports. Returns true if everything is up. */

@@ -90,8 +90,10 @@ function describeVolume(
   if (readBackupPolicy(labels) === null)
     return { Subject, Since, Note: "it has no label shoal.backup" };
   if (Since === null) return { Subject, Since, Note: advice };
-  const { last } = getBackupState(view);
-  const isNewer = last !== null && (meta.createdVersion ?? 0) > last.index;
+  const { last, restore } = getBackupState(view);
+  // A restore creates the rows of its volumes again.
+  const isRestored = restore?.plan.volumes.some((one) => one.name === name) === true;
+  const isNewer = last !== null && !isRestored && (meta.createdVersion ?? 0) > last.index;
   const Note = "it is newer than the swarm's backup, so it would need its own restore";
   return { Subject, Since, Note: isNewer ? Note : "" };
 }

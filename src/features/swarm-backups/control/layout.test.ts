@@ -4,7 +4,7 @@ import type { Labels } from "../../../model/stored.ts";
 import { constrained, createCluster, spec } from "../../volumes/control/testing/volume-cluster.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import type { TargetServer } from "../model/plan.ts";
-import { planLayout } from "./layout.ts";
+import { findRolesWithWorkers, planLayout } from "./layout.ts";
 
 const gib = 1024 ** 3;
 
@@ -91,4 +91,18 @@ test.each([
   expect(plan(servers, [["x"], ["y"]], {}, imageBytes).problems).toEqual([
     expect.stringMatching(problem),
   ]);
+});
+
+test.each([
+  ["node.role==worker", "manager manager manager", "manager worker worker"],
+  ["node.role==worker", "manager manager manager worker", undefined],
+  ["node.role==worker", "manager", undefined],
+  ["node.role==manager", "manager manager manager", undefined],
+  ["node.labels.gone==1", "manager manager manager", undefined],
+])("a service with %s changes the roles %s to %s", (constraint, roles, expected) => {
+  const { fixture } = createCluster();
+  fixture.createService("db", constrained(spec([]), constraint));
+  const servers = roles.split(" ").map((role, index) => ({ ...server(`s${index}`, 9), role }));
+  const changed = findRolesWithWorkers(fixture.store.view(), servers as TargetServer[]);
+  expect(changed?.map(({ role }) => role).join(" ")).toBe(expected);
 });

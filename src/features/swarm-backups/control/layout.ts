@@ -34,13 +34,7 @@ export function planLayout(
   imageBytes: number,
 ): Layout {
   const nodeLabels = inheritLabels(view, servers);
-  const [model] = [...view.table("nodes").all()].filter(({ description }) => description !== null);
-  const candidates = servers.map((server, index): Candidate => {
-    const labels = nodeLabels.find(({ hostname }) => hostname === server.hostname)?.labels ?? {};
-    const imagesBytes = index === 0 ? imageBytes * imageSpaceFactor : 0;
-    const roomBytes = server.freeBytes - reserveBytes - imagesBytes;
-    return { server, node: predictNode(model as Node, server, labels), roomBytes };
-  });
+  const candidates = listCandidates(view, servers, imageBytes);
   const problems: string[] = [];
   const [first] = candidates;
   if (first !== undefined && first.roomBytes < 0) {
@@ -54,13 +48,49 @@ export function planLayout(
     if (problem !== null) problems.push(problem);
     return group.map((volume) => ({ ...volume, hostname }));
   });
-  const warnings = [...view.table("services").all()]
-    .filter((service) => !candidates.some(({ node }) => allows(service, node)))
-    .map(
-      ({ spec }) =>
-        `No server meets the constraints of service ${spec.name} (${spec.task.placement?.constraints.join(", ")}), so it will wait until you change them or label a node.`,
-    );
+  const warnings = listUnplaceable(view, candidates).map(
+    ({ spec }) =>
+      `No server meets the constraints of service ${spec.name} (${spec.task.placement?.constraints.join(", ")}), so it will wait until you change them, label a node or add one.`,
+  );
   return { nodeLabels, volumes: placed, problems, warnings };
+}
+
+/**
+ * Returns the servers with only one manager, if more services can run then, such as those of
+ * deployers. Two managers would tolerate no more failures than one.
+ */
+export function findRolesWithWorkers(
+  view: View,
+  servers: readonly TargetServer[],
+): readonly TargetServer[] | null {
+  if (servers.some(({ role }) => role === "worker")) return null;
+  const changed = servers.map(
+    (one, index): TargetServer => (index === 0 ? one : { ...one, role: "worker" }),
+  );
+  const count = (some: readonly TargetServer[]) =>
+    listUnplaceable(view, listCandidates(view, some, 0)).length;
+  return count(changed) < count(servers) ? changed : null;
+}
+
+function listCandidates(
+  view: View,
+  servers: readonly TargetServer[],
+  imageBytes: number,
+): readonly Candidate[] {
+  const nodeLabels = inheritLabels(view, servers);
+  const [model] = [...view.table("nodes").all()].filter(({ description }) => description !== null);
+  return servers.map((server, index) => {
+    const labels = nodeLabels.find(({ hostname }) => hostname === server.hostname)?.labels ?? {};
+    const imagesBytes = index === 0 ? imageBytes * imageSpaceFactor : 0;
+    const roomBytes = server.freeBytes - reserveBytes - imagesBytes;
+    return { server, node: predictNode(model as Node, server, labels), roomBytes };
+  });
+}
+
+function listUnplaceable(view: View, candidates: readonly Candidate[]): readonly Service[] {
+  return [...view.table("services").all()].filter(
+    (service) => !candidates.some(({ node }) => allows(service, node)),
+  );
 }
 
 /**
@@ -86,7 +116,7 @@ function inheritLabels(view: View, servers: readonly TargetServer[]): RestorePla
     const [heir] = namesake
       ? [namesake]
       : heirs
-          .filter(({ labels }) => entries.every(([key, value]) => (labels[key] ?? value) === value))
+          .filter(({ labels }) => areCompatible(labels, Object.fromEntries(entries)))
           .sort(
             (a, b) =>
               Number(a.role !== node.role) - Number(b.role !== node.role) || a.count - b.count,
@@ -98,6 +128,10 @@ function inheritLabels(view: View, servers: readonly TargetServer[]): RestorePla
   return heirs
     .filter(({ count }) => count > 0)
     .map(({ hostname, labels }) => ({ hostname, labels }));
+}
+
+export function areCompatible(own: Labels, added: Labels): boolean {
+  return Object.entries(added).every(([key, value]) => (own[key] ?? value) === value);
 }
 
 function predictNode(model: Node, { hostname, address, role }: TargetServer, labels: Labels): Node {

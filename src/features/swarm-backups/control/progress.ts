@@ -18,6 +18,7 @@ import type { PlannedVolume } from "../model/plan.ts";
 import type { Restore } from "../model/state.ts";
 import type { RestoredServiceJson, RestoreStatusJson } from "../model/status.ts";
 import { findDrillExclusion } from "./holds.ts";
+import { areCompatible } from "./layout.ts";
 import { getBackupState, writeBackupState } from "./lookup.ts";
 
 export function requireRestore(view: View): Restore {
@@ -29,12 +30,33 @@ export function requireRestore(view: View): Restore {
 /** Gives the servers their labels. Later, a repeated command leaves the operator's changes alone. */
 export function labelNodes(view: View): ActionGroup {
   const { plan, isJoining } = requireRestore(view);
-  return (isJoining ? plan.nodeLabels : []).flatMap(({ hostname, labels }) => {
-    const node = findNode(hostname, view);
-    if (node === undefined) return [];
-    const spec = { ...node.spec, labels: { ...labels, ...node.spec.labels } };
-    return [updateRow("nodes", node, { spec, changedVersion: node.meta.version })];
-  });
+  if (!isJoining) return [];
+  const planned = (node: Node) =>
+    plan.nodeLabels.find(({ hostname }) => hostname === node.description?.hostname)?.labels;
+  const heirs = [...view.table("nodes").all()]
+    .filter(({ state }) => state === "ready")
+    .map((node) => ({ node, labels: { ...planned(node), ...node.spec.labels } }));
+  // A planned server may have failed, and another one may have taken its place.
+  for (const { hostname, labels } of plan.nodeLabels) {
+    const isPlaced = heirs.some(
+      ({ node, labels: own }) =>
+        node.description?.hostname === hostname ||
+        Object.entries(labels).every(([key, value]) => own[key] === value),
+    );
+    if (isPlaced) continue;
+    const [heir] = heirs
+      .filter((one) => areCompatible(one.labels, labels))
+      .sort((a, b) => Object.keys(a.labels).length - Object.keys(b.labels).length);
+    if (heir !== undefined) heir.labels = { ...labels, ...heir.labels };
+  }
+  return heirs
+    .filter(({ node, labels }) => Object.keys(labels).length > Object.keys(node.spec.labels).length)
+    .map(({ node, labels }) =>
+      updateRow("nodes", node, {
+        spec: { ...node.spec, labels },
+        changedVersion: node.meta.version,
+      }),
+    );
 }
 
 /** Starts the restore of a volume, unless it has any data by now. Returns no action if it cannot start. */

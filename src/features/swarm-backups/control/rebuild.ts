@@ -23,9 +23,20 @@ export function rebuildSwarm(
   random: Random,
 ): readonly ActionGroup[] {
   const volumes = [...view.table("volumes").all()].flatMap((row) => resetVolume(row, plan, random));
+  // The restored state knows only the backup before its own.
+  const last = {
+    jobId: "",
+    secretName: getBackupPolicy(view)?.secretName ?? "",
+    snapshotId: plan.state.id,
+    at: plan.state.time,
+    index: view.index,
+    imageCount: plan.images.length,
+    missingSnapshotIds: [],
+    warning: null,
+  };
   return [
     [...removeNodes(view, plan), ...replaceSecret(view, file), ...resetSettings(view, plan)],
-    [...volumes, writeBackupState(view, { restore: { plan, isJoining: true } })],
+    [...volumes, writeBackupState(view, { restore: { plan, isJoining: true }, last })],
   ];
 }
 

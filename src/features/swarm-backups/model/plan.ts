@@ -20,6 +20,8 @@ export interface SurveyRequest {
   readonly file: string;
   /** The first one becomes the first manager. */
   readonly servers: readonly TargetServer[];
+  /** True unless the operator has chosen the number of managers. */
+  readonly mayChangeRoles?: boolean;
   /** The IDs of the snapshots to take in place of the newest ones. */
   readonly at: readonly string[];
   /** The volumes and images to leave out. */
@@ -42,6 +44,8 @@ export interface RestorePlan {
   readonly dataPathPort: number;
   readonly hasAutolock: boolean;
   readonly isDrill: boolean;
+  /** True if only the first server becomes a manager, because some services need a worker. */
+  readonly hasOneManager: boolean;
   readonly state: PlannedSnapshot;
   /** In the order of loading, so that each tag ends on its current image. */
   readonly images: readonly (PlannedSnapshot & { readonly name: string })[];

@@ -15,7 +15,7 @@ import { parseBackupRepository } from "../../volumes/model/backup-repository.ts"
 import { selectSnapshot } from "../../volumes/model/backup-selection.ts";
 import { type BackupSnapshot, toStoredSnapshot } from "../../volumes/model/backup-snapshot.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
-import { planLayout } from "../control/layout.ts";
+import { findRolesWithWorkers, planLayout } from "../control/layout.ts";
 import { getBackupPolicy } from "../control/lookup.ts";
 import { offeredSnapshotsMax } from "../model/limits.ts";
 import {
@@ -36,6 +36,8 @@ import type { OpenRepository, SwarmRepository } from "../repository/swarm-reposi
 
 /** The number of restic processes that read at a time. */
 const readersMax = 4;
+const oneManagerWarning =
+  'Some services can run only on workers, so only the first server becomes a manager. Three managers tolerate the loss of one, so add servers and run "shoal node promote" afterward.';
 
 export interface SurveyOptions {
   readonly openRepository: OpenRepository;
@@ -84,9 +86,10 @@ export async function surveyRepository(
   );
   const volumes = found.flatMap((one) => (one !== null && "piece" in one ? [one] : []));
   const imageBytes = images.reduce((sum, { planned }) => sum + planned.sizeBytes, 0);
+  const withWorkers = request.mayChangeRoles ? findRolesWithWorkers(view, request.servers) : null;
   const layout = planLayout(
     view,
-    request.servers,
+    withWorkers ?? request.servers,
     volumes.map(({ planned }) => planned),
     imageBytes,
   );
@@ -115,13 +118,15 @@ export async function surveyRepository(
     dataPathPort,
     hasAutolock: spec.autoLockManagers,
     isDrill: request.isDrill,
+    hasOneManager: withWorkers !== null,
     state: { id: state.id, time: state.time, sizeBytes: state.sizeBytes ?? 0 },
     images: images.map(({ planned }) => planned),
     volumes: layout.volumes,
     lostVolumes: [...lost.filter(({ name }) => !later.some((one) => one.name === name)), ...later],
     nodeLabels: layout.nodeLabels,
   };
-  return { plan, problems, warnings: layout.warnings };
+  const warnings = [...(withWorkers === null ? [] : [oneManagerWarning]), ...layout.warnings];
+  return { plan, problems, warnings };
 }
 
 function chooseState({ states }: SwarmSnapshots, context: Context): StateSnapshot | null {

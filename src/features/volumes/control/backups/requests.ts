@@ -177,7 +177,7 @@ export function chooseRestoreNode(
       ? lookUp(view, "nodes", reference).id
       : (linked?.nodeId ??
         (isHolderUsable ? holder.id : chooseOtherNode(volume, group, allowsNode, view, now)));
-  if (nodeId === null) throw refusal("restore", name, "no node can run its tasks");
+  if (nodeId === null) throw refusal("restore", name, describeLackOfNodes(group));
   const problem =
     linked !== undefined && linked.nodeId !== nodeId
       ? `a task mounts it together with volume ${linked.name}, which is on ${linked.nodeName}`
@@ -218,6 +218,12 @@ export function startRestore(
   const identity = { id: random.id(), name, labels, copyId: random.id() };
   const row = newManagedVolume({ ...identity, stack, state: "missing", transfer });
   return { group: [insertRow("volumes", row)], transferId: fields.id };
+}
+
+function describeLackOfNodes({ tasks }: VolumeGroup): string {
+  const constraints = new Set(tasks.flatMap(({ spec }) => spec.placement?.constraints ?? []));
+  if (constraints.size === 0) return "no node can run its tasks";
+  return `no node can run its tasks, which have the constraints ${[...constraints].join(", ")}; add or label a node that meets them, or change them`;
 }
 
 /** Prefers the node of the standby copy, which may be the last one that has the tasks' images. */
