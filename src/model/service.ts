@@ -215,6 +215,8 @@ export interface DiskHold {
   readonly nodeName: string;
   /** The versions of the spec that are known to make such tasks. */
   readonly specVersions: readonly number[];
+  /** Identifies that task's spec, to which a later version can return, and outlasts the task. */
+  readonly specHash: string;
 }
 
 export interface Service extends Stored {

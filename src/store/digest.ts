@@ -31,6 +31,11 @@ interface RowHash {
 /** Rows are immutable, so each row's hash is cached. */
 const hashCache = new WeakMap<Stored, RowHash>();
 
+/** Hashes one plain value. */
+export function hashValue(value: unknown): string {
+  return createHash("sha1").update(canonicalJson(value)).digest("hex");
+}
+
 function hashRow(table: string, row: Stored): RowHash {
   const cached = hashCache.get(row);
   if (cached !== undefined) return cached;

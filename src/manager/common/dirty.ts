@@ -10,6 +10,7 @@ import type { Node } from "../../model/node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Mount, Placement, Task, TaskSpec } from "../../model/task.ts";
 import { isManagedLabel } from "../../model/volume-declarations.ts";
+import { hashValue } from "../../store/digest.ts";
 import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { ingressNetwork } from "./ingress.ts";
@@ -45,6 +46,14 @@ export function isSameTaskSpec(a: TaskSpec, b: TaskSpec): boolean {
   return cachedDifference(a, b) === "none";
 }
 
+/** Returns the same text for specs that are the same by `isSameTaskSpec`. */
+export function hashTaskSpec(spec: TaskSpec): string {
+  const hash =
+    hashCache.get(spec) ?? hashValue([toComparableSpec(spec), normalizedPlacement(spec)]);
+  hashCache.set(spec, hash);
+  return hash;
+}
+
 /** Returns whether the task can serve the ports of `spec` without being replaced. */
 function matchesPorts(task: Task, spec: ServiceSpec, view: View): boolean {
   const hostPorts = spec.ports.filter((port) => port.mode === "host");
@@ -63,6 +72,7 @@ function canStayOn(node: Node, desiredSpec: TaskSpec): boolean {
 type Difference = "none" | "placement" | "more";
 /** Specs are immutable, so each comparison is cached. */
 const comparisonCache = new WeakMap<TaskSpec, WeakMap<TaskSpec, Difference>>();
+const hashCache = new WeakMap<TaskSpec, string>();
 
 function cachedDifference(actualSpec: TaskSpec, desiredSpec: TaskSpec): Difference {
   const byActual = comparisonCache.get(desiredSpec) ?? new WeakMap<TaskSpec, Difference>();

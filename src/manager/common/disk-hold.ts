@@ -1,29 +1,36 @@
 /** Tells whether a service is held because one of its tasks has filled a node's disk, and says so. */
-import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { replacingValues } from "../../model/label-effects.ts";
 import { shoalLabels } from "../../model/labels.ts";
-import type { DiskHold, Service } from "../../model/service.ts";
+import type { DiskHold, Service, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
-import type { View } from "../../store/types.ts";
-import { isSameTaskSpec } from "./dirty.ts";
+import { hashValue } from "../../store/digest.ts";
+import { hashTaskSpec } from "./dirty.ts";
 
 type Version = Pick<Task, "specVersion" | "spec" | "serviceLabels">;
 
 /** Returns the hold if it applies to `task`, or else to the tasks of the service's current spec. */
-export function findDiskHold(service: Service, view: View, task?: Version): DiskHold | null {
+export function findDiskHold(service: Service, task?: Version): DiskHold | null {
   const hold = service.diskHold ?? null;
   if (hold === null) return null;
-  const { specVersion, spec, serviceLabels } = task ?? {
-    specVersion: service.specVersion,
-    spec: service.spec.task,
-    serviceLabels: service.spec.labels,
-  };
-  if (hold.specVersions.includes(specVersion)) return hold;
-  // Scaling makes a new version of the spec, whose tasks would do the same.
-  const filler = view.table("tasks").get(hold.taskId);
-  if (filler === undefined || !isSameTaskSpec(filler.spec, spec)) return null;
-  const [was, is] = [filler.serviceLabels, serviceLabels].map(replacingValues);
-  return isDeepEqual(was, is) ? hold : null;
+  const version = task ?? toVersion(service.spec, service.specVersion);
+  // Scaling and a rollback make a new version of the spec, whose tasks would do the same.
+  const applies =
+    hold.specVersions.includes(version.specVersion) || hashVersion(version) === hold.specHash;
+  return applies ? hold : null;
+}
+
+export function isPreviousSpecHeld(service: Service): boolean {
+  const { previousSpec, previousSpecVersion } = service;
+  if (previousSpec === null || previousSpecVersion === null) return false;
+  return findDiskHold(service, toVersion(previousSpec, previousSpecVersion)) !== null;
+}
+
+export function hashVersion({ spec, serviceLabels }: Version): string {
+  return hashValue([hashTaskSpec(spec), replacingValues(serviceLabels)]);
+}
+
+function toVersion({ task, labels }: ServiceSpec, specVersion: number): Version {
+  return { specVersion, spec: task, serviceLabels: labels };
 }
 
 export function describeDiskHold({ taskId, nodeName }: DiskHold): string {

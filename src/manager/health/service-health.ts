@@ -10,7 +10,12 @@ import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { findHoldReason } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
-import { adviseOnDiskHold, describeDiskHold, findDiskHold } from "../common/disk-hold.ts";
+import {
+  adviseOnDiskHold,
+  describeDiskHold,
+  findDiskHold,
+  isPreviousSpecHeld,
+} from "../common/disk-hold.ts";
 import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
@@ -64,7 +69,7 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   const judgement: Judgement = isJob(service.spec)
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
     : judgeService(service, survey, wanted, view, now);
-  const { awaitsCondition, ...verdict } = withDiskHold(judgement, service, survey, view);
+  const { awaitsCondition, ...verdict } = withDiskHold(judgement, service, survey);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
   const blocked = verdict.state === "waiting" ? survey.blocked : null;
   const context = { service, blocked, view, now };
@@ -91,13 +96,8 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
 }
 
 /** The hold explains a task or an update that waits. Otherwise it is only mentioned. */
-function withDiskHold(
-  judgement: Judgement,
-  service: Service,
-  survey: TaskSurvey,
-  view: View,
-): Judgement {
-  const hold = findDiskHold(service, view);
+function withDiskHold(judgement: Judgement, service: Service, survey: TaskSurvey): Judgement {
+  const hold = findDiskHold(service);
   if (hold === null || judgement.state === "update-failed") return judgement;
   const [error, advice] = [describeDiskHold(hold), adviseOnDiskHold(service.spec.name)];
   const isUpdating = ["updating", "rollback_started"].includes(service.updateStatus?.state ?? "");
@@ -152,7 +152,9 @@ function judgeService(
       state: "update-failed",
       summary: `the ${subject} is paused after a failure, ${count}`,
       error: describeEnd(lastFailure) ?? survey.blocked?.status.error ?? update.message,
-      advice: `Run ${remedy}, or correct the spec and update the service again.`,
+      advice: isPreviousSpecHeld(service)
+        ? "Correct the spec and update the service again. Its previous spec has filled a disk, so a rollback would start no task."
+        : `Run ${remedy}, or correct the spec and update the service again.`,
     };
   }
   if (abandoned !== null) {

@@ -5,7 +5,7 @@ import type { NodeCondition } from "../../model/node.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { filledDiskError, taskError } from "../../model/task-reason.ts";
-import { updateRow } from "../../store/actions.ts";
+import { removeRow, updateRow } from "../../store/actions.ts";
 import { assessService } from "../health/service-health.ts";
 import { PlacedCluster, placedBy, replicas } from "../testing/placed-cluster.ts";
 import { testDescription, testServiceSpec, testTaskSpec } from "../testing/rows.ts";
@@ -72,6 +72,31 @@ test.for<[string, (spec: ServiceSpec) => Partial<ServiceSpec>]>([
   const { specVersion } = cluster.world.service("hog");
   expect(started.filter((task) => task.specVersion !== specVersion)).toHaveLength(2);
   expect(runningIds()).toHaveLength(3);
+});
+
+test("the spec that filled a node is not advised, and stays held when its task is forgotten", async () => {
+  const { cluster, first, runningIds, fail, update, health } = await start(replicas(1));
+  const { world } = cluster;
+  const { spec, specVersion } = world.service("hog");
+  await fail(first);
+  await update(() => ({ labels: { "shoal.storage-opt.size": "1g" } }));
+  const service = world.service("hog");
+  const updateStatus = service.updateStatus && {
+    ...service.updateStatus,
+    state: "paused" as const,
+  };
+  const previous = { previousSpec: spec, previousSpecVersion: specVersion };
+  world.proposer.commit([
+    updateRow("services", service, { updateStatus, ...previous }),
+    removeRow("tasks", world.tasks("hog").find(({ id }) => id === first.id) as Task),
+  ]);
+  expect(health()).toMatchObject({
+    state: "update-failed",
+    advice: expect.stringMatching(/^Correct/),
+  });
+  await update(() => spec);
+  await fail(world.running("hog")[0] as Task, taskError("task: non-zero exit (1)"));
+  expect([runningIds(), health().error]).toEqual([[], expect.stringMatching(held)]);
 });
 
 test("a task that only ran on a full node is replaced", async () => {

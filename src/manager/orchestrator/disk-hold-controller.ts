@@ -11,7 +11,7 @@ import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { type Controller, noChange } from "../common/controller.ts";
 import { isDirty } from "../common/dirty.ts";
-import { findDiskHold } from "../common/disk-hold.ts";
+import { findDiskHold, hashVersion } from "../common/disk-hold.ts";
 import { nodeName } from "../common/lookup.ts";
 
 /** The controller's keys are service IDs. */
@@ -39,7 +39,7 @@ export const diskHoldController: Controller = {
 function decideHold(service: Service, view: View): DiskHold | null {
   const stored = service.diskHold ?? null;
   const hold = stored !== null && hasMadeRoom(stored, view) ? null : stored;
-  if (hold !== null && findDiskHold(service, view) !== null) return hold;
+  if (hold !== null && findDiskHold(service) !== null) return hold;
   const fillers = [...view.table("tasks").by("service", service.id)].filter(
     (task) => isFiller(task, view) && couldMove(task, view),
   );
@@ -49,6 +49,7 @@ function decideHold(service: Service, view: View): DiskHold | null {
   return {
     taskId: filler.id,
     nodeName: nodeName(view, filler.nodeId ?? ""),
+    specHash: hashVersion(filler),
     specVersions: [filler.specVersion, ...(current === undefined ? [] : [service.specVersion])],
   };
 }

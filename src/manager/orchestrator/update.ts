@@ -160,7 +160,7 @@ function* withoutBlockedSlots(
   slots: readonly Slot[],
 ): Steps<readonly SlotProgress[]> {
   // The next task would be held, or would fill its node too.
-  if (findDiskHold(service, view) !== null) {
+  if (findDiskHold(service) !== null) {
     builder.requeueAt(after(now, blockedSlotPollMs));
     return [];
   }

@@ -37,7 +37,7 @@ export function findHold(task: Task, view: View): Hold | null {
   const { spec } = service;
   // A task that returns to its own node or to its data endangers no further node.
   const isFree = task.nodeId === null && task.data === undefined;
-  const diskHold = isFree ? findDiskHold(service, view, task) : null;
+  const diskHold = isFree ? findDiskHold(service, task) : null;
   if (diskHold !== null) {
     const text = `${describeDiskHold(diskHold)}; see "shoal service explain ${spec.name}"`;
     return { kind: "wait", cause: taskError(text, { kind: "disk-hold" }) };

@@ -42,7 +42,7 @@ export function findUnfinishedWork(service: Service, view: View): string | null 
   const tasks = listLiveTasks(service, view);
   const isServing = ({ status }: Task) => status.state === "running" && status.isUnready !== true;
   if (tasks.length === 0 || !tasks.every(isServing)) return "not all of its tasks are running";
-  if (findDiskHold(service, view) !== null) return "it has filled a disk, and might not wake";
+  if (findDiskHold(service) !== null) return "it has filled a disk, and might not wake";
   const dependent = findWaitingDependent(service, view);
   if (dependent !== null) return `service ${dependent.spec.name} depends on it, and waits to start`;
   const isCopied = tasks
