@@ -12,6 +12,7 @@ import {
   replicasOf,
   type Service,
   type SwarmState,
+  type Task,
 } from "../state.ts";
 
 /** The values of `shoal.alert.delay` and `shoal.alert.calm` during an episode. */
@@ -27,7 +28,7 @@ const justifications: Readonly<Record<string, readonly string[]>> = {
   SwarmServiceDown: ["flaw", "down"],
   SwarmServiceUnreachable: ["policy"],
   SwarmServiceCrashLoop: ["flaw"],
-  SwarmServiceGivenUp: ["flaw"],
+  SwarmServiceGivenUp: ["flaw", "interrupted"],
   SwarmUpdatePaused: ["flaw"],
   SwarmUpdateRolledBack: ["flaw"],
   SwarmNodeCondition: ["condition"],
@@ -127,6 +128,12 @@ function* listTroubles(service: Service, state: SwarmState): Iterable<string> {
   ];
   const isFlawed = specs.some((spec) => readVariable(spec, "FLAW") ?? readVariable(spec, "STATUS"));
   if (isFlawed || findFlaw(service) !== null) yield "flaw";
+  // A job that is not restarted fails if a drain stops its task.
+  const isDrained = (task: Task) =>
+    task.ServiceID === service.ID &&
+    task.Status.State !== "complete" &&
+    state.node(state.hostnameOf(task))?.Spec.Availability === "drain";
+  if (isJob(service) && state.tasks.some(isDrained)) yield "interrupted";
   if (isHeld(service)) yield "held";
   if (service.Spec.Labels?.["shoal.allow-from"] !== undefined) yield "policy";
   const running = state.runningTasks(service).length;
