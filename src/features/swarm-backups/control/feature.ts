@@ -2,6 +2,7 @@
 import type { ControlFeature } from "../../../manager/hooks.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import { swarmBackupStateId } from "../model/state.ts";
+import { refineVerdict } from "./advice.ts";
 import { createRestorePass, restoreWarnings } from "./holds.ts";
 import { writeBackupState } from "./lookup.ts";
 import { checkBackupSecretRemoval, checkBackupSetting, findBackupProblems } from "./schedule.ts";
@@ -17,6 +18,7 @@ export const swarmBackupsFeature: ControlFeature = {
     },
   },
   verdicts: {
+    refineVerdict,
     warnAboutSwarm(view, now) {
       const { failed, overdue } = findBackupProblems(view, now);
       const problem = failed ?? overdue;

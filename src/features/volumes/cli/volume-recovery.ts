@@ -38,7 +38,8 @@ export const adopt: CommandSpec = {
     if (!node === !copy) throw failure("invalid", "volume adopt: specify either a node or --copy");
     const replaced = await getVolume(cli, name).catch(() => null);
     await postVolume(cli, name, "adopt", { node, copy, force: String(flags.isEnabled("force")) });
-    warnAboutOldWriter(cli, replaced);
+    // A node that has joined again has stopped the tasks of its earlier membership.
+    if (replaced?.Node !== node) warnAboutOldWriter(cli, replaced);
     const deadline = cli.now() + adoptionMsMax;
     const isDone = ({ State }: ManagedVolumeJson) =>
       (State !== "adopting" && State !== "activating") || cli.now() > deadline;

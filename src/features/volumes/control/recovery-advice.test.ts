@@ -208,10 +208,11 @@ describe("a recovered swarm that waits for a lost node", () => {
 
   test("names the recorded node first, and does not promise that it is enough", async () => {
     const { fixture, setVolume, notice, explain } = await recover("n1");
-    setVolume("db", { nodeId: "n3", nodeName: "n3" });
+    setVolume("db", { nodeId: "n3", nodeName: "n3", copies: [testCopy("standby", "n1", "spare")] });
     fixture.setNode("n3", { state: "down" });
     await fixture.clock.advance(30_000);
     expect(notice()).toContain("n3 may have it, and is down (as is 1 other)");
+    expect(notice()).toContain("can be promoted when n1 is ready again");
     expect(explain().advice).toMatch(/^Start or reconnect n3 and the other nodes that are down,/);
   });
 

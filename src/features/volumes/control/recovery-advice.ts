@@ -52,7 +52,7 @@ export function describeSearch(volume: ManagedVolume, view: View): string {
     ...listSearchCommands(volume, view),
     `"docker node rm ${silentName}" to stop waiting for it, which gives up the writes that only it has`,
   ];
-  return `${search}: ${silentName} may have it, and is down${more}; if the node does not return, make sure that it is off, and run ${commands.join(", or ")}`;
+  return `${search}: ${silentName} may have it, and is down${more}; if the node does not return, make sure that it is off, and run ${commands.join(", or ")}${describeAbsentSpare(volume, view)}`;
 }
 
 function listSearchCommands(volume: ManagedVolume, view: View): readonly string[] {
