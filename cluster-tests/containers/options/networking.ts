@@ -33,7 +33,7 @@ async function fetchPublished({ node, inspect, sh }: Subject): Promise<string> {
 export const networkRows: readonly Row[] = [
   row(onLan.with, "ip -4 address", /10\.77\.1\./),
   row({ NetworkDisabled: true }, "ls /sys/class/net | grep -c eth", /^0$/, onBridge),
-  row({ MacAddress: mac }, "cat /sys/class/net/eth0/address", /:09$/, onLan),
+  row({ MacAddress: mac }, "cat /sys/class/net/eth0/address", RegExp(`^${mac}$`), onLan),
   row({ "HostConfig.Dns": ["192.0.2.1"] }, "cat /etc/resolv.conf", /192\.0\.2\.1/, onBridge),
   row({ "HostConfig.DnsOptions": ["ndots:3"] }, "cat /etc/resolv.conf", /ndots:3/, onBridge),
   row({ "HostConfig.DnsSearch": ["a.test"] }, "cat /etc/resolv.conf", /search a\.test/, onBridge),
@@ -66,7 +66,7 @@ export const networkRows: readonly Row[] = [
     /169\.254\.7\.7/,
     onLan,
   ),
-  row(endpoint({ MacAddress: mac }), "cat /sys/class/net/eth0/address", /:09$/, onLan),
+  row(endpoint({ MacAddress: mac }), "cat /sys/class/net/eth0/address", RegExp(`^${mac}$`), onLan),
   row(
     endpoint({ Aliases: ["alias"] }),
     "nslookup -type=a -timeout=1 -retry=1 alias.",
