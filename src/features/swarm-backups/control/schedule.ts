@@ -36,7 +36,8 @@ export function decideNextStep(view: View, now: InstantMs, random: Random): Sche
   const idle = { kind: "wait", until: null } as const;
   if (isDrill(view) || !managersHaveLevel(view, featureLevels.recovery)) return idle;
   if (policy === null) {
-    const off = { setting: null, dueAt: null, overdueAt: null, failure: null };
+    // Nothing watches the repository from now on, and a later setting may start a new one.
+    const off = { setting: null, dueAt: null, overdueAt: null, failure: null, last: null };
     return state.setting === null ? idle : write({ ...off, requestId: null, job: null });
   }
   if (state.restore?.isJoining === true) return idle;

@@ -180,13 +180,16 @@ describe("the leader", () => {
     expect([problems().failed, getExposure()?.Since]).toEqual([null, expect.any(String)]);
   });
 
-  test("keeps itself and the volumes from creating a second repository", async () => {
-    const { lead, pass, view } = start();
+  test("keeps itself and the volumes from creating a second repository, until it is switched off", async () => {
+    const { setLabels, lead, pass, view } = start();
     const isUsed = () => hasBackups(present(findSecret(view(), "offsite"), "the secret"), view());
     expect(isUsed()).toBe(false);
     lead();
     await pass(1_000);
     expect(isUsed()).toBe(true);
+    setLabels({});
+    await pass(1_000);
+    expect(isUsed()).toBe(false);
   });
 
   test("writes nothing in a drill", async () => {
