@@ -155,6 +155,11 @@ export class Operator {
       ]);
       const state = new SwarmState({ services, tasks, nodes, volumes });
       this.alerts.observe(state, this.isDisturbed, this.site.now());
+      for (const { team, file } of this.books) {
+        for (const name of ["web", "api"] as const) {
+          if (file?.[name]?.flaw) this.alerts.noteFlaw(`${team.stack}_${name}`, this.site.now());
+        }
+      }
       return state;
     });
   }

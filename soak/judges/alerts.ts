@@ -59,6 +59,11 @@ export class AlertJudge {
     this.#faultAt = now;
   }
 
+  /** A flawed version can be rolled back before the operator sees any of its tasks. */
+  noteFlaw(service: string, now: number): void {
+    this.#noteTrouble("flaw", service, now);
+  }
+
   #noteTrouble(kind: string, name: string, now: number): void {
     this.#seenAt.set(`${kind} ${name}`, now);
   }
