@@ -22,7 +22,8 @@ afterAll(async () => {
   await removeGuests();
 });
 
-test.runIf(hasPrograms)("restore: one command serves the site on three new servers", async () => {
+test("restore: one command serves the site on three new servers", async () => {
+  expect(hasPrograms, "PostgreSQL, Redis, MinIO and restic are installed").toBe(true);
   const site = await Site.create();
   onTestFinished(() => site.destroy());
   const { home, shell } = await createOperator();
