@@ -101,8 +101,9 @@ export class ObedientOperator {
     const { site, healthyNodes, lostNodes } = this.#operator;
     const isFailing = async (service: Service) => {
       if (state.findDeviation(service) !== null) return true;
-      if (state.runningTasks(service).some((task) => lostNodes.has(state.hostnameOf(task))))
-        return true;
+      // A removed node has no name anymore, and its tasks answer until they have stopped.
+      const hostnames = state.runningTasks(service).map((task) => state.hostnameOf(task));
+      if (hostnames.some((name) => name === "" || lostNodes.has(name))) return true;
       const port = portOf(service);
       if (port === undefined || replicasOf(service) === 0) return false;
       const answers = await Promise.all(
