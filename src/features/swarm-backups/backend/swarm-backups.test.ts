@@ -47,7 +47,7 @@ test.each([
     },
   };
   async function listVolume() {
-    // The swarm goes on writing while restic runs, which invalidates every earlier view.
+    // The store changes while restic runs, so an earlier view of the store is not valid.
     fixture.setNode("n3", { state: "down" });
     return listed;
   }
