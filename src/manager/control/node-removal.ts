@@ -22,8 +22,9 @@ export function awaitWriters(node: Node, view: View, now: InstantMs): ActionGrou
 }
 
 export function warnAboutTasks(node: Node, view: View): readonly string[] {
-  const tasks = node.silence?.hasLeft === true ? [] : listSoleTasks(node, view);
-  if (tasks.length === 0) return [];
+  // The end of a lease confirms that its task has stopped.
+  const tasks = listSoleTasks(node, view).filter((task) => !hasLease(task));
+  if (tasks.length === 0 || node.silence?.hasLeft === true) return [];
   const name = nodeName(view, node.id);
   const assumption = node.state === "ready" ? "after their stop grace period" : "at once";
   return [
@@ -44,15 +45,11 @@ export function warnAboutOrdinaryVolumes({ id }: Node, view: View): readonly str
   ];
 }
 
-/** A task with a lease is left out, because the end of its lease confirms that it has stopped. */
 function listSoleTasks({ id }: Node, view: View): readonly Task[] {
   const writesManagedVolume = (task: Task) =>
     taskVolumes(task, view).some(({ name }) => writtenVolumeNames(task).includes(name));
   return [...view.table("tasks").by("node", id)].filter(
-    (task) =>
-      mayBeRunning(task) &&
-      !hasLease(task) &&
-      (needsFencing(task, view) || writesManagedVolume(task)),
+    (task) => mayBeRunning(task) && (needsFencing(task, view) || writesManagedVolume(task)),
   );
 }
 

@@ -3,7 +3,7 @@
  * status will be reported for them.
  */
 
-import { after, type InstantMs } from "../../lib/clock.ts";
+import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
@@ -11,13 +11,10 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { type Controller, type Decision, noChange, startInSteps } from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
-import { isInFuture, stopGraceMs } from "../common/slots.ts";
+import { findStopDeadline } from "../common/removed-node.ts";
 import { needsFencing } from "../common/writers.ts";
 import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";
 import { isOnNode } from "./enforcer.ts";
-
-/** The time that a connected node gets to learn of its removal. */
-const removalNoticeMs = 3_000;
 
 /** The controller's keys are node IDs, including those of removed nodes. */
 export const orphanController: Controller = {
@@ -50,14 +47,6 @@ export const orphanController: Controller = {
     return { ...markOrphaned(ended, now), requeueAt };
   },
 };
-
-/** Returns the time until which a removed node may still be stopping the task, or null if that is over. */
-function findStopDeadline(task: Task, now: InstantMs): InstantMs | null {
-  const { nodeRemovedAt } = task;
-  if (nodeRemovedAt === undefined || isInFuture(nodeRemovedAt, now)) return null;
-  const deadline = after(nodeRemovedAt, stopGraceMs(task) + removalNoticeMs);
-  return deadline > now ? deadline : null;
-}
 
 function isLost(node: Node | undefined): boolean {
   return node === undefined || mayAbandonTasks(node, orphanAfterMs);

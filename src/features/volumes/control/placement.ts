@@ -1,5 +1,6 @@
 /** Sends each task to the node that has its managed volumes, or explains why it must wait. */
 
+import { hasLease } from "../../../manager/common/exclusive.ts";
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume, isOnNode, taskVolumes } from "../../../manager/common/task-volumes.ts";
@@ -75,7 +76,10 @@ export function planVolumePlacement(task: Task, view: View): VolumePlacement | n
   return { kind: "bind", task: bound, volumes };
 }
 
-/** An adoption or a reset does not wait for the previous task, as a transfer does. */
+/**
+ * An adoption or a reset does not wait for the previous task, as a transfer does. A task with a
+ * lease holds its slot by itself.
+ */
 function isStoppingOnRemovedNode(
   { generation }: ManagedVolume,
   { serviceId, slot }: Task,
@@ -83,7 +87,7 @@ function isStoppingOnRemovedNode(
 ): boolean {
   if (generation === 1) return false;
   return [...view.table("tasks").by("slot", `${serviceId}/${slot}`)].some(
-    (task) => task.nodeRemovedAt !== undefined && isOnNode(task),
+    (task) => task.nodeRemovedAt !== undefined && isOnNode(task) && !hasLease(task),
   );
 }
 

@@ -179,6 +179,25 @@ test.for([
   },
 );
 
+test.for([
+  ["promote", "", "n2"],
+  ["promote", "1m", "n2"],
+  ["restore", "1m", "n3"],
+])(
+  "after the removal of a running node, %s switches when the old task has stopped, with shoal.exclusive=%s",
+  async ([verb, mode = "", target]) => {
+    const labels = mode === "" ? {} : { "shoal.exclusive": mode };
+    const { fixture, view, execute, run, volume } = await start({ ...db, labels });
+    fixture.plan = { ...healthyPlan, stopMs: () => 1e9 };
+    fixture.proposer.commit(removeNode(view(), "n1", true, fixture.clock.now()).group);
+    execute(`shoal volume ${verb} db`);
+    await run(12_000);
+    expect(volume("db")).toMatchObject({ nodeId: "n1", transfer: { phase: "stopping" } });
+    await run(3_000);
+    expect(volume("db")).toMatchObject({ nodeId: target, state: "ready" });
+  },
+);
+
 describe("a recovered swarm that waits for a lost node", () => {
   async function recover(lostNodeId: string) {
     const swarm = await start();

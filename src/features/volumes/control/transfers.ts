@@ -3,6 +3,7 @@
  * and lets the tasks start on it again. activation.ts has the step after the switch.
  */
 import { after, type InstantMs } from "../../../lib/clock.ts";
+import { findStopDeadline } from "../../../manager/common/removed-node.ts";
 import { stopGraceMs } from "../../../manager/common/slots.ts";
 import type { Task } from "../../../model/task.ts";
 import { updateRow } from "../../../store/actions.ts";
@@ -139,9 +140,9 @@ function stepDowntime(
   downtime: Downtime,
   context: TransferContext,
 ): ActionGroup {
-  const { view, now } = context;
+  const { now } = context;
   const isStopping = transfer.phase === "stopping";
-  const areReleased = isStopping && volumes.every((volume) => isReleased(volume, view));
+  const areReleased = isStopping && volumes.every((volume) => isReleased(volume, context));
   const limitStartsAt = Math.min(now, downtime.limitStartsAt) as InstantMs;
   if (areReleased && transfer.kind !== "move") {
     return beginActivation(volumes, { ...downtime, limitStartsAt }, context);
@@ -194,12 +195,10 @@ function checkTasks(
   return { tasks, problem };
 }
 
-function newDowntime(
-  volumes: readonly TransferredVolume[],
-  { view, now }: TransferContext,
-): Downtime {
+function newDowntime(volumes: readonly TransferredVolume[], context: TransferContext): Downtime {
+  const { view, now } = context;
   const tasks = volumes.flatMap((volume) =>
-    isReleased(volume, view) ? [] : tasksOnVolume(volume, view),
+    isReleased(volume, context) ? [] : tasksOnVolume(volume, view),
   );
   const graceMs = tasks.reduce((longest, task) => Math.max(longest, stopGraceMs(task)), 0);
   return { startedAt: now, limitStartsAt: after(now, graceMs), hasStoppedTasks: tasks.length > 0 };
@@ -209,11 +208,13 @@ function newDowntime(
  * Returns true if no task uses the volume. The tasks of a lost node count as stopped, unless a
  * removed node is still stopping them. A move fails in that case.
  */
-function isReleased(volume: TransferredVolume, view: View): boolean {
+function isReleased(volume: TransferredVolume, { view, now, requeueAt }: TransferContext): boolean {
   const node = view.table("nodes").get(volume.nodeId ?? "");
-  if (node === undefined)
-    return tasksOnVolume(volume, view).every(({ nodeRemovedAt }) => nodeRemovedAt === undefined);
-  return node.state === "down" || tasksOnVolume(volume, view).length === 0;
+  const tasks = tasksOnVolume(volume, view);
+  if (node !== undefined) return node.state === "down" || tasks.length === 0;
+  const deadline = latest(tasks.map((task) => findStopDeadline(task, now) ?? undefined));
+  if (deadline !== null) requeueAt(deadline);
+  return deadline === null;
 }
 
 function enterPhase(
