@@ -37,13 +37,19 @@ beforeAll(async () => {
   await services.docker("network", "create", "-d", "overlay", "front");
 }, 120_000);
 
-/** Requests a page from inside the namespace. Returns null if there is no response. */
-async function ask(netns: string, host: string, port = 8080): Promise<string | null> {
-  const client = ["busybox", "nc", "-w", "2", host, String(port)];
-  const answer = await runInNamespace(netns, client, httpRequest);
-  return /\n([0-9a-f]{12})\s*$/.exec(answer.stdout)?.[1] ?? null;
+/**
+ * Requests a page from inside the namespace. A connection stalls if a change of `shoal.publish`
+ * moves the task's default route, and the option `-w` of `nc` limits only the time to connect.
+ */
+async function get(netns: string, host: string, port: number, path: string): Promise<string> {
+  const client = ["timeout", "3", "busybox", "nc", host, String(port)];
+  return (await runInNamespace(netns, client, `GET ${path} HTTP/1.0\r\n\r\n`)).stdout;
 }
-const httpRequest = "GET / HTTP/1.0\r\n\r\n";
+
+/** Returns the task that responded, or null. */
+async function ask(netns: string, host: string, port = 8080): Promise<string | null> {
+  return /\n([0-9a-f]{12})\s*$/.exec(await get(netns, host, port, "/"))?.[1] ?? null;
+}
 const quick = ["--update-monitor", "100ms", "--update-delay", "0s"];
 
 describe("a service of two tasks", () => {
@@ -115,10 +121,8 @@ describe("ports that preserve the client's address", () => {
   const program = `mkdir -p /www/cgi-bin && cd /www/cgi-bin && echo '#!/bin/sh' > who && echo '${answer}' >> who && chmod +x who && exec httpd -f -p 80 -h /www`;
   /** Returns the client address that a task saw, and the task that responded. */
   async function whoIs(netns: string, host: string): Promise<readonly [string, string] | null> {
-    const client = ["busybox", "nc", "-w", "2", host, "8081"];
-    const { stdout } = await runInNamespace(netns, client, "GET /cgi-bin/who HTTP/1.0\r\n\r\n");
-    const [, address, task] =
-      /seen \[?(?:::ffff:)?([0-9.]+)\]? by ([0-9a-f]{12})/.exec(stdout) ?? [];
+    const page = await get(netns, host, 8081, "/cgi-bin/who");
+    const [, address, task] = /seen \[?(?:::ffff:)?([0-9.]+)\]? by ([0-9a-f]{12})/.exec(page) ?? [];
     return address === undefined || task === undefined ? null : [address, task];
   }
   async function addressFor(netns: string, host: string): Promise<string> {
