@@ -33,14 +33,28 @@ describe.runIf(isLong && existsSync("/usr/bin/restic"))(
     }, 400_000);
     afterAll(() => site?.destroy(), 120_000);
 
-    test("gets workers if a service needs one", async () => {
+    test("gets workers if a service needs one, and three managers by its advice", async () => {
       const servers = (await site.addServers("a", "b", "c")) as Three;
       const { code, out, err } = await site.createSwarm(servers, "--restore restic.env --drill");
       expect(code, out + err).toBe(0);
       expect(err).toContain("only the first server becomes a manager");
       expect(await site.shoal(servers[0], "node ls -q -f role=worker | wc -l")).toBe("2");
       expect(await site.shoal(servers[0], "info")).not.toContain("its own restore");
-      await site.destroyServers(servers);
+
+      const [first] = servers;
+      const listRunning = () =>
+        first.docker("service", "ps", "-q", "-f", "desired-state=running", "db");
+      const running = await listRunning();
+      const all = [...servers, ...(await site.addServers("h", "i"))];
+      const added = await site.createSwarm(all, "");
+      expect(added.code, added.out + added.err).toBe(0);
+      const [, advice] = /run "shoal (node promote)" with their names/.exec(err) ?? [];
+      await site.shoal(first, `${advice} h i`);
+      await expect
+        .poll(() => first.docker("node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"))
+        .toMatch(/^a Leader\s+b\s+c\s+h Reachable\s+i Reachable$/);
+      expect(await listRunning()).toBe(running);
+      await site.destroyServers(all);
     });
 
     test("continues by its advice after two of three managers have failed", async () => {

@@ -37,7 +37,7 @@ import type { OpenRepository, SwarmRepository } from "../repository/swarm-reposi
 /** The number of restic processes that read at a time. */
 const readersMax = 4;
 const oneManagerWarning =
-  'Some services can run only on workers, so only the first server becomes a manager. Three managers tolerate the loss of one, so add servers and run "shoal node promote" afterward.';
+  'Some services can run only on workers, so only the first server becomes a manager. Three managers tolerate the loss of one, so add two servers afterward, and run "shoal node promote" with their names.';
 
 export interface SurveyOptions {
   readonly openRepository: OpenRepository;
