@@ -136,6 +136,16 @@ describe("a plan", () => {
     });
   });
 
+  test("lists no tasks of the HTTP proxy under a removed service", async () => {
+    const swarm = new StackFixture();
+    await swarm.deploy(web("", "  old: {image: a}"));
+    const file = web("deploy: {labels: [shoal.http=shop.test:80]}");
+    const { Services } = await swarm.plan(file, true);
+    expect(Services.find(({ Name }) => Name === "st_old")?.Tasks).toMatchObject([
+      { Action: "remove", Name: "st_old.1" },
+    ]);
+  });
+
   test("reports a moved tag and replicas that were set by hand", async () => {
     const swarm = new StackFixture();
     const file = (digit: string, replicas = 1) =>

@@ -46,7 +46,7 @@ export function* compareTasks(
   return function* (name) {
     const [old] = before.table("services").by("name", name.toLowerCase());
     const [service] = rehearsal.view.table("services").by("name", name.toLowerCase());
-    const created = createdByService.get(service?.id ?? "") ?? [];
+    const created = (service && createdByService.get(service.id)) ?? [];
     const slots = yield* groupBySlot(old ? before.table("tasks").by("service", old.id) : []);
     const kept = created.filter((task) => successors.get(slotId(task)) === task);
     const changes = yield* findSlotChanges(slots, kept, service, rehearsal);
