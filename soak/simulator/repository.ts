@@ -3,7 +3,10 @@
 import type { BackupRequest } from "../../src/features/volumes/backup/backup-store.ts";
 import { findExpiredSnapshots } from "../../src/features/volumes/model/backup-expiry.ts";
 import { isRemovableSnapshot } from "../../src/features/volumes/model/backup-owner.ts";
-import type { BackupSnapshot } from "../../src/features/volumes/model/backup-snapshot.ts";
+import {
+  type BackupSnapshot,
+  sortSnapshots,
+} from "../../src/features/volumes/model/backup-snapshot.ts";
 import { readSnapshot, writeOriginTags } from "../../src/features/volumes/model/backup-tags.ts";
 import type { InstantMs } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
@@ -33,7 +36,7 @@ export class SimRepository {
 
   list(volumeName: string): readonly BackupSnapshot[] {
     const entries = this.#entries.filter(({ volume }) => volume === volumeName);
-    return entries.map(({ snapshot }) => snapshot).sort((a, b) => a.time - b.time);
+    return sortSnapshots(entries.map(({ snapshot }) => snapshot));
   }
 
   add(

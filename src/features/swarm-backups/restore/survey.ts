@@ -13,7 +13,11 @@ import { lineageAfterRestore, relateSnapshots } from "../../volumes/model/backup
 import { isSameSwarm } from "../../volumes/model/backup-owner.ts";
 import { parseBackupRepository } from "../../volumes/model/backup-repository.ts";
 import { selectSnapshot } from "../../volumes/model/backup-selection.ts";
-import { type BackupSnapshot, toStoredSnapshot } from "../../volumes/model/backup-snapshot.ts";
+import {
+  type BackupSnapshot,
+  positionOf,
+  toStoredSnapshot,
+} from "../../volumes/model/backup-snapshot.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { findRolesWithWorkers, planLayout } from "../control/layout.ts";
 import { getBackupPolicy } from "../control/lookup.ts";
@@ -229,7 +233,8 @@ async function findVolume(
   const isOutdated =
     selection.kind === "selected" &&
     requested === undefined &&
-    (newest?.time ?? 0) > selection.snapshot.time;
+    newest !== undefined &&
+    positionOf(newest) > positionOf(selection.snapshot);
   if (selection.kind === "ambiguous" || isOutdated) {
     const { reason, choices } =
       selection.kind === "ambiguous"
@@ -246,7 +251,7 @@ async function findVolume(
   }
   const { snapshot } = selection;
   const earlier = related.filter(
-    ({ time, lineage }) => time < snapshot.time && lineage === snapshot.lineage,
+    (other) => positionOf(other) < positionOf(snapshot) && other.lineage === snapshot.lineage,
   );
   return {
     planned: {

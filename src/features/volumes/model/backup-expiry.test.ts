@@ -17,6 +17,9 @@ test.for<[BackupRetention, number[], number[]]>([
   [{ yearly: 2 }, [1, 364.9, 365, 400], [1, 365]],
   [{ last: 1, weekly: 2 }, [2, 3, 4, 5], [2, 4]],
   [{ daily: 7 }, [1, 1.1, 1.2], [1.1]],
+  // The clock was ahead during the first backup.
+  [{ last: 2 }, [3, 1, 4], [3]],
+  [{ daily: 2 }, [3, 1, 2, 4], [1, 2]],
 ])("the policy %j on the days %j removes %j", ([retention, days, expired]) => {
   const snapshots = takeSnapshots(...days.map((day) => [owner, day] as const));
   const times = findExpiredSnapshots(snapshots, retention).map(({ time }) => time);

@@ -21,7 +21,7 @@ const periods: Readonly<Record<keyof BackupRetention, (snapshot: BackupSnapshot)
 };
 
 /**
- * Returns the snapshots that a policy does not keep, from a list that is sorted by time. As in restic
+ * Returns the snapshots that a policy does not keep, from a list with the oldest first. As in restic
  * 0.17, a count that is not used up keeps the oldest snapshot. The last one with data is always kept.
  * Snapshots from after `now` show that a clock is or was wrong. They are kept, and do not count.
  */
@@ -32,9 +32,11 @@ export function findExpiredSnapshots(
 ): readonly BackupSnapshot[] {
   const snapshots = allSnapshots.filter(({ time }) => time <= (now ?? time));
   const kept = new Set([snapshots.findLast(({ sizeBytes }) => sizeBytes !== 0)]);
+  const byTime = snapshots.toSorted((a, b) => a.time - b.time);
   for (const [name, toPeriod] of Object.entries(periods)) {
     const count = retention[name as keyof BackupRetention] ?? 0;
-    const newest = new Map(snapshots.map((snapshot) => [toPeriod(snapshot), snapshot]));
+    const ordered = name === "last" ? snapshots : byTime;
+    const newest = new Map(ordered.map((snapshot) => [toPeriod(snapshot), snapshot]));
     for (const snapshot of [...newest.values()].reverse().slice(0, count)) kept.add(snapshot);
     if (newest.size < count) kept.add(snapshots[0]);
   }

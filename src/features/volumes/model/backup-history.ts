@@ -21,7 +21,7 @@ const lineageLength = 25;
 /** The number of volumes whose claims to snapshots without a lineage are considered. */
 const claimsMax = 16;
 
-/** `snapshots` is sorted by time. `owner` is null if the swarm has no volume of this name. */
+/** `snapshots` is sorted, oldest first. `owner` is null if the swarm has no volume of this name. */
 export function relateSnapshots(
   snapshots: readonly BackupSnapshot[],
   swarm: SwarmIdentity,

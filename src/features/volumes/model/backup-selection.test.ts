@@ -131,3 +131,14 @@ test("a snapshot that is dated in the future is not taken for the newest", () =>
     choices: [snapshots[1], snapshots[2]],
   });
 });
+
+test.for([
+  ["a clock was ahead", "first 1, first 9, first 2, first 3"],
+  ["a clock was behind", "first 5, first 6, first 7, first 1"],
+  ["an earlier release began the series", "untagged 9, first 2, first 3, first 3"],
+])("the snapshot that was taken last is the newest if %s", ([, backups = ""]) => {
+  const { swarm, snapshots } = relate(first, parse(backups));
+  const query = { at: null, swarm, hasVolume: true, now: instant(10 * dayMs) };
+  expect(snapshots.map(({ id }) => id[0])).toEqual(["0", "1", "2", "3"]);
+  expect(selectSnapshot(snapshots, query)).toEqual({ kind: "selected", snapshot: snapshots[3] });
+});

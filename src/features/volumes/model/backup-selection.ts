@@ -25,7 +25,7 @@ export interface SnapshotQuery {
 /** A snapshot that is further in the future than this was taken while a clock was ahead. */
 const clockSkewMsMax = 3_600_000;
 
-/** `snapshots` is sorted by time. */
+/** `snapshots` is sorted, oldest first. */
 export function selectSnapshot(
   snapshots: readonly RelatedSnapshot[],
   query: SnapshotQuery,

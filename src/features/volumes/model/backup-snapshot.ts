@@ -29,6 +29,8 @@ export interface SnapshotOrigin extends SwarmIdentity {
   readonly since: InstantMs;
   /** The time from which the cluster's snapshots without a lineage continue into this one. */
   readonly untaggedSince: InstantMs | null;
+  /** The position of the last snapshot that existed before this one. Absent if none is recorded. */
+  readonly after?: number | undefined;
 }
 
 /** The progress of a running backup or restore. */
@@ -36,6 +38,19 @@ export interface BackupProgress {
   readonly bytesDone: number;
   /** Zero while the total is unknown. */
   readonly bytesTotal: number;
+}
+
+/**
+ * Returns the place of a snapshot among those under its name. It is the snapshot's time, unless a
+ * clock was wrong and that time is not later than the place of its predecessor.
+ */
+export function positionOf({ time, origin }: BackupSnapshot): number {
+  return Math.max(time, (origin?.after ?? -1) + 1);
+}
+
+/** Returns the snapshots in the order in which they were taken. */
+export function sortSnapshots(snapshots: readonly BackupSnapshot[]): BackupSnapshot[] {
+  return snapshots.toSorted((a, b) => positionOf(a) - positionOf(b));
 }
 
 /** Returns the fields of a snapshot that a row keeps. */

@@ -1,7 +1,7 @@
 /** The tags with which a restic snapshot records its origin. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import { type BackupOwner, isOwnSnapshot } from "./backup-owner.ts";
-import type { BackupSnapshot, SwarmIdentity } from "./backup-snapshot.ts";
+import { type BackupSnapshot, positionOf, type SwarmIdentity } from "./backup-snapshot.ts";
 
 /** The recovery ID in the tag of a swarm that has never been recovered. */
 const noRecovery = "0";
@@ -19,7 +19,7 @@ export function formatOwner(owner: BackupOwner): string {
   return `${formatSwarm(owner)},shoal-lineage=${owner.lineage}`;
 }
 
-/** Returns the tags for the owner's next snapshot. `snapshots` is sorted by time. */
+/** Returns the tags for the owner's next snapshot. `snapshots` is sorted, oldest first. */
 export function writeOriginTags(
   owner: BackupOwner,
   snapshots: readonly BackupSnapshot[],
@@ -28,12 +28,14 @@ export function writeOriginTags(
   const since = own[0]?.origin?.since ?? own[0]?.time;
   const continuesUntagged = snapshots.some(({ origin }) => origin?.lineage === null);
   const untaggedSince = continuesUntagged ? owner.untaggedSince : null;
+  const last = snapshots.at(-1);
   return [
     ...`shoal-swarm=${formatOwner(owner)}`.split(","),
     // No user can have a stack with another name.
     `shoal-stack=${/^[\w.-]{1,255}$/.test(owner.stack) ? owner.stack : ""}`,
     ...(since === undefined ? [] : [`shoal-since=${since}`]),
     ...(untaggedSince === null ? [] : [`shoal-untagged-since=${untaggedSince}`]),
+    ...(last === undefined ? [] : [`shoal-after=${positionOf(last)}`]),
   ];
 }
 
@@ -60,6 +62,7 @@ export function readSnapshot(id: string, time: InstantMs, tags: readonly string[
       stack: readTag(tags, "shoal-stack"),
       since: (readNumber("shoal-since") ?? time) as InstantMs,
       untaggedSince: readNumber("shoal-untagged-since") as InstantMs | null,
+      after: readNumber("shoal-after") ?? undefined,
     },
   };
 }

@@ -287,3 +287,17 @@ test.runIf(hasRootAndCore)(
     expect(listTags()).toEqual(["shoal", "shoal"]);
   },
 );
+
+test.runIf(hasRootAndCore)(
+  "snapshots are listed in the order in which they were taken, whatever their times",
+  async () => {
+    const { store, request, createStore } = setUpStore();
+    const doubt = { kind: "offset", offsetMs: -300_000 } as const;
+    const ahead = createStore({ clock: { ...systemClock, findDoubt: () => doubt } });
+    const first = (await ahead.backup({ ...request, ...live }, signal)).snapshot;
+    const second = (await store.backup({ ...request, ...live }, signal)).snapshot;
+    expect(first.time).toBeGreaterThan(second.time);
+    const listed = await store.snapshots(request.repository, request.volumeName);
+    expect(listed.map(({ id }) => id)).toEqual([first.id, second.id]);
+  },
+);

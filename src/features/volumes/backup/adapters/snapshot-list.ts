@@ -4,7 +4,7 @@
  * It is confirmed by new tags. If another lock prevents that, a second snapshot confirms it.
  */
 import type { InstantMs } from "../../../../lib/clock.ts";
-import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import { type BackupSnapshot, sortSnapshots } from "../../model/backup-snapshot.ts";
 import { readSnapshot, readTag } from "../../model/backup-tags.ts";
 import type { ResticListing, ResticSnapshot } from "./restic.ts";
 
@@ -36,22 +36,23 @@ export function readSnapshotList({ all, isPartial }: ResticListing): SnapshotLis
       return shortId === null ? [] : [[shortId, snapshot] as const];
     }),
   );
-  const complete: BackupSnapshot[] = [];
+  const confirmed: BackupSnapshot[] = [];
   const leftovers: BackupSnapshot[] = [];
   const confirmations = new Map<string, string>();
   for (const snapshot of all) {
     const { id, tags = [] } = snapshot;
     const confirmation = unused.get(id.slice(0, shortIdDigits));
     if (tags.includes(completeTag)) {
-      complete.push(read(snapshot));
+      confirmed.push(read(snapshot));
     } else if (confirmation !== undefined) {
-      complete.push(read({ ...snapshot, tags: confirmation.tags ?? [] }));
+      confirmed.push(read({ ...snapshot, tags: confirmation.tags ?? [] }));
       confirmations.set(id, confirmation.id);
       unused.delete(id.slice(0, shortIdDigits));
     } else if (tags.includes(unconfirmedTag) || tags.includes(incompleteTag)) {
       leftovers.push(read(snapshot));
     }
   }
+  const complete = sortSnapshots(confirmed);
   // The snapshot that could not be read may be a confirmation, or have one.
   if (isPartial) return { complete, leftovers: [], confirmations };
   return { complete, leftovers: [...leftovers, ...[...unused.values()].map(read)], confirmations };

@@ -78,6 +78,12 @@ function setUp(...names: string[]) {
     finish: (name: string, error: string | null = null, nodeId = "n1") =>
       report(name, { error, snapshot: aSnapshot(), warning: null }, nodeId),
     warn: (name: string, warning: string) => report(name, { error: null, snapshot: null, warning }),
+    /** Returns the age that the row states for a snapshot of this age. */
+    finishWithAge(name: string, ageMs: number) {
+      const snapshot = { ...aSnapshot(), time: after(now, -ageMs) };
+      report(name, { error: null, snapshot, warning: null });
+      return now - (volume(name).backup?.last?.snapshot.time ?? 0);
+    },
     reportAlive: (name: string) => report(name, null),
     verify: (name: string) =>
       commit(requestVerification(store.view(), name, aSnapshot(), now, random).group),
@@ -354,4 +360,14 @@ test("a transfer that is being prepared says why the previous one failed", () =>
   change("a", { failures: [failure] });
   restore("a");
   expect(notice("a")).toMatch(/: preparing; the last transfer .* failed: no answer$/);
+});
+
+test.for([
+  [4_000, 4_000],
+  [-5 * minuteMs, 10_000],
+])("a backup of 10 s whose snapshot is %i ms old counts as %i ms old", ([ageMs = 0, expected]) => {
+  const { request, advance, finishWithAge } = setUp("a");
+  request("a");
+  advance(10_000);
+  expect(finishWithAge("a", ageMs)).toBe(expected);
 });

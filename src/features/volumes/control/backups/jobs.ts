@@ -190,7 +190,7 @@ function finishJob(
       verification: { jobId: job.id, snapshotId, at: now, error: warning },
     };
   }
-  const snapshot = toSnapshot(result.snapshot, job);
+  const snapshot = toSnapshot(result.snapshot, job, now);
   if (snapshot === null) return failJob(backup, job, "the node reported no snapshot", now);
   return {
     ...backup,
@@ -208,12 +208,18 @@ function finishJob(
   };
 }
 
-function toSnapshot(reported: BackupSnapshot | null, { mode }: BackupJob): BackupSnapshot | null {
+function toSnapshot(
+  reported: BackupSnapshot | null,
+  { mode, phaseStartedAt }: BackupJob,
+  now: InstantMs,
+): BackupSnapshot | null {
   const time = toCount(reported?.time);
   const id = reported?.id;
   if (time === null || Number.isNaN(new Date(time).getTime())) return null;
   if (typeof id !== "string" || !/^[0-9a-f]{64}$/.test(id)) return null;
-  return { id, time: time as InstantMs, sizeBytes: toCount(reported?.sizeBytes), mode };
+  // Advice states this time, so a node whose clock is ahead must not promise later writes.
+  const takenAt = time > now ? phaseStartedAt : (time as InstantMs);
+  return { id, time: takenAt, sizeBytes: toCount(reported?.sizeBytes), mode };
 }
 
 function toText(value: unknown): string {

@@ -2,7 +2,7 @@
 
 import { instant } from "../../../../model/testing/rows.ts";
 import type { BackupOwner } from "../backup-owner.ts";
-import type { BackupSnapshot } from "../backup-snapshot.ts";
+import { type BackupSnapshot, sortSnapshots } from "../backup-snapshot.ts";
 import { readSnapshot, writeOriginTags } from "../backup-tags.ts";
 
 export const dayMs: number = 24 * 3_600_000;
@@ -26,5 +26,5 @@ export function takeSnapshots(...backups: readonly TestBackup[]): BackupSnapshot
     const id = snapshots.length.toString(16).repeat(64);
     snapshots.push(readSnapshot(id, instant(day * dayMs), tags));
   }
-  return snapshots;
+  return sortSnapshots(snapshots);
 }
