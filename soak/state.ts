@@ -88,6 +88,8 @@ export const hasOpenUpdate = ({ UpdateStatus }: Service): boolean =>
   openUpdateStates.has(UpdateStatus?.State ?? "");
 export const isHeld = (service: Service): boolean =>
   hasOpenUpdate(service) && /held at/.test(service.UpdateStatus?.Message ?? "");
+export const isHeldByUser = ({ UpdateStatus }: Service): boolean =>
+  /held by/.test(UpdateStatus?.Message ?? "");
 export const hasEnded = ({ Status }: Task): boolean => endedStates.has(Status.State);
 export const releaseOf = (spec: TaskSpec): string => readVariable(spec, "RELEASE") ?? "";
 export const nameRelease = ({ Spec }: Service): string =>

@@ -25,6 +25,17 @@ test("the alert of a flawed service passes, and is open until its recovery arriv
   expect(judge(flawed, {}, { State: "resolved" }).listUnresolved()).toEqual([]);
 });
 
+test("an update that a user has paused justifies its alert", () => {
+  const Spec = { Name: "web", Mode: {}, TaskTemplate: { ContainerSpec: { Image: "" } } };
+  const UpdateStatus = { State: "updating", Message: "update held by a user" };
+  const services = [{ ID: "s", Spec, UpdateStatus }];
+  const alerts = new AlertJudge(true);
+  alerts.observe(new SwarmState({ services, tasks: [], nodes: [], volumes: [] }), false, 0);
+  const delivery = { receiver: "all", messageId: "m", receivedAt: 1_000 };
+  alerts.check({ entries: [{ ...anEntry(), ...delivery, Rule: "SwarmUpdateHeld" }] });
+  expect(alerts.listUnresolved()).toHaveLength(1);
+});
+
 const withDown = (...names: string[]) => ({
   Down: names.map((Service) => ({ Service, Volumes: [], Sites: [], IsAsleep: false })),
 });

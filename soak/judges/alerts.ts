@@ -7,6 +7,7 @@ import { BrokenPromise } from "../promises.ts";
 import {
   findFlaw,
   isHeld,
+  isHeldByUser,
   isJob,
   readVariable,
   replicasOf,
@@ -139,7 +140,7 @@ function* listTroubles(service: Service, state: SwarmState): Iterable<string> {
     task.Status.State !== "complete" &&
     state.node(state.hostnameOf(task))?.Spec.Availability === "drain";
   if (isJob(service) && state.tasks.some(isDrained)) yield "interrupted";
-  if (isHeld(service)) yield "held";
+  if (isHeld(service) || isHeldByUser(service)) yield "held";
   if (service.Spec.Labels?.["shoal.allow-from"] !== undefined) yield "policy";
   const running = state.runningTasks(service).length;
   const waits = state.liveTasks(service).some(({ Status }) => Status.Err);
