@@ -199,7 +199,9 @@ function findServiceProblem(
   const pendingTasks = findPendingTasks(view, service);
   if (typeof pendingTasks === "string") return pendingTasks;
   // A pending replacement does not leave its slot empty while the old task is still running.
-  const emptySlots = new Set(pendingTasks.map(slotKey));
+  const emptySlots = new Set(
+    pendingTasks.filter((one) => mode.kind !== "global" || !isOnPausedNode(view, one)).map(slotKey),
+  );
   for (const task of running) emptySlots.delete(slotKey(task));
   const slotCount = mode.kind === "global" ? eligible.length : mode.replicas;
   const expectedCount = slotCount - emptySlots.size;

@@ -19,7 +19,7 @@ export const volumeMutants: readonly Mutant[] = [
     pitfall,
     what: "the last pass of a move does not wait for the tasks to stop",
     file: "src/features/volumes/control/transfers.ts",
-    find: "tasksOnVolume(volume, view).length === 0",
+    find: 'node.state === "down" || tasks.length === 0',
     replace: "true",
   },
   {
