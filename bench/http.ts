@@ -80,6 +80,7 @@ async function compareThroughput(): Promise<void> {
       traefik,
       "--global.checkNewVersion=false",
       "--entryPoints.tls.address=:8443",
+      "--accessLog.format=json",
     ],
     ...["--providers.swarm.exposedByDefault=false", "--providers.swarm.refreshSeconds=2"],
   );

@@ -13,6 +13,7 @@ node_cache=$ROOT/node_modules/.cache/node-$node_pinned
 # Holds the clients that only conda-forge has.
 conda_clients=$ROOT/node_modules/.cache/conda-clients
 minio_cache=$ROOT/node_modules/.cache/minio
+haproxy_cache=$ROOT/node_modules/.cache/haproxy
 PATH=$node_cache/path:$docker_cache/path:$PATH:$conda_clients/path:$minio_cache/path
 
 # In CI and in a release, a missing program is a failure.

@@ -28,6 +28,7 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
     "/swarm-backups/leader/images.",
   ],
   Pebble: ["/acme/acme.test.ts"],
+  "other versions of HAProxy": ["/haproxy-versions.test.ts"],
   Chromium: ["/dashboard/page.test.ts"],
   Prometheus: ["/api/prometheus.test.ts"],
   "a registry": ["/registry-client/debian.test.ts", "/transfer/push.test.ts"],

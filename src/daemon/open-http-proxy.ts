@@ -9,6 +9,7 @@ import { Haproxy } from "../features/http/node/adapters/haproxy.ts";
 import {
   findProgram,
   hostHasIpv6,
+  innerSocketDirectory,
   ProxyContainer,
 } from "../features/http/node/adapters/proxy-container.ts";
 import { ProxyFiles } from "../features/http/node/adapters/proxy-files.ts";
@@ -30,8 +31,10 @@ import type { NativeCore } from "../wire/native-core.ts";
 import { HostSupplies } from "./conditions/host-supplies.ts";
 import type { Config } from "./config/config.ts";
 
-/** The descriptors that HAProxy needs besides two for each connection. */
+/** The descriptors that HAProxy needs besides those of its connections. */
 const reservedDescriptors = 256;
+/** One each for the client and the task, and two for the hop inside the proxy. */
+const descriptorsPerConnection = 4;
 const alertSearchBytes = 16_384;
 
 export interface NodeProxy {
@@ -86,7 +89,7 @@ export async function openHttpProxy(options: {
   const connections = Math.min(
     connectionsMax,
     options.memoryBytes / bytesPerConnection,
-    ((await hostFacts.openFilesMax()) - reservedDescriptors) / 2,
+    ((await hostFacts.openFilesMax()) - reservedDescriptors) / descriptorsPerConnection,
   );
   const proxy = new HttpProxy({
     ...options,
@@ -103,6 +106,7 @@ export async function openHttpProxy(options: {
     haproxy: new Haproxy({
       directory: directories.config,
       socketDirectory: directories.sockets,
+      innerSocketDirectory,
       countFreeProcessIds: () => supplies.processIds()?.free ?? Number.POSITIVE_INFINITY,
       clock,
     }),

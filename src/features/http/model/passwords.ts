@@ -13,6 +13,15 @@ export const passwordsMax = 200;
  * The proxy computes a hash on a thread that also serves other requests, so the cost has a limit.
  */
 export const bcryptCostMax = 12;
+/**
+ * @limit HTTP routes: Time to load all password files of the swarm, in milliseconds. It is estimated
+ * from the hashes, and is enough for 54 users with a bcrypt cost of 12, 216 with 10, or 6,900 with
+ * the default of `htpasswd -B`. A secret counts once, however many services name it.
+ */
+export const passwordLoadMsMax = 20_000;
+/** The CPU time of a bcrypt hash with the cost 12, and of one round of a SHA-2 hash, on a slow server. */
+const hashingMs = { bcrypt: 370, shaRound: 0.001 };
+const shaRoundsDefault = 5_000;
 
 const userPattern = /^\w[\w.@+-]{0,63}$/;
 const bcryptPattern = /^\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}$/;
@@ -32,6 +41,17 @@ export function parsePasswords(text: string): readonly PasswordEntry[] | string 
     if (entries.size > passwordsMax) return `it has more than ${passwordsMax} users`;
   }
   return entries.size === 0 ? "it has no user" : [...entries.values()];
+}
+
+/** Returns the time that the proxy needs for these entries whenever it loads its configuration. */
+export function estimateLoadMs(entries: readonly PasswordEntry[]): number {
+  return entries.reduce((sum, { hash }) => {
+    const cost = bcryptPattern.exec(hash)?.[1];
+    if (cost !== undefined) return sum + hashingMs.bcrypt * 2 ** (Number(cost) - 12);
+    return (
+      sum + hashingMs.shaRound * Number(/\$rounds=(\d+)\$/.exec(hash)?.[1] ?? shaRoundsDefault)
+    );
+  }, 0);
 }
 
 function findProblem(user: string, hash: string): string | null {

@@ -119,23 +119,24 @@ export function parseCertificateFiles(output: string): Set<string> {
 }
 
 export interface Processes {
-  /** The process that accepts new connections. */
-  readonly current: number | null;
+  /** The process IDs of the workers, newest first. The list of current ones is unreliable in HAProxy 3.2. */
+  readonly workers: readonly number[];
   /** Grows with each reload, whether or not it succeeds. */
   readonly reloadCount: number;
+  /** True if the last reload has failed. */
+  readonly hasFailed: boolean;
 }
 
-/** Parses the output of `show proc`. */
-export function parseProcesses(output: string): Processes {
-  const [, pid] = /^(\d+) +worker /m.exec(output.split("# old workers")[0] ?? "") ?? [];
-  const reloadCount = Number(/^\d+ +master +(\d+)/m.exec(output)?.[1] ?? 0);
-  return { current: pid === undefined ? null : Number(pid), reloadCount };
-}
-
-/** Returns the processes in the output of `show proc` that a reload has replaced, newest first. */
-export function parseOldProcesses(output: string): readonly number[] {
-  const rows = (output.split("# old workers")[1] ?? "").matchAll(/^(\d+) +worker /gm);
-  return [...rows].map(([, pid]) => Number(pid)).sort((a, b) => b - a);
+/** Parses the output of `show proc`. Returns null if it does not list the master. */
+export function parseProcesses(output: string): Processes | null {
+  const [, reloads, failures] = /^\d+ +master +(\d+) \[failed: (\d+)\]/m.exec(output) ?? [];
+  if (reloads === undefined) return null;
+  const workers = [...output.matchAll(/^(\d+) +worker /gm)].map(([, pid]) => Number(pid));
+  return {
+    workers: workers.sort((a, b) => b - a),
+    reloadCount: Number(reloads),
+    hasFailed: failures !== "0",
+  };
 }
 
 export type Maps = Record<MapName, ReadonlyMap<string, string>>;

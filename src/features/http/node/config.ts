@@ -1,12 +1,17 @@
 /** Writes HAProxy's configuration. It is valid for HAProxy 2.6 and later. */
 
+import type { ProxySettings } from "../../../wire/http.ts";
 import { holdMsMax } from "../../sleep/model/limits.ts";
 import { builtInTargets } from "../model/settings.ts";
+import { uploadTable } from "./aborted-uploads.ts";
 import { unreachedIndex } from "./counters.ts";
+import { renderHop } from "./hop.ts";
 import * as limits from "./limits.ts";
-import type { ProxyPlan, RouteTable } from "./plan.ts";
+import type { ProxyPlan } from "./plan.ts";
 import { buildRules } from "./rules.ts";
 import { backendName, grpcSuffix, wakingBackend } from "./slots.ts";
+import { section } from "./syntax.ts";
+import type { UserLists } from "./user-lists.ts";
 
 /** All paths are relative to the proxy's working directory. */
 export const configFile = "haproxy.cfg";
@@ -41,17 +46,16 @@ const logFormat = `{${[
     ["uri", "uri"],
   ].map(([key, variable]) => `"${key}":"%[var(txn.${variable}),json(utf8s)]"`),
   '"method":"%[capture.req.method,json(utf8s)]","protocol":"%HV"',
-  '"status":%ST,"bytes":%B,"ms":%Ta,"task":"%s","state":"%ts"',
+  '"status":%ST,"bytes":%B,"ms":%Ta,"task":"%[var(txn.server)]"',
+  '"state":"%ts","failure":"%[var(txn.failure)]"',
 ].join(",")}}`;
 
 /** Returns everything that only a reload can change, apart from the number of slots. */
 export function renderFixedPart(
-  { settings, services }: Pick<RouteTable, "settings" | "services">,
+  settings: ProxySettings,
+  users: UserLists,
   options: ProcessOptions,
 ): string {
-  const withUsers = [...services.values()]
-    .filter(({ passwords }) => passwords !== null && passwords.length > 0)
-    .sort((a, b) => (a.id < b.id ? -1 : 1));
   const bind = (address: string, scheme: string) =>
     `bind ${address} name ${scheme}${address.startsWith("[") ? " v6only" : ""}`;
   const relaySocket = (scheme: string) => `abns@shoal-${scheme}-${options.relayName}`;
@@ -59,21 +63,23 @@ export function renderFixedPart(
     `# Shoal writes this file for ${options.programStamp}.\n`,
     section("global", [
       `nbthread ${options.threads}`,
-      `maxconn ${options.connectionsMax}`,
+      `maxconn ${2 * options.connectionsMax}`,
+      "tune.maxaccept 64",
       `hard-stop-after ${limits.oldProcessMsMax}`,
       "log stdout len 8192 format raw local0 info",
       `tune.bufsize ${limits.headerBufferBytes}`,
       "tune.maxrewrite 2048",
-      `tune.http.maxhdr ${limits.headersMax}`,
+      // The hop also counts the headers that the proxy has added.
+      `tune.http.maxhdr ${limits.headersMax + 16}`,
       // The default of 64 KiB limits an upload to that much per round trip.
       "tune.h2.initial-window-size 262144",
       "ssl-default-bind-options ssl-min-ver TLSv1.2",
       `ssl-default-bind-ciphers ${ciphers}`,
     ]),
-    ...withUsers.map(({ id, passwords }) =>
+    ...[...users.lists].map(([name, passwords]) =>
       section(
-        `userlist ${id}`,
-        (passwords ?? []).map(({ user, hash }) => `user ${user} password '${hash}'`),
+        `userlist ${name}`,
+        passwords.map(({ user, hash }) => `user ${user} password '${hash}'`),
       ),
     ),
     section("defaults common", [
@@ -92,20 +98,20 @@ export function renderFixedPart(
       ...options.httpsAddresses.map(
         (address) => `${bind(address, "https")} ssl crt-list ${certificateList} alpn h2,http/1.1`,
       ),
+      `maxconn ${options.connectionsMax}`,
       "log global",
       `log-format '${logFormat}'`,
       "option dontlognull",
       // After a reload, an idle connection serves one more request instead of being closed under it.
       "option idle-close-on-response",
-      ...buildRules(
-        settings,
-        withUsers.map(({ id }) => id),
-      ),
+      ...buildRules(settings, users.names),
     ]),
+    renderHop(relaySocket("hop"), options.connectionsMax),
     table(
       "traffic",
       `string len 416 size 20k expire 1m store gpc(${unreachedIndex + 1}),gpt(1),conn_cur,conn_cnt`,
     ),
+    table("uploads", uploadTable),
     table("turns", "string len 16 size 20k expire 1d store gpc0"),
     table("passwords", `binary len 32 size 20k expire ${limits.passwordCacheMs} store gpt0`),
     table("failures", "ipv6 size 100k expire 1m store gpc0,gpc0_rate(1m)"),
@@ -124,14 +130,13 @@ export function renderFixedPart(
       "balance roundrobin",
       `retries ${limits.retriesMax}`,
       "option redispatch 1",
-      "retry-on conn-failure empty-response",
+      "http-reuse always",
+      "option abortonclose",
       // A connection that only waits for a response would not notice that the task's node is lost.
       "option srvtcpka",
       `srvtcpka-idle ${limits.keepAlive.idleSeconds}s`,
       `srvtcpka-intvl ${limits.keepAlive.intervalSeconds}s`,
       `srvtcpka-cnt ${limits.keepAlive.probes}`,
-      // A task may have acted on a request whose response was lost.
-      "http-request disable-l7-retry unless { method GET HEAD OPTIONS }",
       "http-request set-timeout server var(txn.timeout)",
     ]),
     ...["", grpcSuffix].map((suffix) =>
@@ -148,11 +153,15 @@ export function renderFixedPart(
   ].join("");
 }
 
+export function renderWorkerSocket(path: string): string {
+  return section("global", [`stats socket ${path} mode 600 level admin`]);
+}
+
 export function renderBackends({ slots, servers, distantServers }: ProxyPlan): string {
   const lines = new Map<string, string[]>();
   for (let slot = 0; slot < slots.count; slot++) {
     for (const isGrpc of [false, true]) {
-      const sticky = "use-server %[var(txn.task)] if { var(txn.task) -m found }";
+      const sticky = "use-server %[var(txn.task)] if { var(txn.task) -m sub . }";
       lines.set(backendName(slot, isGrpc), [sticky]);
     }
   }
@@ -181,10 +190,6 @@ const errorPages = [
 ].map(
   ([status, text]) => `http-error status ${status} content-type text/plain string "${text}\\n"`,
 );
-
-function section(title: string, lines: readonly string[]): string {
-  return `${title}\n${lines.map((line) => `  ${line}\n`).join("")}`;
-}
 
 function table(name: string, definition: string): string {
   return section(`backend ${name} from common`, [`stick-table type ${definition}`]);

@@ -1,4 +1,5 @@
 /** Limits and timeouts of the HTTP proxy. */
+import { passwordLoadMsMax } from "../model/passwords.ts";
 
 /**
  * @limit HTTP routes: Time to send a site the headers of a request, in milliseconds. The client
@@ -33,6 +34,8 @@ export const connectTimeoutMs = 1_000;
 export const keepAlive = { idleSeconds: 10, intervalSeconds: 5, probes: 3 } as const;
 /** Further attempts to reach a task. With a single task, they are a second apart. */
 export const retriesMax = 7;
+/** The same upload within this time after one that got no response counts as its repetition. */
+export const abortedUploadMs = 3_000;
 /** For this long after a service has lost its last task, requests wait for the next one. */
 export const taskWaitMs = 15_000;
 /**
@@ -50,7 +53,7 @@ export const countedOldProcessesMax = 8;
 export const bytesPerConnection: number = 128 * 1024;
 /**
  * @limit HTTP routes: Connections to the proxy of one node. It is at most one for each 128 KiB of
- * the node's memory, and half the daemon's limit of open files. Further clients wait.
+ * the node's memory, and a quarter of the daemon's limit of open files. Further clients wait.
  */
 export const connectionsMax = 100_000;
 export const threadsMax = 8;
@@ -65,7 +68,16 @@ export const disabledServersMax = 2_000;
 /** How often the counters are read, and a failed step is tried again. */
 export const pollMs = 2_000;
 export const commandTimeoutMs = 5_000;
+/** A master that does not answer in this time is taken to be loading a configuration. */
+export const masterTimeoutMs = 1_000;
+/** A start that takes longer fails. A reload that does is reported, and continues. */
 export const startTimeoutMs = 30_000;
+/** Changes of routes and tasks wait this long for a reload. After that, they go to the last worker. */
+export const reloadWaitMs = 2_000;
+/** How often a slower reload is checked. Its worker has the tasks of the reload's beginning until then. */
+export const reloadPollMs = 250;
+/** Earlier releases had no limit but `startTimeoutMs`, so this covers what a fast CPU loaded in that time. */
+export const loadedPasswordsMsMax: number = 3 * passwordLoadMsMax;
 /** A proxy that has answered no command for this long is replaced. */
 export const unresponsiveMsMax = 20_000;
 /** New tasks wait this long for the node's networks, which then know their addresses. */

@@ -5,7 +5,7 @@ import type { NetworkPeer } from "../../../wire/session.ts";
 import { FakeClock } from "../../../worker/testing/fake-clock.ts";
 import { noTraffic, type RouteTraffic } from "../model/traffic.ts";
 import { isolationProblem } from "./isolation.ts";
-import { pollMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
+import { pollMs, reloadPollMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
 import type { ProxyPlan } from "./plan.ts";
 import { HttpProxy } from "./proxy.ts";
 import { LoopbackProxy } from "./testing/loopback-proxy.ts";
@@ -29,6 +29,9 @@ class FakeNode {
   isInstalled = true;
   canStart = true;
   isHung = false;
+  isReloading = false;
+  startConfig = "";
+  config = "";
   takenPort = 0;
   hasSession = true;
   reachesNodes = true;
@@ -50,6 +53,7 @@ class FakeNode {
     const answer = () => {
       if (this.isHung || !this.isRunning) throw failure("unavailable", "no answer");
     };
+    const isReloading = () => this.isReloading;
     const proxy: HttpProxy = new HttpProxy({
       id: "proxy",
       container: {
@@ -74,10 +78,16 @@ class FakeNode {
         release: async () => {},
       },
       haproxy: {
-        prepareStart: async () => {},
+        get isReloading() {
+          return isReloading();
+        },
+        prepareStart: async (fixedPart) => {
+          this.startConfig = fixedPart;
+        },
         waitUntilStarted: async () => answer(),
-        apply: async (_fixedPart, plan) => {
+        apply: async (fixedPart, plan) => {
           answer();
+          this.config = fixedPart;
           this.plan = plan;
           this.onApply();
           return null;
@@ -119,7 +129,7 @@ class FakeNode {
   async serve(): Promise<HttpProxy> {
     const proxy = await this.startDaemon();
     const table = new LoopbackProxy();
-    table.route("web", "web.test");
+    table.route("web", "web.test", { passwords: [{ user: "ann", hash: "hash" }] });
     const [hosts, services] = [[...table.hosts.values()], [...table.services.values()]];
     proxy.receive({
       isComplete: true,
@@ -210,6 +220,25 @@ test("a proxy that hangs is reported, and replaced only after the limit", async 
   expect([node.startCount, proxy.status?.isServing]).toEqual([1, false]);
   await node.clock.advance(2 * pollMs);
   expect([node.startCount, proxy.status]).toEqual([2, serving]);
+});
+
+test("a proxy starts without users, and gets them by a reload", async () => {
+  const node = new FakeNode();
+  await node.serve();
+  expect([node.startConfig, node.config].map((text) => text.includes("user ann"))).toEqual([
+    false,
+    true,
+  ]);
+});
+
+test("the plan is applied again until a slow reload has ended, and the proxy is never replaced", async () => {
+  const node = new FakeNode();
+  node.isReloading = true;
+  const proxy = await node.serve();
+  await node.clock.advance(10 * unresponsiveMsMax);
+  [node.plan, node.isReloading] = [null, false];
+  await node.clock.advance(reloadPollMs);
+  expect([node.startCount, node.servers, proxy.status]).toEqual([1, ["a.0"], serving]);
 });
 
 test("a node that leaves the swarm stops its proxy and keeps no record", async () => {

@@ -21,10 +21,11 @@ import type { Program, ProxyContainer } from "./adapters/proxy-container.ts";
 import type { ProxyFiles } from "./adapters/proxy-files.ts";
 import { type ProcessOptions, renderFixedPart } from "./config.ts";
 import { IsolationDetector, isolationProblem } from "./isolation.ts";
-import { pollMs, stopTimeoutMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
+import { pollMs, reloadPollMs, stopTimeoutMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
 import { type PlanInput, type ProxyPlan, planProxy, type RouteTable } from "./plan.ts";
 import { RouteStore } from "./route-store.ts";
 import { noSlots, type Slots } from "./slots.ts";
+import { noUserLists, planUserLists } from "./user-lists.ts";
 
 export interface HttpProxyOptions {
   /** The ID of the proxy's container. */
@@ -33,7 +34,7 @@ export interface HttpProxyOptions {
   readonly networks: Pick<ProxyNetworks, "adopt" | "connect" | "publish" | "release">;
   readonly haproxy: Pick<
     Haproxy,
-    "prepareStart" | "waitUntilStarted" | "apply" | "readTraffic" | "countRequests"
+    "isReloading" | "prepareStart" | "waitUntilStarted" | "apply" | "readTraffic" | "countRequests"
   >;
   readonly files: Pick<ProxyFiles, "prepare" | "load" | "save" | "removeConfig">;
   readonly findProgram: () => Promise<Program>;
@@ -93,6 +94,7 @@ export class HttpProxy {
   #sendTraffic: (samples: readonly TrafficSample[]) => void = () => {};
   #hasSession: () => boolean = () => true;
   #cancelPoll: (() => void) | null = null;
+  #cancelReloadPoll: (() => void) | null = null;
 
   constructor(options: HttpProxyOptions) {
     this.#options = options;
@@ -213,6 +215,7 @@ export class HttpProxy {
   close(): void {
     this.#isClosed = true;
     this.#cancelPoll?.();
+    this.#cancelReloadPoll?.();
   }
 
   async #runPass(): Promise<void> {
@@ -237,6 +240,12 @@ export class HttpProxy {
     this.#cancelPoll ??= this.#clock.wakeAt(after(this.#clock.now(), pollMs), () => {
       this.#cancelPoll = null;
       this.#isPollDue = true;
+      void this.#job.run();
+    });
+    if (this.#run === null || !this.#options.haproxy.isReloading) return;
+    this.#cancelReloadPoll ??= this.#clock.wakeAt(after(this.#clock.now(), reloadPollMs), () => {
+      this.#cancelReloadPoll = null;
+      this.#isStale = true;
       void this.#job.run();
     });
   }
@@ -303,26 +312,28 @@ export class HttpProxy {
     const plan = this.#plan({ ...table, settings }, place);
     const hasIpv6 = this.#run?.hasIpv6 ?? this.#options.hasIpv6();
     const listen = (port: number) => [`0.0.0.0:${port}`, ...(hasIpv6 ? [`[::]:${port}`] : [])];
-    const fixedPart = renderFixedPart(table, {
+    const users = planUserLists(table.services.values());
+    const options = {
       ...capacity,
       httpAddresses: listen(80),
       httpsAddresses: listen(443),
       relayName: "relay",
       programStamp: program.stamp,
-    });
+    };
     await this.#save();
     if (this.#run === null) {
       await this.#options.files.prepare();
-      await haproxy.prepareStart(fixedPart, plan);
+      // The users follow by a reload, so that their hashes cannot delay the sites that have none.
+      await haproxy.prepareStart(renderFixedPart(table.settings, noUserLists, options), plan);
       await this.#startContainer(program, place, hasIpv6);
     }
-    const refusal = await this.#command(() =>
-      haproxy.apply(fixedPart, plan, () => this.#options.container.isRunning()),
-    );
+    const fixedPart = renderFixedPart(table.settings, users, options);
+    const refusal = await this.#command(() => haproxy.apply(fixedPart, plan));
     if (this.#run?.program.stamp !== program.stamp) this.#run &&= { ...this.#run, program };
     const problem =
       (await this.#publish(table.settings)) ??
       refusal ??
+      users.problem ??
       (this.isIsolated ? isolationProblem : null);
     if (this.#hasPorts() !== hadPorts) return await this.#applyTable(table, place, program);
     this.#setStatus({ isServing: hadPorts, problem });

@@ -5,47 +5,40 @@
 import type { ProxySettings } from "../../../wire/http.ts";
 import { challengePathPrefix, healthPath } from "../model/proxy.ts";
 import { latencyBoundsMs, statusClasses } from "../model/traffic.ts";
+import { refuseRepeatedUploads } from "./aborted-uploads.ts";
 import { unreachedIndex } from "./counters.ts";
+import { chooseHopBackend, enterHop, findOtherSpellings, leaveHop } from "./hop.ts";
 import { wrongPasswordsMax } from "./limits.ts";
-import { portSuffix, type RouteField, routeFields } from "./plan.ts";
-import { grpcSuffix, wakingBackend } from "./slots.ts";
+import { portSuffix } from "./plan.ts";
+import { field, has, is, reply, routeHas, routeLacks, set, when } from "./syntax.ts";
 
 const stickyCookie = "shoal_task";
 /** These headers describe the client, so only the proxy may set them. */
 const clientHeaders = ["Forwarded", "X-Real-IP", "Proxy"];
 
-/** `protectedIds` are the services that have a list of users. */
-export function buildRules(settings: ProxySettings, protectedIds: readonly string[]): string[] {
+/** `userLists` has the name of each service's list of users, by the service's ID. */
+export function buildRules(
+  settings: ProxySettings,
+  userLists: ReadonlyMap<string, string>,
+): string[] {
   return [
     ...relayToSuccessor(),
     ...identifyClient(settings),
     ...findRoute(),
-    ...admitClient(protectedIds),
+    ...admitClient(userLists),
     ...chooseTasks(),
     `http-request track-sc0 var(txn.group),concat(,txn.counted,/),concat(,txn.domain),concat(,txn.prefix) table traffic`,
     ...answer(settings),
+    ...refuseRepeatedUploads(),
     ...forward(settings),
+    enterHop(),
+    ...leaveHop(),
     ...setStickyCookie(),
     ...countResponses(),
-    "use_backend %[var(txn.backend)]",
+    when("use_backend %[var(txn.successor)]", has("successor")),
+    ...chooseHopBackend(),
   ];
 }
-
-function set(name: string, expression: string, ...conditions: string[]): string {
-  return when(`http-request set-var(txn.${name}) ${expression}`, ...conditions);
-}
-function when(rule: string, ...conditions: string[]): string {
-  return conditions.length === 0 ? rule : `${rule} if ${conditions.join(" ")}`;
-}
-function reply(status: number, text: string, ...conditions: string[]): string {
-  const rule = `http-request return status ${status} content-type text/plain string "${text}\\n"`;
-  return when(rule, ...conditions);
-}
-const has = (name: string) => `{ var(txn.${name}) -m found }`;
-const is = (name: string, value: string) => `{ var(txn.${name}) -m str ${value} }`;
-const field = (name: RouteField) => `var(txn.route),field(${routeFields.indexOf(name) + 1},|)`;
-const routeLacks = (name: RouteField) => `{ ${field(name)} -m str -- - }`;
-const routeHas = (name: RouteField) => `!${routeLacks(name)}`;
 
 /**
  * A process that a reload has replaced cannot learn of new tasks, so it passes the last request of
@@ -53,9 +46,9 @@ const routeHas = (name: RouteField) => `!${routeLacks(name)}`;
  */
 function relayToSuccessor(): string[] {
   return [
-    set("backend", "so_name,concat(-successor)", "{ stopping }"),
-    when("http-request set-log-level silent", has("backend")),
-    when("http-request allow", has("backend")),
+    set("successor", "so_name,concat(-successor)", "{ stopping }"),
+    when("http-request set-log-level silent", has("successor")),
+    when("http-request allow", has("successor")),
   ];
 }
 
@@ -103,8 +96,13 @@ function findRoute(): string[] {
       "{ str(thumbprint),map_str(flags.map) -m found }",
     ),
     // Tasks read other spellings as the same path, so those must not lead to another route.
-    set("path", "var(txn.path),url_dec", hasPaths),
-    set("path", "var(txn.path),regsub(//+,/,g)", hasPaths),
+    reply(
+      400,
+      "The path has a % that is not followed by two hexadecimal digits, or has %00.",
+      hasPaths,
+      "{ var(txn.path) -m reg '%(00|[0-9A-Fa-f]?([^0-9A-Fa-f]|$))' }",
+    ),
+    set("path", "var(txn.path),url_dec,regsub(//+,/,g)", hasPaths),
     reply(
       400,
       "The path must not contain . or .. as a segment.",
@@ -121,7 +119,7 @@ function findRoute(): string[] {
 }
 
 /** Sets `txn.answer` if the proxy must answer the request itself. */
-function admitClient(protectedIds: readonly string[]): string[] {
+function admitClient(userLists: ReadonlyMap<string, string>): string[] {
   const isOpen = `!${has("answer")}`;
   const isChecked = `${has("credentials")} !${has("admitted")} ${isOpen}`;
   return [
@@ -161,8 +159,8 @@ function admitClient(protectedIds: readonly string[]): string[] {
       `{ var(txn.client),ipmask(32,64),table_gpc0_rate(failures) ge ${wrongPasswordsMax} }`,
     ),
     set("checked", "var(txn.service)", isChecked),
-    ...protectedIds.map((id) =>
-      set("admitted", "bool(1)", is("checked", id), `{ http_auth(${id}) }`),
+    ...[...userLists].map(([id, list]) =>
+      set("admitted", "bool(1)", is("checked", id), `{ http_auth(${list}) }`),
     ),
     when(
       "http-request track-sc1 var(txn.credentials) table passwords",
@@ -207,8 +205,6 @@ function chooseTasks(): string[] {
       "{ sc_inc_gpc0(2),mul(txn.share),mod(100),sub(txn.share) lt 0 }",
     ),
     set("group", "str(s)", `!${has("group")}`),
-    set("backend", field("stable")),
-    set("backend", field("canary"), is("group", "c")),
   ];
 }
 
@@ -217,7 +213,7 @@ function answer({ httpsPort }: ProxySettings): string[] {
     when(`http-request redirect code 308 location ${origin}%[var(txn.uri)]`, is("answer", reason));
   return [
     reply(403, "This address may not use this site.", is("answer", "forbidden")),
-    redirect("%[var(txn.backend)]", "redirect"),
+    redirect(`%[${field("stable")}]`, "redirect"),
     redirect(`https://%[var(txn.host)]${portSuffix(httpsPort, 443)}`, "upgrade"),
     reply(429, "Too many wrong passwords. Try again in a minute.", is("answer", "limited")),
     when("http-request auth realm Restricted", has("answer")),
@@ -228,19 +224,17 @@ function forward({ httpPort, httpsPort }: ProxySettings): string[] {
   return [
     "http-request del-header X-Forwarded- -m beg",
     ...clientHeaders.map((name) => `http-request del-header ${name}`),
+    findOtherSpellings(),
     "http-request add-header X-Forwarded-For %[var(txn.client)]",
     "http-request add-header X-Real-IP %[var(txn.client)]",
     "http-request add-header X-Forwarded-Proto %[var(txn.scheme)]",
     "http-request add-header X-Forwarded-Host %[req.fhdr(host)]",
     when(`http-request add-header X-Forwarded-Port ${httpsPort}`, is("scheme", "https")),
     when(`http-request add-header X-Forwarded-Port ${httpPort}`, is("scheme", "http")),
-    set("timeout", field("timeout"), has("counted")),
-    set("wake", field("wake"), has("counted"), `{ ${field("wake")} -m sub : }`),
-    set("backend", `str(${wakingBackend})`, has("wake")),
     // gRPC-Web has another content type, and works over HTTP/1.1.
     set(
-      "backend",
-      `var(txn.backend),concat(${grpcSuffix})`,
+      "grpc",
+      "bool(1)",
       has("counted"),
       "{ fc_http_major eq 2 }",
       "{ req.fhdr(content-type) -m reg '^application/grpc([+;]|$)' }",
@@ -257,7 +251,11 @@ function setStickyCookie(): string[] {
       is("scheme", scheme),
     );
   return [
-    when("http-response set-var-fmt(txn.chosen) %[var(txn.group)]%[srv_name]", has("sticky")),
+    when(
+      "http-response set-var-fmt(txn.chosen) %[var(txn.group)]%[var(txn.server)]",
+      has("sticky"),
+      is("failure", "-- -"),
+    ),
     rule("; Secure", "https"),
     rule("", "http"),
   ];
@@ -272,7 +270,7 @@ function countResponses(): string[] {
     "http-response set-var(txn.ms) date(0,ms),sub(txn.start)",
     "http-response sc-set-gpt(0,0) sc_get_gpt(0,0),add(txn.ms)",
     // Unlike the rules above, these also apply to the proxy's own responses.
-    count(unreachedIndex, `{ status 503 } !${has("ms")} { srv_name -m sub . }`),
+    count(unreachedIndex, `${is("failure", "SC")} { var(txn.server) -m sub . }`),
     "http-after-response set-var(txn.ms) date(0,ms),sub(txn.start)",
     ...statusClasses.map((_, index) => count(index, `{ status ${index + 1}00:${index + 1}99 }`)),
     ...lowerBounds.map((lower, index) =>

@@ -57,9 +57,11 @@ function createSelector({ isProxy, services }: NodeLogQuery): Selector {
 }
 
 /** Returns null for a line that was cut off. */
-function parseEntry(text: string): AccessLogEntry | null {
+export function parseEntry(text: string): AccessLogEntry | null {
   try {
-    return JSON.parse(text) as AccessLogEntry;
+    const { failure = "-", ...entry } = JSON.parse(text) as AccessLogEntry & { failure?: string };
+    // HAProxy regards a request as normal if the hop inside the proxy has answered in a task's place.
+    return failure === "-" ? entry : { ...entry, state: failure };
   } catch {
     return null;
   }

@@ -1,17 +1,24 @@
 /**
  * Brings a running HAProxy to the state of a plan. It reads the state back from the process, so it
- * can take over a proxy that an earlier daemon started.
+ * can take over a proxy that an earlier daemon started. While a reload is under way, and after one
+ * has failed, the last worker keeps serving and follows the routes and the tasks.
  */
 
-import { chmod, readFile, rm, writeFile } from "node:fs/promises";
+import { chmod, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { makeDirectories } from "../../../../io/files/make-directories.ts";
-import { type Clock, monotonic, sleep } from "../../../../lib/clock.ts";
+import { type Clock, type InstantMs, monotonic, sleep } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
 import type { TrafficCount } from "../../../../wire/scaling.ts";
 import type { RouteTraffic } from "../../model/traffic.ts";
 import * as api from "../commands.ts";
-import { certificateList, configFile, defaultCertificateFile, renderBackends } from "../config.ts";
+import {
+  certificateList,
+  configFile,
+  defaultCertificateFile,
+  renderBackends,
+  renderWorkerSocket,
+} from "../config.ts";
 import {
   type Counters,
   diffCounters,
@@ -20,33 +27,35 @@ import {
   parseRequestCounters,
   type RequestCounters,
 } from "../counters.ts";
-import {
-  countedOldProcessesMax,
-  disabledServersMax,
-  reloadProcessIdsMin,
-  startTimeoutMs,
-} from "../limits.ts";
+import * as limits from "../limits.ts";
 import { mapNames, type ProxyPlan } from "../plan.ts";
 import { backendName } from "../slots.ts";
+import { masterSocketName } from "./command-socket.ts";
 import { createDefaultCertificate } from "./default-certificate.ts";
-import { masterSocketName, sendCommand } from "./master-socket.ts";
+import { WorkerCertificates } from "./worker-certificates.ts";
+import { hasLoaded, noAnswer, type Worker, Workers } from "./workers.ts";
 
 /** A line of commands must fit into HAProxy's buffer. */
 const commandLineBytesMax = 8_192;
 const startPollMs = 20;
-/** A copy of the fixed part of the configuration that the current process has loaded. */
-const loadedFile = "loaded.cfg";
-
-/** Resolves to false if the master process has exited. */
-type IsAlive = () => Promise<boolean>;
 
 export interface HaproxyOptions {
   /** HAProxy's working directory, which it only reads. */
   readonly directory: string;
-  /** The directory in which HAProxy creates its socket. */
+  /** The directory in which HAProxy creates its sockets, and the path under which it sees it. */
   readonly socketDirectory: string;
+  readonly innerSocketDirectory: string;
   readonly countFreeProcessIds: () => number;
   readonly clock: Clock;
+}
+
+/** A reload that has neither succeeded nor failed yet. */
+interface Reload {
+  readonly config: string;
+  readonly socket: string;
+  readonly before: api.Processes;
+  readonly previous: Worker;
+  readonly requestedAt: InstantMs;
 }
 
 /** Returns HAProxy's arguments. `socketDirectory` is the path that the process sees. */
@@ -56,226 +65,235 @@ export function haproxyArguments(socketDirectory: string): readonly string[] {
 
 export class Haproxy {
   readonly #options: HaproxyOptions;
+  readonly #clock: Clock;
+  readonly #workers: Workers;
+  readonly #certificates: WorkerCertificates;
   /** Null means that the state must be read again. */
   #state: (api.ProcessState & { readonly pid: number }) | null = null;
-  /** The certificates of the current process. Null means that they must be read again. */
-  #certificates: { readonly pid: number; readonly files: Set<string> } | null = null;
-  /** The reasons why HAProxy refused certificates, by file. */
-  readonly #refusals = new Map<string, string>();
   /** The last reading. It is null if an earlier daemon has reported the counts so far. */
-  #counters: Counters | null = null;
+  #counters: { readonly pid: number | null; readonly values: Counters } | null = null;
   /** The responses that were counted just before a reload. */
   #unreported: readonly RouteTraffic[] = [];
   #requestCounters: RequestCounters = new Map();
-  #loaded: string | null = null;
+  #firstSocket = "";
+  #reload: Reload | null = null;
+  /** Since when the worker has lacked a configuration that HAProxy has not refused. */
+  #behindSince: InstantMs | null = null;
   /** A configuration that could not be loaded is tried again only when it changes. */
   #failedConfig: string | null = null;
 
   constructor(options: HaproxyOptions) {
     this.#options = options;
+    this.#clock = monotonic(options.clock);
+    this.#workers = new Workers(options.socketDirectory);
+    this.#certificates = new WorkerCertificates(this.#workers);
+  }
+
+  /** While this is true, `apply` must be called again soon, because a new worker starts from the files. */
+  get isReloading(): boolean {
+    return this.#behindSince !== null;
   }
 
   /** Writes the files for a new proxy. The certificates follow one by one, so that none can prevent the start. */
   async prepareStart(fixedPart: string, plan: ProxyPlan): Promise<void> {
     const { directory, clock } = this.#options;
     this.#state = null;
-    this.#certificates = null;
-    this.#counters = new Map();
+    this.#certificates.forget();
+    this.#counters = { pid: null, values: new Map() };
+    this.#reload = null;
+    this.#behindSince = null;
     this.#failedConfig = null;
     await makeDirectories(directory, 0o755);
+    await this.#workers.removeSockets();
     await this.#write(defaultCertificateFile, await createDefaultCertificate(clock.now()));
-    await this.#writeFiles(fixedPart, plan, new Set());
-    await this.#setLoaded(fixedPart);
+    this.#firstSocket = await this.#writeFiles(fixedPart, plan, new Set());
   }
 
-  /** Resolves when a worker answers. */
-  async waitUntilStarted(isAlive: IsAlive): Promise<void> {
-    await this.#waitFor("start", async ({ current }) => current !== null, isAlive);
+  /** Resolves when a worker answers. `isAlive` resolves to false if the master process has exited. */
+  async waitUntilStarted(isAlive: () => Promise<boolean>): Promise<void> {
+    const deadline = this.#clock.now() + limits.startTimeoutMs;
+    while ((await this.#workers.identify(this.#firstSocket).catch(() => null)) === null) {
+      if (!(await isAlive())) throw failure("internal", "HAProxy exited");
+      if (this.#clock.now() > deadline) {
+        const seconds = limits.startTimeoutMs / 1000;
+        throw failure("unavailable", `HAProxy did not start within ${seconds} s`);
+      }
+      await sleep(this.#clock, startPollMs);
+    }
   }
 
   /** Applies the plan. Returns what could not be applied, while the rest is served. */
-  async apply(fixedPart: string, plan: ProxyPlan, isAlive: IsAlive): Promise<string | null> {
-    let processes = await this.#listProcesses();
-    const needsReload = await this.#needsReload(processes.current, fixedPart, plan);
+  async apply(fixedPart: string, plan: ProxyPlan): Promise<string | null> {
+    await this.#settleReload();
+    let isBehind = await this.#isBehind(fixedPart, plan);
     // A master that cannot fork exits, and takes the working process with it.
-    const mustWait = needsReload && this.#options.countFreeProcessIds() < reloadProcessIdsMin;
-    if (needsReload && !mustWait) {
-      await this.#reload(processes, fixedPart, plan, isAlive);
-      processes = await this.#listProcesses();
+    const mustWait = isBehind && this.#options.countFreeProcessIds() < limits.reloadProcessIdsMin;
+    if (isBehind && !mustWait && this.#reload === null) {
+      await this.#startReload(fixedPart, plan);
+      isBehind = await this.#isBehind(fixedPart, plan);
     }
-    await this.#applyTo(processes.current, plan);
-    const refusal = await this.#applyCertificates(processes.current, plan);
+    const now = this.#clock.now();
+    this.#behindSince = isBehind && !mustWait ? (this.#behindSince ?? now) : null;
+    const refusal = await this.#withWorker(async (worker) => {
+      await this.#applyTo(worker, plan);
+      return await this.#certificates.apply(worker, plan);
+    });
     if (mustWait) return "HAProxy keeps its last configuration until the node has free process IDs";
+    if (now - (this.#behindSince ?? now) > limits.startTimeoutMs) {
+      return `HAProxy has not loaded its new configuration within ${limits.startTimeoutMs / 1000} s, and keeps the last one until it has`;
+    }
     const hasFailed = this.#failedConfig === fixedPart + plan.slots.count;
     return hasFailed ? "HAProxy refused its new configuration, and keeps the last one" : refusal;
   }
 
   /** Returns the responses since the last call. */
   async readTraffic(): Promise<readonly RouteTraffic[]> {
-    const { current } = await this.#listProcesses();
-    const output = await this.#send(current, "show table traffic");
-    if (!output.includes("# table")) throw noAnswer();
+    const { pid, output } = await this.#readTable();
     const [before, unreported] = [this.#counters, this.#unreported];
-    this.#counters = parseCounters(output);
+    const values = parseCounters(output);
+    this.#counters = { pid, values };
     this.#unreported = [];
-    return [...unreported, ...(before === null ? [] : diffCounters(before, this.#counters))];
+    if (before === null) return unreported;
+    return [...unreported, ...diffCounters(before.pid === pid ? before.values : new Map(), values)];
   }
 
   /** Returns the requests in flight and those that have begun since the last call, by service ID. */
   async countRequests(): Promise<ReadonlyMap<string, TrafficCount>> {
-    const listing = await this.#sendToMaster("show proc");
-    const { current } = api.parseProcesses(listing);
-    if (current === null) throw noAnswer();
-    const outputs = new Map<number, string>();
+    const current = await this.#readTable();
+    const outputs = new Map([[current.pid, current.output]]);
     // A process that a reload has replaced still serves its WebSockets and downloads.
-    const replaced = api.parseOldProcesses(listing).slice(0, countedOldProcessesMax);
-    for (const pid of [current, ...replaced]) {
-      outputs.set(pid, await this.#send(pid, "show table traffic"));
+    const processes = await this.#workers.listProcesses(limits.masterTimeoutMs);
+    const replaced = processes?.workers.filter((pid) => pid < current.pid) ?? [];
+    for (const pid of replaced.slice(0, limits.countedOldProcessesMax)) {
+      outputs.set(pid, await this.#workers.send({ pid, socket: null }, "show table traffic"));
     }
-    if (!outputs.get(current)?.includes("# table")) throw noAnswer();
     const before = this.#requestCounters;
-    this.#requestCounters = parseRequestCounters(outputs);
+    // Only the master reaches those processes, so their last counts stand while it is busy.
+    const kept = [...before].filter(
+      ([key]) => processes === null && !key.startsWith(`${current.pid} `),
+    );
+    this.#requestCounters = new Map([...kept, ...parseRequestCounters(outputs)]);
     return diffRequestCounters(before, this.#requestCounters);
   }
 
-  async #listProcesses(): Promise<api.Processes & { readonly current: number }> {
-    const { current, reloadCount } = api.parseProcesses(await this.#sendToMaster("show proc"));
-    if (current === null) throw noAnswer();
-    return { current, reloadCount };
+  #readTable(): Promise<{ readonly pid: number; readonly output: string }> {
+    return this.#withWorker(async (worker) => {
+      const output = await this.#workers.send(worker, "show table traffic");
+      if (!output.includes("# table")) throw noAnswer();
+      return { pid: worker.pid, output };
+    });
   }
 
-  async #needsReload(pid: number, fixedPart: string, plan: ProxyPlan): Promise<boolean> {
+  /** Repeats `work` if a reload replaces the worker under it. */
+  async #withWorker<T>(work: (worker: Worker) => Promise<T>): Promise<T> {
+    const worker = await this.#findWorker();
+    try {
+      return await work(worker);
+    } catch (error) {
+      const successor = this.#reload === null ? worker : await this.#findWorker();
+      if (successor.pid === worker.pid) throw error;
+      return await work(successor);
+    }
+  }
+
+  async #findWorker(): Promise<Worker> {
+    const previous = this.#reload?.previous;
+    if (previous?.socket !== null) return await this.#workers.findCurrent();
+    // Only the master reaches the worker of an earlier release. It is busy, or lists the next worker first.
+    const worker = await this.#workers.findCurrent().catch(() => null);
+    if (worker !== null) return worker.socket === null ? previous : worker;
+    // This code tells the daemon that the proxy has not hung.
+    throw failure("internal", "HAProxy is loading its new configuration");
+  }
+
+  async #isBehind(fixedPart: string, plan: ProxyPlan): Promise<boolean> {
+    if (this.#reload !== null) return true;
     if (this.#failedConfig === fixedPart + plan.slots.count) return false;
-    this.#loaded ??= await readFile(join(this.#options.directory, loadedFile), "utf8").catch(
-      () => "",
-    );
-    const { servers, backends } = await this.#getState(pid);
+    const worker = await this.#findWorker();
+    const { servers, backends } = await this.#getState(worker);
     return (
-      this.#loaded !== fixedPart ||
+      !hasLoaded(worker, fixedPart) ||
       !backends.has(backendName(plan.slots.count - 1)) ||
-      servers.size > plan.servers.size + disabledServersMax
+      servers.size > plan.servers.size + limits.disabledServersMax
     );
   }
 
-  /** If the new process cannot start, the master keeps the current one. */
-  async #reload(
-    before: api.Processes & { current: number },
-    fixedPart: string,
-    plan: ProxyPlan,
-    isAlive: IsAlive,
-  ) {
-    await this.#applyCertificates(before.current, plan);
-    await this.#writeFiles(fixedPart, plan, await this.#getCertificates(before.current));
+  /** Returns when the reload has ended, or has turned out to be a slow one. */
+  async #startReload(fixedPart: string, plan: ProxyPlan): Promise<void> {
+    // The master may still be reading the files of a reload that an earlier daemon requested.
+    const before = await this.#workers.listProcesses(limits.masterTimeoutMs);
+    if (before === null) return;
+    const worker = await this.#findWorker();
+    await this.#certificates.apply(worker, plan);
+    const socket = await this.#writeFiles(fixedPart, plan, await this.#certificates.list(worker));
     this.#unreported = await this.readTraffic();
-    // The master closes the connection when it executes itself again.
-    await this.#sendToMaster("reload").catch(() => {});
-    const { current } = await this.#waitFor(
-      "reload",
-      async (now) => now.reloadCount > before.reloadCount,
-      isAlive,
-    );
-    if (current === before.current) {
-      this.#failedConfig = fixedPart + plan.slots.count;
-      return;
-    }
-    this.#counters = new Map();
-    await this.#setLoaded(fixedPart);
-  }
-
-  async #waitFor(
-    action: string,
-    isDone: (processes: api.Processes) => Promise<boolean>,
-    isAlive: IsAlive,
-  ): Promise<api.Processes> {
-    const clock = monotonic(this.#options.clock);
-    const deadline = clock.now() + startTimeoutMs;
-    for (;;) {
-      const processes = api.parseProcesses(await this.#sendToMaster("show proc").catch(() => ""));
-      if (await isDone(processes)) return processes;
-      if (!(await isAlive())) throw failure("internal", "HAProxy exited");
-      if (clock.now() > deadline) {
-        throw failure("unavailable", `HAProxy did not ${action} within ${startTimeoutMs / 1000} s`);
-      }
-      await sleep(clock, startPollMs);
+    const requestedAt = this.#clock.now();
+    this.#reload = {
+      config: fixedPart + plan.slots.count,
+      socket,
+      before,
+      requestedAt,
+      previous: worker,
+    };
+    this.#workers.requestReload();
+    while (this.#reload !== null && this.#clock.now() - requestedAt < limits.reloadWaitMs) {
+      await sleep(this.#clock, startPollMs);
+      await this.#settleReload();
     }
   }
 
-  async #applyTo(pid: number, plan: ProxyPlan): Promise<void> {
-    const { commands, state } = api.diffProcess(await this.#getState(pid), plan);
+  async #settleReload(): Promise<void> {
+    if (this.#reload === null) return;
+    const { config, socket, before, requestedAt } = this.#reload;
+    if ((await this.#workers.identify(socket)) === null) {
+      const now = await this.#workers.listProcesses(limits.reloadPollMs);
+      if (now === null) return;
+      const isLost =
+        now.reloadCount === before.reloadCount &&
+        this.#clock.now() - requestedAt > limits.commandTimeoutMs;
+      const hasFailed =
+        now.reloadCount > before.reloadCount &&
+        now.hasFailed &&
+        now.workers.every((pid) => before.workers.includes(pid));
+      if (hasFailed) this.#failedConfig = config;
+      else if (!isLost) return;
+    }
+    this.#reload = null;
+  }
+
+  async #applyTo(worker: Worker, plan: ProxyPlan): Promise<void> {
+    const { commands, state } = api.diffProcess(await this.#getState(worker), plan);
     this.#state = null;
+    // The next worker reads the maps after it has computed the passwords' hashes.
+    if (this.#reload !== null && commands.length > 0) await this.#writeMaps(plan);
     for (const line of joinCommands(commands)) {
-      const error = api.findCommandError(await this.#send(pid, line));
+      const error = api.findCommandError(await this.#workers.send(worker, line));
       if (error !== null) throw failure("internal", `HAProxy refused a change: ${error}`);
     }
-    this.#state = { ...state, pid };
+    this.#state = { ...state, pid: worker.pid };
   }
 
-  async #getState(pid: number): Promise<api.ProcessState> {
-    if (this.#state?.pid === pid) return this.#state;
+  async #getState(worker: Worker): Promise<api.ProcessState> {
+    if (this.#state?.pid === worker.pid) return this.#state;
+    const send = (command: string) => this.#workers.send(worker, command);
     const maps: Partial<api.Maps> = {};
-    for (const name of mapNames)
-      maps[name] = api.parseMap(await this.#send(pid, `show map ${name}`));
-    const servers = api.parseServers(await this.#send(pid, "show servers state"));
-    const backends = new Set((await this.#send(pid, "show backend")).split("\n"));
+    for (const name of mapNames) maps[name] = api.parseMap(await send(`show map ${name}`));
+    const servers = api.parseServers(await send("show servers state"));
+    const backends = new Set((await send("show backend")).split("\n"));
     if (!backends.has(backendName(0))) throw noAnswer();
-    this.#state = { pid, maps: maps as api.Maps, ...servers, backends };
+    this.#state = { pid: worker.pid, maps: maps as api.Maps, ...servers, backends };
     return this.#state;
   }
 
-  async #getCertificates(pid: number): Promise<Set<string>> {
-    if (this.#certificates?.pid !== pid) {
-      const output = await this.#send(pid, `show ssl crt-list ${certificateList}`);
-      this.#certificates = { pid, files: api.parseCertificateFiles(output) };
-    }
-    return this.#certificates.files;
-  }
-
-  /** Returns the reason why a certificate was refused, or null. */
-  async #applyCertificates(pid: number, { certificates }: ProxyPlan): Promise<string | null> {
-    const files = await this.#getCertificates(pid);
-    this.#certificates = null;
-    for (const file of this.#refusals.keys())
-      if (!certificates.has(file)) this.#refusals.delete(file);
-    for (const [file, { name, pem }] of certificates) {
-      if (files.has(file) || this.#refusals.has(file)) continue;
-      // An interrupted attempt leaves an empty certificate of this name.
-      const add = () => this.#addCertificate(pid, file, name, pem ?? "");
-      const refusal = (await add()) && (await add());
-      if (refusal === null) files.add(file);
-      else this.#refusals.set(file, `HAProxy refused the certificate of ${name}: ${refusal}`);
-    }
-    // The file of an earlier certificate does not tell its host, so all stay while one is refused.
-    for (const file of this.#refusals.size === 0 ? files : []) {
-      if (certificates.has(file)) continue;
-      await this.#send(pid, api.removeCertificateCommand(file));
-      files.delete(file);
-    }
-    this.#certificates = { pid, files };
-    return [...this.#refusals.values()][0] ?? null;
-  }
-
-  async #addCertificate(
-    pid: number,
-    file: string,
-    host: string,
-    pem: string,
-  ): Promise<string | null> {
-    for (const [command, confirmation] of api.addCertificateCommands(file, host, pem)) {
-      const output = await this.#send(pid, command);
-      if (output.includes(confirmation)) continue;
-      if (output.trim() === "") throw noAnswer();
-      await this.#send(pid, api.removeCertificateCommand(file));
-      return output.trim().replace(/\s+/g, " ").slice(0, 200);
-    }
-    return null;
-  }
-
-  /** Only the certificates in `accepted` are written, because HAProxy refuses all if one is invalid. */
+  /**
+   * Returns the socket of the worker that loads these files. Only the certificates in `accepted` are
+   * written, because HAProxy refuses all if one is invalid.
+   */
   async #writeFiles(
     fixedPart: string,
     plan: ProxyPlan,
     accepted: ReadonlySet<string>,
-  ): Promise<void> {
+  ): Promise<string> {
     const certificates = join(this.#options.directory, "certificates");
     await rm(certificates, { recursive: true, force: true });
     await makeDirectories(certificates, 0o755);
@@ -286,39 +304,25 @@ export class Haproxy {
       list += api.renderCertificateEntry(file, name);
     }
     await this.#write(certificateList, list);
-    for (const name of mapNames) await this.#write(name, api.renderMap(plan.maps[name]));
-    await this.#write(configFile, fixedPart + renderBackends(plan));
+    await this.#writeMaps(plan);
+    const socket = await this.#workers.nameSocket(fixedPart);
+    const socketPart = renderWorkerSocket(`${this.#options.innerSocketDirectory}/${socket}`);
+    await this.#write(configFile, socketPart + fixedPart + renderBackends(plan));
+    return socket;
   }
 
-  async #setLoaded(fixedPart: string): Promise<void> {
-    this.#loaded = fixedPart;
-    await this.#write(loadedFile, fixedPart);
+  async #writeMaps({ maps }: ProxyPlan): Promise<void> {
+    for (const name of mapNames) await this.#write(name, api.renderMap(maps[name]));
   }
 
   /** The file is readable by all, because only root and the proxy can reach the directory. */
-  #write(name: string, text: string): Promise<void> {
-    return writeReadable(join(this.#options.directory, name), text);
+  async #write(name: string, text: string): Promise<void> {
+    const path = join(this.#options.directory, name);
+    await writeFile(`${path}.new`, text);
+    // The daemon's umask may be stricter.
+    await chmod(`${path}.new`, 0o644);
+    await rename(`${path}.new`, path);
   }
-
-  #send(pid: number, command: string): Promise<string> {
-    return this.#sendToMaster(
-      command.includes("<<") ? `@!${pid} ${command}` : `@!${pid}; ${command}`,
-    );
-  }
-
-  #sendToMaster(command: string): Promise<string> {
-    return sendCommand(this.#options.socketDirectory, command);
-  }
-}
-
-function noAnswer(): Error {
-  return failure("unavailable", "HAProxy's worker process does not answer");
-}
-
-async function writeReadable(path: string, text: string): Promise<void> {
-  await writeFile(path, text);
-  // The daemon's umask may be stricter.
-  await chmod(path, 0o644);
 }
 
 function joinCommands(commands: readonly string[]): readonly string[] {

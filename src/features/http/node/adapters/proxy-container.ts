@@ -19,6 +19,7 @@ import { type ProxyDirectories, proxyUserId } from "./proxy-files.ts";
 
 /** The parts of the host that a dynamically linked program needs. */
 const hostPaths = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache"];
+export const innerSocketDirectory = "/run/proxy";
 const stopPollMs = 50;
 /** The kernel ends tasks before the proxy when memory runs out. */
 const oomScoreAdj = -900;
@@ -124,7 +125,7 @@ export class ProxyContainer {
       { destination: "/proc", type: "proc", source: "proc", options: [...restricted, "noexec"] },
       { destination: "/dev", type: "tmpfs", source: "tmpfs", options: ["nosuid", "mode=755"] },
       bind(directories.config, "/proxy", "ro", "noexec"),
-      bind(directories.sockets, "/run/proxy", "noexec"),
+      bind(directories.sockets, innerSocketDirectory, "noexec"),
     ];
     const prefix = dirname(dirname(path));
     const programPaths = path.startsWith("/usr/") ? [] : [prefix === "/" ? path : prefix];
@@ -138,7 +139,7 @@ export class ProxyContainer {
       process: {
         terminal: false,
         user: { uid: proxyUserId, gid: proxyUserId, additionalGids: [] },
-        args: [path, ...haproxyArguments("/run/proxy")],
+        args: [path, ...haproxyArguments(innerSocketDirectory)],
         env: [],
         cwd: "/proxy",
         capabilities: { bounding: [], effective: [], permitted: [], inheritable: [], ambient: [] },

@@ -1,18 +1,27 @@
 /** A real HAProxy on loopback, with tasks that are servers of this process. */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import * as http from "node:http";
 import { type AddressInfo, createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemClock } from "../../../../io/host/system-clock.ts";
+import { after, type Clock, sleep } from "../../../../lib/clock.ts";
 import type { ProxyHost, ProxyService, ProxySettings } from "../../../../wire/http.ts";
 import type { NetworkPeer } from "../../../../wire/session.ts";
+import type { AccessLogEntry } from "../../model/proxy.ts";
+import { parseEntry } from "../adapters/access-log.ts";
 import { Haproxy, haproxyArguments } from "../adapters/haproxy.ts";
-import { renderFixedPart } from "../config.ts";
+import { Workers } from "../adapters/workers.ts";
+import { configFile, renderFixedPart } from "../config.ts";
+import { reloadPollMs } from "../limits.ts";
 import { planProxy } from "../plan.ts";
 import { noSlots } from "../slots.ts";
+import { planUserLists } from "../user-lists.ts";
+
+/** `SHOAL_HAPROXY` names another program for the tests to run against. */
+export const hostProgram: string = process.env["SHOAL_HAPROXY"] ?? "/usr/sbin/haproxy";
 
 export interface Reply {
   readonly status: number;
@@ -51,26 +60,43 @@ export class LoopbackProxy {
   httpsPort = 0;
   /** Everything that HAProxy has printed. */
   output = "";
+  /** Moves the daemon's clock. */
+  skippedMs = 0;
+  readonly #program: string;
+  readonly #clock: Clock = {
+    now: () => after(systemClock.now(), this.skippedMs),
+    wakeAt: (at, wake) => systemClock.wakeAt(after(at, -this.skippedMs), wake),
+  };
   readonly #servers: Server[] = [];
   #process: ChildProcess | null = null;
   #slots = noSlots;
   #taskPort = 0;
+  #extraConfig = "";
 
-  async start(): Promise<void> {
+  constructor(program: string = hostProgram) {
+    this.#program = program;
+  }
+
+  /** The worker of an earlier release has no socket of its own. */
+  async start(isEarlierRelease = false): Promise<void> {
     this.directory = await mkdtemp(join(tmpdir(), "shoal-haproxy-"));
     this.httpPort = await findFreePort();
     this.httpsPort = await findFreePort();
     this.#taskPort = await findFreePort();
     this.replaceDaemon();
     await this.haproxy.prepareStart(...this.#plan());
-    const program = process.env["SHOAL_HAPROXY"] ?? "/usr/sbin/haproxy";
-    const child = spawn(program, haproxyArguments(this.directory), { cwd: this.directory });
+    if (isEarlierRelease) {
+      const path = join(this.directory, configFile);
+      await writeFile(path, (await readFile(path, "utf8")).replace(/.*stats socket.*/, ""));
+    }
+    const child = spawn(this.#program, haproxyArguments(this.directory), { cwd: this.directory });
     this.#process = child;
     for (const stream of [child.stdout, child.stderr]) {
       stream.on("data", (chunk) => {
         this.output += chunk;
       });
     }
+    if (isEarlierRelease) return;
     await this.haproxy
       .waitUntilStarted(async () => child.exitCode === null)
       .catch(() => Promise.reject(new Error(this.output)));
@@ -82,8 +108,9 @@ export class LoopbackProxy {
     this.haproxy = new Haproxy({
       directory,
       socketDirectory: directory,
+      innerSocketDirectory: directory,
       countFreeProcessIds: () => this.freeProcessIds,
-      clock: systemClock,
+      clock: this.#clock,
     });
   }
 
@@ -93,8 +120,57 @@ export class LoopbackProxy {
     await rm(this.directory, { recursive: true, force: true });
   }
 
-  apply(): Promise<string | null> {
-    return this.haproxy.apply(...this.#plan(), async () => this.#process?.exitCode === null);
+  /** Resolves when a reload that the changes need has ended. */
+  async apply(): Promise<string | null> {
+    for (;;) {
+      const problem = await this.applyOnce();
+      if (!this.haproxy.isReloading) return problem;
+      await sleep(systemClock, reloadPollMs);
+    }
+  }
+
+  applyOnce(): Promise<string | null> {
+    return this.haproxy.apply(...this.#plan());
+  }
+
+  /** Makes the next configuration read a pipe, so that it loads only when the result is called. */
+  async holdReloads(): Promise<() => Promise<void>> {
+    const path = join(this.directory, "hold");
+    execFileSync("mkfifo", [path]);
+    const pipe = await open(path, "r+");
+    this.#extraConfig = "backend hold\n  acl held src -f hold\n";
+    return async () => {
+      await writeFile(`${path}.new`, "");
+      await rename(`${path}.new`, path);
+      await pipe.close();
+    };
+  }
+
+  async countReloads(): Promise<number | undefined> {
+    const workers = new Workers(this.directory);
+    for (;;) {
+      const processes = await workers.listProcesses();
+      if (processes !== null) return processes.reloadCount;
+      await sleep(systemClock, reloadPollMs);
+    }
+  }
+
+  /** Adds a service with one task, whose ID is that of the service. */
+  async serve(
+    id: string,
+    route: string,
+    service: Partial<ProxyService> = {},
+    server?: Server,
+  ): Promise<void> {
+    this.route(id, route, service);
+    await this.addTask(id, id, server && { server });
+    const problem = await this.apply();
+    if (problem !== null) throw new Error(problem);
+  }
+
+  /** Returns the access log. */
+  readLog(): AccessLogEntry[] {
+    return (this.output.match(/^\{.*\}$/gm) ?? []).flatMap((line) => parseEntry(line) ?? []);
   }
 
   /** Adds or replaces a service and its route, which is `HOST` or `HOST/PATH`. */
@@ -193,7 +269,7 @@ export class LoopbackProxy {
       awaitsTask,
     });
     this.#slots = plan.slots;
-    const fixedPart = renderFixedPart(this, {
+    const fixedPart = renderFixedPart(settings, planUserLists(services.values()), {
       threads: 2,
       connectionsMax: 200,
       httpAddresses: [`127.0.0.1:${this.httpPort}`],
@@ -201,6 +277,6 @@ export class LoopbackProxy {
       relayName: String(this.httpPort),
       programStamp: "a test",
     });
-    return [fixedPart, plan] as const;
+    return [fixedPart + this.#extraConfig, plan] as const;
   }
 }

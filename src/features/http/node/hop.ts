@@ -1,0 +1,142 @@
+/**
+ * The hop inside the proxy. The frontend `web` passes each request over a new local connection to the
+ * frontend `hop`, which chooses a task.
+ *
+ * If a task closes its connection without a response, HAProxy does not always answer 502. It resets
+ * the request as if no task had seen it, and logs nothing: in older versions unless the request is the
+ * first of an HTTP/1 connection, and in newer ones if the connection to the task was reused. The hop's
+ * connection is both new and HTTP/1, so one of the two frontends answers in every version.
+ *
+ * Each frontend also has its own retries. `hop` repeats connections, and `web` repeats a request once.
+ */
+import { oldProcessMsMax } from "./limits.ts";
+import { grpcSuffix, wakingBackend } from "./slots.ts";
+import { escapeWord, field, has, is, routeHas, section, set, when } from "./syntax.ts";
+
+/** Carries `hopVariables` with the request, and `SERVER|FAILURE|STATUS` with the response. */
+const hopHeader = "x-shoal-hop";
+const hopVariables = ["domain", "prefix", "service", "group", "task", "grpc"];
+/** Stands for a lost response between the frontends, because a task's own 502 must not be repeated. */
+const lostStatus = 425;
+/** The termination states that the access log shows for the responses of `hop` itself. */
+const failureStates = { 502: "SH", 503: "SC", 504: "sH" };
+
+/** The characters of a header's name that CGI, PHP and WSGI servers can read as a hyphen. */
+const separators = [..."-_.!#$%&'*+^`|~"];
+const reservedPattern = "(^|,)x[^a-z0-9,](forwarded[^a-z0-9,]|real[^a-z0-9,]ip(,|$))";
+
+/** Returns a rule that must follow the removal of the reserved headers in their usual spelling. */
+export function findOtherSpellings(): string {
+  return set("misspelled", "bool(1)", `{ req.hdr_names -m reg '${reservedPattern}' }`);
+}
+
+/** Returns the last rule of `web` for a request. */
+export function enterHop(): string {
+  const value = hopVariables.map((name) => `%[var(txn.${name},-)]`).join("|");
+  return `http-request set-header ${hopHeader} ${value}`;
+}
+
+export function chooseHopBackend(): string[] {
+  return [when("use_backend to-hop-filtered", has("misspelled")), "default_backend to-hop"];
+}
+
+/** Returns the first rules of `web` for a response. They set `txn.server`, and `txn.failure` to `-` if a task has answered. */
+export function leaveHop(): string[] {
+  return [
+    ...["server", "failure", "status"].map(
+      (name, index) =>
+        `http-response set-var(txn.${name}) res.fhdr(${hopHeader}),field(${index + 1},|)`,
+    ),
+    `http-response del-header ${hopHeader}`,
+    ...[200, lostStatus, 502].map((status) =>
+      when(`http-response set-status ${status}`, is("status", String(status))),
+    ),
+  ];
+}
+
+export function renderHop(socket: string, connectionsMax: number): string {
+  // The route's timeout applies in `hop`, and the client's in `web`.
+  const unlimited = 2 * oldProcessMsMax;
+  const backend = (name: string, rules: readonly string[]) =>
+    section(`backend ${name} from common`, [
+      `timeout server ${unlimited}`,
+      "option http-server-close",
+      "http-reuse never",
+      "retries 1",
+      `retry-on conn-failure empty-response ${lostStatus}`,
+      // A task may have acted on a request whose response was lost.
+      "http-request disable-l7-retry unless { method GET HEAD OPTIONS }",
+      ...rules,
+      `server hop ${socket}`,
+    ]);
+  return [
+    backend("to-hop", []),
+    backend("to-hop-filtered", removeOtherSpellings()),
+    section("listen hop from common", [
+      `bind ${socket}`,
+      `maxconn ${connectionsMax}`,
+      `timeout client ${unlimited}`,
+      // A task learns that its client has left. HAProxy 2.6 needs this here and in the backends.
+      "option abortonclose",
+      // Keeps `%B` current during a request.
+      "option contstats",
+      ...chooseBackend(),
+      "use_backend %[var(txn.backend)]",
+      ...describeResponse(),
+    ]),
+  ].join("");
+}
+
+/**
+ * Reads the route again, because its tasks may have changed since `web` did. Without a backend, such as
+ * for a route that another service has taken meanwhile, the answer is 503.
+ */
+function chooseBackend(): string[] {
+  const isCanary = `${routeHas("canary")} ${is("group", "c")} || { ${field("share")} -m str 100 }`;
+  return [
+    ...hopVariables.map((name, index) => set(name, `req.fhdr(${hopHeader}),field(${index + 1},|)`)),
+    `http-request del-header ${hopHeader}`,
+    set("route", "var(txn.domain),concat(,txn.prefix,/),map_beg(routes.map)"),
+    `http-request allow unless { ${field("service")},strcmp(txn.service) eq 0 }`,
+    set("timeout", field("timeout")),
+    set("backend", field("stable")),
+    set("backend", field("canary"), isCanary),
+    set("wake", field("wake"), routeHas("wake")),
+    set("backend", `str(${wakingBackend})`, has("wake")),
+    set("backend", `var(txn.backend),concat(${grpcSuffix})`, is("grpc", "1")),
+  ];
+}
+
+/** Returns the rules with which `hop` tells `web` how a request has ended. */
+function describeResponse(): string[] {
+  const rule = (action: string, ...conditions: string[]) =>
+    when(`http-after-response ${action}`, ...conditions);
+  const disguise = (status: number, as: number, ...conditions: string[]) => [
+    rule(`set-var(txn.status) str(${status})`, `{ status ${status} }`, ...conditions),
+    rule(`set-status ${as}`, is("status", String(status))),
+  ];
+  return [
+    "http-response set-var(txn.failure) str(-)",
+    ...Object.entries(failureStates).map(([status, state]) =>
+      rule(`set-var(txn.failure) str(${state})`, `!${has("failure")} { status ${status} }`),
+    ),
+    ...disguise(lostStatus, 400),
+    // A gRPC error can consist of headers alone, to which HTTP/1 would add an empty body.
+    ...disguise(200, 204, "{ bc_http_major eq 2 } { res.hdr_cnt(grpc-status) gt 0 }"),
+    // Older versions cannot repeat a request after an interim response, such as 103.
+    rule("set-var-fmt(txn.sent) %B", is("failure", failureStates[502])),
+    ...disguise(502, lostStatus, is("sent", "0")),
+    rule(`set-header ${hopHeader} %[srv_name]|%[var(txn.failure,-)]|%[var(txn.status,-)]`),
+  ];
+}
+
+/** HAProxy cannot remove headers by a pattern. Only a request that has such a name pays for these rules. */
+function removeOtherSpellings(): string[] {
+  return separators
+    .flatMap((first) => separators.map((second) => [first, second]))
+    .filter(([first, second]) => first !== "-" || second !== "-")
+    .flatMap(([first, second]) => [
+      `http-request del-header ${escapeWord(`x${first}forwarded${second}`)} -m beg`,
+      `http-request del-header ${escapeWord(`x${first}real${second}ip`)}`,
+    ]);
+}
