@@ -9,7 +9,7 @@ import { aDescription, aNode } from "../../../model/testing/rows.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { HttpFixture, privateKey } from "../backend/testing/http-fixture.ts";
 import { getHttpSettings, getHttpState, writeHttpState } from "../control/lookup.ts";
-import { defaultHttpSettings } from "../model/settings.ts";
+import { defaultHttpSettings, letsEncryptDirectory } from "../model/settings.ts";
 
 const swarm = new HttpFixture();
 const view = () => swarm.access.store.view();
@@ -181,4 +181,17 @@ test("no response and no audit entry has a key, and only admins change the setti
     { User: "deployer", Kind: "http", Result: "denied" },
     { User: "admin", Object: "settings", Result: "allowed", Changed: ["Settings.Acme.Email"] },
   ]);
+});
+
+test("a new ACME directory says how many names keep their certificates, and its advice works", async () => {
+  await swarm.serve("shop_web", { "shoal.http": "shop.example.io:80, api.example.io:80" });
+  const origin = { kind: "acme", directory: letsEncryptDirectory } as const;
+  swarm.setHost("shop.example.io", { certificate: { ...swarm.aCertificate(), origin } });
+  const { err } = await update("--acme-directory https://acme-staging.ca.test/dir");
+  expect(err).toMatch(
+    /^WARNING: No client trusts .*\nWARNING: 1 host name keeps its certificate .* until expiry/,
+  );
+  await swarm.follow(err.replace("HOST", "--detach shop.example.io"));
+  expect(swarm.host("shop.example.io").renewalRequestedAt).not.toBeNull();
+  expect((await update("--acme-directory=")).err).toBe("");
 });

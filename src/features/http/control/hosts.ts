@@ -91,6 +91,17 @@ export function decideClaim(
   return { stack, source: chooseSource(name, choosing.spec.labels, settings.acme) };
 }
 
+/** Returns true if the swarm's ACME directory decides where the name's certificate comes from. */
+export function followsDirectory(view: View, { name, stack, source }: HttpHost): boolean {
+  if (stack === null) return false;
+  if (source.kind !== "internal") return source.kind === "acme-http" || source.kind === "acme-dns";
+  return !listClaimants(view, name).some(
+    (service) =>
+      getOwner(service) === stack &&
+      readLabel(shoalLabels.httpTls, service.spec.labels)?.kind === "internal",
+  );
+}
+
 export function chooseSource(name: string, labels: Labels, acme: AcmeSettings): CertificateSource {
   const choice = readLabel(shoalLabels.httpTls, labels) ?? { kind: "auto" };
   const swarmJob = acme.dnsJob === null ? [] : [acme.dnsJob.toLowerCase()];

@@ -12,17 +12,19 @@ import { isJob } from "../../../model/service.ts";
 import { tableDefinitions } from "../../../store/definitions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import { defaultUserPort } from "../../access/model/user.ts";
+import { outlastsDirectory } from "../model/host.ts";
 import { isWildcard, parseHostName, parseSubnet, tlsChoice } from "../model/label-parsers.ts";
 import {
   type AcmeSettings,
   builtInTargets,
   defaultHttpSettings as defaults,
   type HttpSettings,
+  isStagingDirectory,
 } from "../model/settings.ts";
 import type { HttpSettingsChange, HttpSettingsJson } from "../model/status.ts";
 import { findPortConflict } from "./checks.ts";
 import { listSelectedNodes } from "./entry-nodes.ts";
-import { listClaimants } from "./hosts.ts";
+import { followsDirectory, listClaimants } from "./hosts.ts";
 import { getHttpSettings, isProxyNeeded, writeHttpState } from "./lookup.ts";
 
 /**
@@ -293,7 +295,8 @@ function listWarnings(view: View, before: HttpSettings, settings: HttpSettings):
       `With the trusted proxy ${subnet}, every client can choose the address that shoal.http.allow and the access log see.`,
     );
   }
-  const { dnsJob } = settings.acme;
+  const { dnsJob, directory } = settings.acme;
+  if (directory !== before.acme.directory) warnings.push(...describeNewDirectory(view, directory));
   if (dnsJob !== null && dnsJob !== before.acme.dnsJob) {
     const [service] = view.table("services").by("name", dnsJob.toLowerCase());
     if (service === undefined || !isJob(service.spec)) {
@@ -301,6 +304,25 @@ function listWarnings(view: View, before: HttpSettings, settings: HttpSettings):
     }
   }
   return warnings;
+}
+
+function describeNewDirectory(view: View, directory: string): readonly string[] {
+  const warnings = isStagingDirectory(directory)
+    ? ["No client trusts the certificates of a staging server, which new host names now get."]
+    : [];
+  const { length } = [...view.table("httpHosts").all()].filter(
+    (host) => followsDirectory(view, host) && outlastsDirectory(host.certificate, directory),
+  );
+  if (length === 0) return warnings;
+  const subject =
+    length === 1
+      ? "1 host name keeps its certificate"
+      : `${length} host names keep their certificates`;
+  const end = isStagingDirectory(directory) ? "expiry" : "renewal";
+  return [
+    ...warnings,
+    `${subject} from the earlier ACME server until ${end}. To replace one now, run \`shoal http renew HOST\`.`,
+  ];
 }
 
 function invalid(what: string, text: string, reason: string): ShoalError {

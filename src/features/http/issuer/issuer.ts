@@ -7,6 +7,8 @@ import { isProxyTask } from "../../../manager/common/proxy-network.ts";
 import type { FindClockDoubt } from "../../../model/clock-doubt.ts";
 import type { ActionGroup, Change, Proposer, Store } from "../../../store/types.ts";
 import { isServingEntry } from "../control/entry-nodes.ts";
+import { followsDirectory } from "../control/hosts.ts";
+import { getHttpSettings } from "../control/lookup.ts";
 import type { HttpHost } from "../model/host.ts";
 import type { AcmeSource } from "./acme/acme-source.ts";
 import type { AcmeTransport } from "./adapters/acme-connection.ts";
@@ -14,6 +16,7 @@ import { type NameProbe, systemProbe } from "./adapters/name-probe.ts";
 import { ClockHold } from "./clock-hold.ts";
 import { type IssuerContext, type Plan, planChanges } from "./context.ts";
 import { getTarget, needsCleanup } from "./decisions/acme.ts";
+import { decideHold } from "./decisions/kept-certificate.ts";
 import { LocalSources } from "./local-sources.ts";
 import { WorkQueue } from "./work-queue.ts";
 import { BatchWriter } from "./writer.ts";
@@ -104,7 +107,9 @@ class Issuer {
     this.#users.secrets.delete(id);
     this.#users.services.delete(id);
     if (host?.source.kind === "secret") this.#users.secrets.add(id);
-    if (host?.source.kind === "acme-dns") this.#users.services.add(id);
+    // The label `shoal.http.tls=internal` ends a hold without changing the host's row.
+    const mayBeHeld = host?.source.kind === "internal" && host.certificate?.origin.kind === "acme";
+    if (host?.source.kind === "acme-dns" || mayBeHeld) this.#users.services.add(id);
     if (host !== undefined) return this.#planHost(host);
     this.#acme?.forget(id);
     return { until: null };
@@ -115,6 +120,13 @@ class Issuer {
     const { source, issuance } = host;
     if (issuance?.record !== undefined && needsCleanup(view, host)) {
       return this.#acme?.planCleanup(host, issuance.record) ?? this.#planLoading();
+    }
+    const hold = followsDirectory(view, host)
+      ? decideHold(host, getHttpSettings(view).acme.directory, this.#context.clock.now())
+      : null;
+    if (hold !== null && issuance?.record === undefined) {
+      const plan = planChanges(this.#context, host, hold.changes, { until: hold.until });
+      return this.#clockHold.apply(host, plan);
     }
     const target = getTarget(view, host);
     if (target !== null) {

@@ -3,8 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test, vi } from "vitest";
+import { testService } from "../../../manager/testing/rows.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { findSecret, getHttpState } from "../control/lookup.ts";
+import { aCertificate, routedSpec } from "../control/testing/route-fixture.ts";
 import { readBundle } from "./adapters/certificate-bundle.ts";
 import { dayMs } from "./limits.ts";
 import { IssuerFixture } from "./testing/issuer-fixture.ts";
@@ -33,6 +35,27 @@ describe("the swarm's own CA", () => {
       expect(account).toBeNull();
     },
   );
+
+  test("takes over a private name from an ACME server when that is due, or the label says so", async () => {
+    const fixture = new IssuerFixture();
+    const now = fixture.clock.now();
+    const certificate = {
+      ...aCertificate({ kind: "acme", directory: "https://ca.corp/" }, now + 90 * dayMs),
+      notBefore: now,
+    };
+    for (const name of ["due.test", "label.test"]) {
+      fixture.addHost(name, { kind: "internal" });
+      fixture.update(name, { certificate });
+    }
+    const spec = routedSpec("web", "label.test:80", { "shoal.http.tls": "internal" });
+    fixture.start().addHost("new.test", { kind: "internal" });
+    await fixture.certificate("new.test");
+    fixture.proposer.commit([insertRow("services", testService("web", spec))]);
+    await fixture.certificate("label.test", certificate);
+    expect(fixture.host("due.test").certificate).toEqual(certificate);
+    fixture.clock.skip(60 * dayMs);
+    await fixture.certificate("due.test", certificate);
+  });
 
   test("renews at two thirds, on request, and after the clock was set back", async () => {
     const fixture = new IssuerFixture().start();

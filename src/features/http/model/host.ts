@@ -1,6 +1,7 @@
 /** A host name that routes use, with its owner and its certificate. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Stored } from "../../../model/stored.ts";
+import { isStagingDirectory } from "./settings.ts";
 
 /** @limit HTTP routes: Routed host names. One label has at most 8,192 characters. */
 export const hostsMax = 5_000;
@@ -115,6 +116,16 @@ export interface HttpHost extends Stored {
   readonly issuance: Issuance | null;
   /** Set while a user's request for a new certificate is unanswered. */
   readonly renewalRequestedAt: InstantMs | null;
+}
+
+/** Returns true if the certificate stays in service although the swarm now has another ACME directory. */
+export function outlastsDirectory(certificate: Certificate | null, directory: string): boolean {
+  const origin = certificate?.origin;
+  return (
+    origin?.kind === "acme" &&
+    origin.directory !== directory &&
+    !isStagingDirectory(origin.directory)
+  );
 }
 
 /** No public certificate authority issues certificates for these domains. */

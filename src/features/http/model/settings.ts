@@ -7,6 +7,11 @@ export const httpStateId = "default";
 
 export const letsEncryptDirectory = "https://acme-v02.api.letsencrypt.org/directory";
 
+/** Returns true for the test servers of public certificate authorities, whose roots no client trusts. */
+export function isStagingDirectory(directory: string): boolean {
+  return /staging|\.test-api\.pki\.goog\/|\.test4\.buypass\.no\//i.test(directory);
+}
+
 /** The parts of Shoal that can have a route. */
 export const builtInTargets = ["dashboard", "registry"] as const;
 export type BuiltInTarget = (typeof builtInTargets)[number];

@@ -157,6 +157,38 @@ describe.skipIf(!hasPebble)("with Pebble", () => {
     expect(fixture.orderCount).toBe(4);
   });
 
+  test("a certificate outlasts its directory, until it is due or its renewal is requested", async () => {
+    const names = ["asked.test", "due.test"];
+    const fixture = createSwarm(...names).start();
+    const [asked, due] = await Promise.all(names.map((name) => fixture.certificate(name)));
+    const directory = `${pebble.directory}?second`;
+    fixture.setAcme({ directory });
+    fixture.update("asked.test", { renewalRequestedAt: fixture.clock.now() });
+    expect((await fixture.certificate("asked.test", asked)).origin).toMatchObject({ directory });
+    expect(fixture.host("due.test")).toMatchObject({ certificate: due, issuance: null });
+    expect(fixture.orderCount).toBe(3);
+    fixture.clock.jumpedMs = (Number(due?.notAfter) - Number(due?.notBefore)) * 0.67;
+    fixture.clock.skip(minuteMs);
+    expect((await fixture.certificate("due.test", due)).origin).toMatchObject({ directory });
+  });
+
+  test("a staging server replaces a trusted certificate only on request, and is replaced at once", async () => {
+    const fixture = createSwarm("staged.test").start();
+    const trusted = await fixture.certificate("staged.test");
+    fixture.setAcme({ directory: `${pebble.directory}?staging` });
+    fixture.clock.jumpedMs = (trusted.notAfter - trusted.notBefore) * 0.67;
+    fixture.clock.skip(minuteMs);
+    const { reason } = await fixture.reason("staged.test", /is a staging server/);
+    expect(reason).toContain(
+      `--acme-directory ${pebble.directory}\`, or accept one with \`shoal http renew staged.test\``,
+    );
+    expect(fixture.host("staged.test").certificate).toEqual(trusted);
+    fixture.update("staged.test", { renewalRequestedAt: fixture.clock.now() });
+    const staged = await fixture.certificate("staged.test", trusted);
+    fixture.setAcme({ directory: pebble.directory });
+    await fixture.certificate("staged.test", staged);
+  });
+
   test("nothing is ordered until an entry node serves", async () => {
     const fixture = new IssuerFixture().start();
     fixture.setAcme({ directory: pebble.directory, caPem: pebble.caPem });

@@ -4,7 +4,7 @@ import type { InstantMs } from "../../../../lib/clock.ts";
 import { testDescription } from "../../../../manager/testing/rows.ts";
 import { currentLevel } from "../../../../model/feature-level.ts";
 import { RouteFixture, routedSpec } from "../../control/testing/route-fixture.ts";
-import type { AcmeOrigin, Certificate } from "../../model/host.ts";
+import type { AcmeOrigin, Certificate, HttpHost } from "../../model/host.ts";
 import { dayMs, hourMs, minuteMs } from "../limits.ts";
 import {
   type FailedAttempt,
@@ -14,6 +14,7 @@ import {
   recordFailure,
   settle,
 } from "./attempts.ts";
+import { decideHold } from "./kept-certificate.ts";
 import { explainProbes, listEntries, mayProbe, type ProbeResult } from "./name-check.ts";
 import { getRenewalTime } from "./renewal.ts";
 
@@ -26,6 +27,43 @@ const failed: FailedAttempt = {
   directory: "ca",
   inputs: 0,
 };
+
+describe("a certificate for days 0 to 90, after the ACME directory has changed", () => {
+  const refused = (directory: string) =>
+    recordFailure(noIssuance, { ...failed, directory }, day(2));
+  const requested = { renewalRequestedAt: day(1) };
+  test.each<[string, string, string, number, Partial<HttpHost>, number | null]>([
+    ["is kept until it is due", "ca", "other", 5, {}, 60],
+    ["is replaced when it is due", "ca", "other", 60, {}, null],
+    ["is kept from a staging server until it expires", "ca", "staging", 60, {}, 90],
+    ["is replaced by a staging server when it has expired", "ca", "staging", 90, {}, null],
+    ["is replaced at once if a staging server issued it", "staging", "ca", 5, {}, null],
+    ["is replaced on request", "ca", "staging", 5, requested, null],
+    [
+      "is replaced on a request that the new server delays",
+      "ca",
+      "other",
+      5,
+      { ...requested, issuance: refused("other") },
+      null,
+    ],
+    [
+      "is kept if the request has failed at the old server",
+      "ca",
+      "staging",
+      5,
+      { ...requested, issuance: refused("ca") },
+      60,
+    ],
+  ])("%s", (_, issuer, directory, today, fields, keptUntil) => {
+    const origin = { kind: "acme", directory: issuer };
+    const certificate = { notBefore: day(0), notAfter: day(90), origin };
+    const host = { certificate, issuance: null, renewalRequestedAt: null, ...fields } as HttpHost;
+    expect(decideHold(host, directory, day(today))?.until ?? null).toBe(
+      keptUntil && day(keptUntil),
+    );
+  });
+});
 
 describe("the renewal of a certificate for days 0 to 90", () => {
   test.each<[string, Partial<AcmeOrigin>, number, InstantMs]>([
