@@ -73,6 +73,7 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
         Port: 80,
         Redirect: "",
         BuiltIn: "",
+        Restrictions: [],
         Tasks: { Ready: 1, Desired: 2 },
         TLS: "internal",
         Certificate: { Issuer: "Test CA", Serial: "0a", NotBefore: "", NotAfter: "2999-01-01" },

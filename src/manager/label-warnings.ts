@@ -31,8 +31,22 @@ export function serviceLabelWarnings(view: View, spec: ServiceSpec): string[] {
  * configs or the swarm, and the Docker CLI does not print those about networks.
  */
 export function swarmLabelWarnings(view: View): string[] {
+  return formatWarnings(objectWarnings(view));
+}
+
+/** Returns the warnings for the `docker info` of a user, who sees only some services. */
+export function ownLabelWarnings(view: View, isOwn: (labels: Labels) => boolean): string[] {
+  const specs = [...view.table("services").all()].map(({ spec }) => spec);
+  return formatWarnings(
+    specs
+      .filter(({ labels }) => isOwn(labels))
+      .map((spec) => [spec.name, serviceLabelWarnings(view, spec)]),
+  );
+}
+
+function formatWarnings(objects: Iterable<readonly [name: string, warnings: string[]]>): string[] {
   const lines: string[] = [];
-  for (const [name, warnings] of objectWarnings(view)) {
+  for (const [name, warnings] of objects) {
     for (const warning of warnings) {
       if (lines.length === infoWarningsMax) {
         return [...lines, "WARNING: more shoal.* labels have no effect"];

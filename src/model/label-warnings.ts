@@ -19,7 +19,8 @@ const keyLengthMax = 64;
 export function labelWarnings(target: LabelTarget, labels: Labels): string[] {
   const warnings: string[] = [];
   for (const key in labels) {
-    if (key.slice(0, 6).toLowerCase() !== "shoal.") continue;
+    const hasPrefix = key.slice(0, 6).toLowerCase() === "shoal.";
+    if (!hasPrefix && !(resemblesShoalKey(key) && findIntendedLabel(key))) continue;
     const reason = findIgnoreReason(target, key, labels);
     if (reason === null) continue;
     if (warnings.length === warningsMax) return [...warnings, "more shoal.* labels have no effect"];
@@ -52,6 +53,21 @@ function describeTargets({ targets }: LabelDefinition, actualTarget: LabelTarget
   return `on ${targets.map((candidate) => (candidate === "swarm" ? "the swarm" : `a ${candidate}`)).join(" or ")}`;
 }
 
+/** Returns true if the key's first word is `shoal`, with at most one typing error. */
+export function resemblesShoalKey(key: string): boolean {
+  const [word = ""] = /[a-z]+/.exec(key.slice(0, keyLengthMax).toLowerCase()) ?? [];
+  const isShuffled = word.length === 5 && [...word].sort().join("") === "ahlos";
+  return word.startsWith("shoal") || isShuffled || editDistance(word, "shoal") <= 1;
+}
+
+/** Returns the label from which an unknown key differs only by separators and a typing error. */
+export function findIntendedLabel(key: string): LabelDefinition | undefined {
+  const nearest = nearestLabel(key);
+  const input = normalized(key.slice(0, keyLengthMax));
+  const isClose = (spelling: string) => editDistance(input, normalized(spelling)) <= 2;
+  return nearest.spellings.some(isClose) ? nearest : undefined;
+}
+
 /** Returns the label whose current or earlier name is most similar to `key`. Separators and case are ignored. */
 export function nearestLabel(key: string): LabelDefinition {
   const input = normalized(key.slice(0, keyLengthMax));
@@ -70,7 +86,7 @@ export function nearestLabel(key: string): LabelDefinition {
 }
 
 function normalized(key: string): string {
-  return key.toLowerCase().replace(/[-_.]/g, "");
+  return key.toLowerCase().replace(/[^a-z0-9]/g, "");
 }
 
 /** Warnings are printed on terminals, so control characters are replaced. */

@@ -55,6 +55,10 @@ test.each([
   ["container", "shoal.sticky", "deploy.labels in a stack file"],
   ["container", "shoal.stiky", '"shoal.placement.sticky" on a service'],
   ["node", "shoal.rebalance", "set it on a service or the swarm"],
+  ["service", "shoal_http_auth", 'similar label is "shoal.http.auth"'],
+  ["service", "shaol.http.allow", 'similar label is "shoal.http.allow"'],
+  ["service", " shoal.priority", 'similar label is "shoal.priority"'],
+  ["service", "soal.canary", 'similar label is "shoal.canary"'],
   ["network", "shoal.\u001b[31m", '"shoal.?[31m"'],
 ] as const)("the %s label %j causes a warning", (target, key, text) => {
   expect(labelWarnings(target, { [key]: "x" })).toEqual([expect.stringContaining(text)]);
@@ -64,6 +68,7 @@ test.each([
   ["service", { "shoal.depends-on": "db", "shoal.publish.80": "keep", "shoaling.x": "", a: "" }],
   ["service", { "shoal.depends-on": "db", "shoal.depends_on": "db" }],
   ["container", { "shoal.build": "" }],
+  ["service", { "shop.http.auth": "", "traefik.http.auth": "", "shoal-team": "", shoal: "" }],
 ] as const)("the %s labels %j cause no warning", (target, labels) => {
   expect(labelWarnings(target, labels)).toEqual([]);
 });

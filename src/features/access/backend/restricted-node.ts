@@ -5,6 +5,7 @@ import type { NodeBackend } from "../../../backend/nodes.ts";
 import type { SystemBackend } from "../../../backend/system.ts";
 import type { VolumeBackend } from "../../../backend/volumes.ts";
 import { ShoalError } from "../../../lib/errors.ts";
+import { ownLabelWarnings } from "../../../manager/label-warnings.ts";
 import type { Container } from "../../../model/container.ts";
 import type { EngineEvent } from "../../../model/event.ts";
 import { withoutCauses } from "../../../model/node-conditions.ts";
@@ -111,7 +112,7 @@ function restrictVolumes(volumes: VolumeBackend, user: UserSpec, view: () => Vie
   };
 }
 
-/** Warnings name the objects of all stacks, so users receive none. */
+/** Warnings name the objects of all stacks, so users receive only those about their services' labels. */
 function restrictSystem(system: SystemBackend, user: UserSpec, view: () => View): SystemBackend {
   const isVisible = (event: EngineEvent): boolean => {
     if (event.type === "container") {
@@ -140,7 +141,9 @@ function restrictSystem(system: SystemBackend, user: UserSpec, view: () => View)
         nodeCount: swarm.nodeCount,
         managerCount: swarm.managerCount,
         cluster: null,
-        warnings: [],
+        warnings: hasRole(user, "operator")
+          ? ownLabelWarnings(view(), (labels) => ownsLabels(user, labels))
+          : [],
       };
     },
     async *events(query) {

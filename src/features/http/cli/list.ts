@@ -48,7 +48,12 @@ export const ls: CommandSpec = {
       (route) => matches(route) && (ids.length === 0 || ids.includes(route.ServiceID)),
     );
     const format = readFormat(flags);
-    const layout = createRouteLayout(cli.now(), isTable(format) && !flags.isEnabled("no-trunc"));
+    const isTruncated = isTable(format) && !flags.isEnabled("no-trunc");
+    const layout = createRouteLayout(
+      cli.now(),
+      isTruncated,
+      routes.some(({ Restrictions }) => Restrictions?.length),
+    );
     cli.out.write(renderList(layout, routes, format));
     if (isTable(format)) printParagraph(cli, listProblems(routes));
     for (const warning of Warnings) warn(cli, `WARNING: ${warning}`);
@@ -95,7 +100,11 @@ function listProblems(routes: readonly RouteStatus[]): readonly string[] {
   });
 }
 
-function createRouteLayout(nowMs: number, isTruncated: boolean): ListLayout<RouteStatus> {
+function createRouteLayout(
+  nowMs: number,
+  isTruncated: boolean,
+  hasRestrictions: boolean,
+): ListLayout<RouteStatus> {
   // The name of the swarm's own CA ends with an ID.
   const shorten = (issuer: string) =>
     isTruncated ? ellipsis(issuer.replace(/ [0-9a-f]{8}$/, ""), issuerLengthMax) : issuer;
@@ -110,6 +119,8 @@ function createRouteLayout(nowMs: number, isTruncated: boolean): ListLayout<Rout
       Stack: column("STACK", ({ Stack }) => Stack),
       Port: column("PORT", ({ Port }) => String(Port ?? "")),
       Tasks: column("READY", formatTasks),
+      // An earlier release does not send them.
+      Access: column("ACCESS", ({ Restrictions }) => (Restrictions?.join(", ") ?? "-") || "open"),
       TLS: column("TLS", ({ TLS }) => TLS),
       Certificate: column("CERTIFICATE", (route) => formatCertificate(route, nowMs, shorten)),
       Issuer: column("ISSUER", ({ Certificate }) => Certificate?.Issuer ?? ""),
@@ -122,7 +133,17 @@ function createRouteLayout(nowMs: number, isTruncated: boolean): ListLayout<Rout
       Status: column("STATUS", formatState),
       Reason: column("REASON", formatReason),
     },
-    table: ["Route", "Target", "Tasks", "Certificate", "Rate", "Errors", "P95", "State"],
+    table: [
+      "Route",
+      "Target",
+      "Tasks",
+      "Certificate",
+      "Rate",
+      "Errors",
+      "P95",
+      ...(hasRestrictions ? ["Access"] : []),
+      "State",
+    ],
     quiet: "Route",
   };
 }

@@ -115,6 +115,25 @@ describe("a route states why it does not serve, and its advice works:", () => {
     expect(await swarm.follow(Reason)).toContain("shop_web");
   });
 
+  test("a restriction is misspelled, which the deployer's own warnings name too", async () => {
+    await serveShop();
+    await serveBlog();
+    for (const name of ["shop_web", "blog_web"]) {
+      const { spec } = swarm.service(name);
+      const labels = { ...spec.labels, shoal_http_allow: "192.0.2.0/24" };
+      commit(updateRow("services", swarm.service(name), { spec: { ...spec, labels } }));
+    }
+    expect(await list()).toMatch(
+      /ACCESS +STATUS\n.* closed +waiting\n[\s\S]*: the route admits nobody, because service label "shoal_http_allow" has no effect: .*"shoal.http.allow"/,
+    );
+    const { Warnings } = JSON.parse((await swarm.access.call("deployer", "GET", "/info")).text);
+    expect(Warnings).toEqual([
+      expect.stringContaining('shop_web: service label "shoal_http_allow"'),
+    ]);
+    await swarm.shoal("service update -d --label-add shoal.http.allow=192.0.2.0/24 shop_web");
+    expect(await list("--format {{.Access}},{{.State}} shop_web")).toBe("allow,serving\n");
+  });
+
   test("the password file is gone", async () => {
     await swarm.createSecret("pw", passwordFile);
     await serveShop({ "shoal.http.auth": "pw" });

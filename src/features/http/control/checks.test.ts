@@ -6,7 +6,8 @@ import { controlRollout } from "../../../manager/control/rollouts.ts";
 import { removeFile, updateFile } from "../../../manager/control/secrets.ts";
 import { defaultUpdate } from "../../../model/defaults.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
-import { removeRow } from "../../../store/actions.ts";
+import { removeRow, updateRow } from "../../../store/actions.ts";
+import { checkSecretRenewal } from "./checks.ts";
 import { decideClaim } from "./hosts.ts";
 import { findSecret } from "./lookup.ts";
 import { toProxyHost, toProxyService } from "./routes.ts";
@@ -174,4 +175,105 @@ test("a route without TLS leaves the certificate to the other routes of its name
   const isPlain = (name: string) =>
     toProxyService(swarm.view, lookUp(swarm.view, "services", name).id)?.isPlainHttp;
   expect(["shop_api", "shop_web"].map(isPlain)).toEqual([true, undefined]);
+});
+
+const withContainerLabels = (spec: ServiceSpec, labels: Record<string, string>): ServiceSpec => ({
+  ...spec,
+  task: { ...spec.task, container: { ...spec.task.container, labels } },
+});
+const withLabel = (target: string, key: string, routes: string | null = "a.test:80") =>
+  target === "service"
+    ? routedSpec("shop_web", routes, { [key]: "users" })
+    : withContainerLabels(routedSpec("shop_web", routes), { [key]: "users" });
+
+test.each([
+  ["container", "shoal.http.auth", true],
+  ["container", "shoal.http.allow", true],
+  ["container", "shoal.http.alow", true],
+  ["service", "shoal.http.alow", true],
+  ["service", "shoal_http_auth", true],
+  ["service", "shaol.http.allow", true],
+  ["service", " shoal.http.auth", true],
+  ["service", "shoal.http.auth ", true],
+  ["service", "Shoal.HTTP.Auth", true],
+  ["service", "shoal.https.auth", true],
+  ["service", "shoal.auth", true],
+  ["service", "shoal.http.basicauth.users", true],
+  ["service", "shoal.http.ipwhitelist", true],
+  ["service", "shoal.http.stiky", false],
+  ["service", "shoal.http.colour", false],
+  ["container", "shoal.http.sticky", false],
+])(
+  "the %s label %j is refused with a route; if stored, it closes it: %s",
+  async (target, key, closes) => {
+    const swarm = new RouteFixture();
+    const spec = withLabel(target, key);
+    const words = closes ? "would be open to everyone" : "would ignore a label";
+    expect(() => swarm.decide(spec)).toThrow(
+      `${words}, because ${target} label "${key}" has no effect`,
+    );
+    await swarm.put(withLabel(target, key, null));
+    expect(() => swarm.decide(spec)).toThrow(words);
+    // An earlier release has accepted it.
+    swarm.commit([updateRow("services", swarm.service("shop_web"), { spec })]);
+    const { allowedSubnets } = toProxyService(swarm.view, swarm.service("shop_web").id) ?? {};
+    expect(allowedSubnets).toEqual(closes ? [] : null);
+    const scaled = { ...spec, mode: { kind: "replicated", replicas: 2 } } as const;
+    expect(() => swarm.decide(scaled)).not.toThrow();
+  },
+);
+
+test("a stored restriction with an invalid value closes the route", async () => {
+  const swarm = new RouteFixture();
+  await swarm.put(routedSpec("shop_web", "a.test:80"));
+  const spec = withLabel("service", "shoal.http.allow");
+  swarm.commit([updateRow("services", swarm.service("shop_web"), { spec })]);
+  expect(toProxyService(swarm.view, swarm.service("shop_web").id)?.allowedSubnets).toEqual([]);
+});
+
+test("labels of other programs, and copies of a service's labels on its container, are accepted", async () => {
+  const swarm = new RouteFixture();
+  const own = { "shoal.http": "a.test:80", "shoal.http.allow": "192.0.2.0/24" };
+  const others = { "shop.http.auth": "x", "traefik.http.auth": "x", "shoal.prioriti": "1" };
+  await swarm.put(withContainerLabels(routedSpec("web", null, { ...own, ...others }), own));
+  expect(toProxyService(swarm.view, swarm.service("web").id)?.allowedSubnets).toHaveLength(1);
+});
+
+const aPasswordFile = (count: number, cost: number) =>
+  Array.from({ length: count }, (_, index) => `u${index}:$2y$${cost}$${"a".repeat(53)}`).join("\n");
+
+test("the password files of all stacks share one limit, in which a secret counts once", async () => {
+  const swarm = new RouteFixture();
+  const protect = (name: string, secret: string) =>
+    routedSpec(name, `${name.replace("_", "-")}.test:80`, { "shoal.http.auth": secret });
+  swarm.addSecret("huge", aPasswordFile(200, 12));
+  expect(() => swarm.decide(protect("shop_web", "huge"))).toThrow(
+    "label shoal.http.auth: the proxies would need about 74 s to load the password files of all services, and the limit is 20 s",
+  );
+  for (const name of ["first", "second"]) swarm.addSecret(name, aPasswordFile(40, 12));
+  for (const name of ["shop_web", "shop_api"]) await swarm.put(protect(name, "first"));
+  expect(() => swarm.decide(protect("blog_web", "second"))).toThrow("about 30 s");
+  expect(() => swarm.decide(protect("shop_api", "second"))).toThrow("about 30 s");
+  await swarm.remove("shop_api");
+  await swarm.put(protect("shop_web", "second"));
+  swarm.addSecret("cheap", passwordLine);
+  await swarm.put(protect("blog_web", "cheap"));
+  const renew = (name: string, text: string) => {
+    const secret = lookUp(swarm.view, "secrets", name);
+    checkSecretRenewal(swarm.view, secret, { ...secret.spec, data: btoa(text) });
+  };
+  expect(() => renew("cheap", aPasswordFile(60, 10))).toThrow(
+    "keeps its content, because service blog_web",
+  );
+  expect(() => renew("second", aPasswordFile(200, 10))).not.toThrow();
+});
+
+test("a swarm that exceeds the limit for password files can lower its use", async () => {
+  const swarm = new RouteFixture();
+  for (const count of [70, 60]) swarm.addSecret(`users${count}`, aPasswordFile(count, 12));
+  await swarm.put(routedSpec("shop_api", "b.test:80"));
+  swarm.commit([
+    updateRow("services", swarm.service("shop_api"), { spec: withOption("auth", "users70") }),
+  ]);
+  expect(() => swarm.decide(withOption("auth", "users60"))).not.toThrow();
 });

@@ -19,6 +19,11 @@ import type { Secret, SecretSpec } from "../../../model/secret.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { hostsMax } from "../model/host.ts";
+import {
+  describeIgnoredLabel,
+  type IgnoredLabel,
+  listIgnoredLabels,
+} from "../model/ignored-labels.ts";
 import { parsePasswords } from "../model/passwords.ts";
 import { listHttpSecrets } from "../model/secrets.ts";
 import type { HttpSettings } from "../model/settings.ts";
@@ -32,6 +37,7 @@ import {
   getHttpSettings,
   isProxyNeeded,
 } from "./lookup.ts";
+import { findBudgetProblem, readPasswords } from "./password-budget.ts";
 
 /**
  * Checks the spec that a service is about to get. `current` is null for a new service. Only what
@@ -61,8 +67,27 @@ export function checkServiceRoutes(view: View, spec: ServiceSpec, current: Servi
     checkHosts(view, spec, current);
     checkCertificate(view, spec);
   }
-  const passwords = differs("httpAuth") ? findPasswords(view, spec.labels) : null;
-  if (typeof passwords === "string") throw refuse(spec, `label shoal.http.auth: ${passwords}`);
+  if (differs("httpAuth")) checkPasswords(view, spec, current);
+}
+
+/** Any label is valid in Docker, but one that is meant for a route must not be ignored. */
+export function checkRouteLabels(spec: ServiceSpec, current: Service | null): void {
+  const identify = ({ target, key }: IgnoredLabel) => `${target} ${key}`;
+  const stored = new Set(current && listIgnoredLabels(current.spec).map(identify));
+  const label = listIgnoredLabels(spec).find((item) => !stored.has(identify(item)));
+  if (label === undefined) return;
+  const effect = label.closesRoutes ? "would be open to everyone" : "would ignore a label";
+  throw refuse(spec, `its routes ${effect}, because ${describeIgnoredLabel(label)}`);
+}
+
+function checkPasswords(view: View, spec: ServiceSpec, current: Service | null): void {
+  const passwords = findPasswords(view, spec.labels);
+  if (passwords === null) return;
+  const problem =
+    typeof passwords === "string"
+      ? passwords
+      : findBudgetProblem(view, (id, own) => (id === current?.id ? [] : own), passwords);
+  if (problem !== null) throw refuse(spec, `label shoal.http.auth: ${problem}`);
 }
 
 /** Returns a service that publishes a port of the proxy, with that port. */
@@ -205,6 +230,7 @@ function isCertificateFile(text: string): boolean {
 /** Refuses new content for a secret that a route could not use. */
 export function checkSecretRenewal(view: View, secret: Secret, spec: SecretSpec): void {
   const text = decodeSecret({ ...secret, spec });
+  let isBudgetChecked = false;
   for (const { spec: user } of listSecretUsers(view, secret)) {
     const isNamed = (name: string | null) =>
       name !== null && findSecret(view, listCandidateNames(name, user.labels)) === secret;
@@ -216,6 +242,12 @@ export function checkSecretRenewal(view: View, secret: Secret, spec: SecretSpec)
     const passwords = isNamed(readLabel(shoalLabels.httpAuth, user.labels)) && parsePasswords(text);
     if (typeof passwords === "string") {
       throw reject("shoal.http.auth", `the new content is not a valid password file: ${passwords}`);
+    }
+    if (passwords && !isBudgetChecked) {
+      const before = readPasswords(view, user.labels);
+      const problem = findBudgetProblem(view, (_, own) => (own === before ? passwords : own));
+      if (problem !== null) throw reject("shoal.http.auth", problem);
+      isBudgetChecked = true;
     }
     const tls = readLabel(shoalLabels.httpTls, user.labels);
     if (tls?.kind === "secret" && isNamed(tls.name) && !isCertificateFile(text)) {

@@ -4,6 +4,7 @@ import { createAddressHolderController } from "./address-holder.ts";
 import {
   checkHttpNetwork,
   checkNetworkRemoval,
+  checkRouteLabels,
   checkSecretRenewal,
   checkServiceRoutes,
   listSecretUsers,
@@ -25,7 +26,10 @@ export const httpFeature: ControlFeature = {
   },
   sessionParts: [HttpSessions, HttpTraffic],
   admission: {
-    checkService: checkServiceRoutes,
+    checkService(view, spec, current) {
+      checkRouteLabels(spec, current);
+      checkServiceRoutes(view, spec, current);
+    },
     checkRollback: checkServiceRoutes,
     checkNetwork: checkHttpNetwork,
     checkNetworkRemoval,

@@ -8,6 +8,7 @@ import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
 import { prefersNearest } from "../../distance/model/zones.ts";
+import { findClosingLabel } from "../model/ignored-labels.ts";
 import { decideClaim, getOwner, listClaimants } from "./hosts.ts";
 import {
   findBuiltInTarget,
@@ -100,7 +101,7 @@ export function toProxyService(view: View, id: string): ProxyService | null {
     ...(readScalePolicy(service.spec) !== null && { isMeasured: true }),
     isSticky: readLabel(shoalLabels.httpSticky, labels),
     timeoutMs: Math.ceil(readLabel(shoalLabels.httpTimeout, labels)),
-    allowedSubnets: readLabel(shoalLabels.httpAllow, labels),
+    allowedSubnets: findClosingLabel(service.spec) ? [] : readLabel(shoalLabels.httpAllow, labels),
     passwords: typeof passwords === "string" ? [] : passwords,
   };
 }

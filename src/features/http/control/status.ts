@@ -3,6 +3,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { formatRoute, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
+import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Node } from "../../../model/node.ts";
 import type { Service } from "../../../model/service.ts";
 import { isAsleep } from "../../../model/sleep.ts";
@@ -10,6 +11,7 @@ import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { Certificate, HttpHost } from "../model/host.ts";
+import { describeIgnoredLabel, findClosingLabel } from "../model/ignored-labels.ts";
 import type { HttpSettings } from "../model/settings.ts";
 import type { EntryNodeStatus, RouteProblem, RouteStatus, TrafficStatus } from "../model/status.ts";
 import {
@@ -158,7 +160,16 @@ function describeTarget(route: ResolvedRoute, settings: HttpSettings, isHttps: b
     Port: target.kind === "service" ? target.port : null,
     Redirect: target.kind === "redirect" ? target.host : "",
     BuiltIn: target.kind === "built-in" ? target.name : "",
+    Restrictions: target.kind === "service" && service !== null ? listRestrictions(service) : [],
   };
+}
+
+function listRestrictions({ spec }: Service): RouteStatus["Restrictions"] {
+  if (findClosingLabel(spec) !== undefined) return ["closed"];
+  return [
+    ...(readLabel(shoalLabels.httpAllow, spec.labels) === null ? [] : (["allow"] as const)),
+    ...(readLabel(shoalLabels.httpAuth, spec.labels) === null ? [] : (["auth"] as const)),
+  ];
 }
 
 function judgeRoute(problems: readonly Problem[]): Pick<RouteStatus, "State" | "Problems"> {
@@ -221,6 +232,11 @@ function describeConflict(conflict: string): Problem {
 
 function findServiceProblem(view: View, service: Service, readyCount: number): Problem | null {
   const { spec } = service;
+  const closing = findClosingLabel(spec);
+  if (closing !== undefined) {
+    const Message = `the route admits nobody, because ${describeIgnoredLabel(closing)}`;
+    return { isFatal: true, Summary: "unknown restriction", Message };
+  }
   const passwords = findPasswords(view, spec.labels);
   if (typeof passwords === "string") {
     return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
