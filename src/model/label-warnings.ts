@@ -14,13 +14,16 @@ import type { Labels } from "./stored.ts";
 const warningsMax = 20;
 /** Longer keys are truncated, which also limits the cost of finding a similar key. */
 const keyLengthMax = 64;
+/** The maximum number of unknown keys in one set of labels that are compared with all known ones. */
+const comparedKeysMax = 20;
 
 /** Returns one sentence for each label that is unknown, misplaced or overridden. */
 export function labelWarnings(target: LabelTarget, labels: Labels): string[] {
   const warnings: string[] = [];
+  const intended = findIntendedLabels(labels);
   for (const key in labels) {
     const hasPrefix = key.slice(0, 6).toLowerCase() === "shoal.";
-    if (!hasPrefix && !(resemblesShoalKey(key) && findIntendedLabel(key))) continue;
+    if (!hasPrefix && !intended.has(key)) continue;
     const reason = findIgnoreReason(target, key, labels);
     if (reason === null) continue;
     if (warnings.length === warningsMax) return [...warnings, "more shoal.* labels have no effect"];
@@ -56,16 +59,22 @@ function describeTargets({ targets }: LabelDefinition, actualTarget: LabelTarget
 /** Returns true if the key's first word is `shoal`, with at most one typing error. */
 export function resemblesShoalKey(key: string): boolean {
   const [word = ""] = /[a-z]+/.exec(key.slice(0, keyLengthMax).toLowerCase()) ?? [];
-  const isShuffled = word.length === 5 && [...word].sort().join("") === "ahlos";
-  return word.startsWith("shoal") || isShuffled || editDistance(word, "shoal") <= 1;
+  if (word.startsWith("shoal")) return true;
+  if (word.length < 4 || word.length > 6) return false;
+  return [...word].sort().join("") === "ahlos" || editDistance(word, "shoal") <= 1;
 }
 
-/** Returns the label from which an unknown key differs only by separators and a typing error. */
-export function findIntendedLabel(key: string): LabelDefinition | undefined {
-  const nearest = nearestLabel(key);
-  const input = normalized(key.slice(0, keyLengthMax));
-  const isClose = (spelling: string) => editDistance(input, normalized(spelling)) <= 2;
-  return nearest.spellings.some(isClose) ? nearest : undefined;
+/** Returns, for each unknown key, the label from which it differs only by separators and a typing error. */
+export function findIntendedLabels(labels: Labels): ReadonlyMap<string, LabelDefinition> {
+  const unknown = Object.keys(labels).filter((key) => resemblesShoalKey(key) && !findLabel(key));
+  return new Map(
+    unknown.slice(0, comparedKeysMax).flatMap((key) => {
+      const nearest = nearestLabel(key);
+      const input = normalized(key.slice(0, keyLengthMax));
+      const isClose = (spelling: string) => editDistance(input, normalized(spelling)) <= 2;
+      return nearest.spellings.some(isClose) ? [[key, nearest] as const] : [];
+    }),
+  );
 }
 
 /** Returns the label whose current or earlier name is most similar to `key`. Separators and case are ignored. */

@@ -73,6 +73,11 @@ test.each([
   expect(labelWarnings(target, labels)).toEqual([]);
 });
 
+test("only the first unknown keys of another prefix are compared with the known ones", () => {
+  const keys = Array.from({ length: 1_000 }, (_, n) => [`shoal_${"x".repeat(20)}${n}`, ""]);
+  expect(labelWarnings("service", { ...Object.fromEntries(keys), shoal_canary: "" })).toEqual([]);
+});
+
 test("an overridden spelling causes a warning", () => {
   expect(labelWarnings("service", { "shoal.depends-on": "a", "shoal.depends_on": "b" })).toEqual([
     'service label "shoal.depends-on" has no effect: "shoal.depends_on" overrides it',

@@ -1,12 +1,13 @@
 /** Finds the labels of a routed service that are meant for its routes, but have no effect on them. */
 import { isRouted } from "../../../model/http-routes.ts";
 import {
-  findIntendedLabel,
+  findIntendedLabels,
   labelWarnings,
   resemblesShoalKey,
 } from "../../../model/label-warnings.ts";
 import { findLabel, type LabelDefinition, readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
+import type { Labels } from "../../../model/stored.ts";
 
 export interface IgnoredLabel {
   readonly target: "service" | "container";
@@ -15,13 +16,15 @@ export interface IgnoredLabel {
   readonly closesRoutes: boolean;
 }
 
+/** Matches keys of the form `shoal.http.NAME`, with any separators. */
+const routeKeyPattern = /^\W*[a-z]+[\W_]https?[\W_](.*)/i;
 const cache = new WeakMap<ServiceSpec, readonly IgnoredLabel[]>();
 
 export function listIgnoredLabels(spec: ServiceSpec): readonly IgnoredLabel[] {
   if (!isRouted(spec.labels)) return [];
   const ignored = cache.get(spec) ?? [
-    ...Object.keys(spec.labels).flatMap((key) => judge(spec, "service", key)),
-    ...Object.keys(spec.task.container.labels).flatMap((key) => judge(spec, "container", key)),
+    ...findIgnored(spec, "service", spec.labels),
+    ...findIgnored(spec, "container", spec.task.container.labels),
   ];
   cache.set(spec, ignored);
   return ignored;
@@ -37,20 +40,25 @@ export function describeIgnoredLabel({ target, key }: IgnoredLabel): string {
   return warning ?? `${target} label "${key}" has no effect: its value is invalid`;
 }
 
-function judge({ labels }: ServiceSpec, target: IgnoredLabel["target"], key: string) {
-  if (!resemblesShoalKey(key)) return [];
-  const known = findLabel(key);
-  const intended = known ?? findIntendedLabel(key);
-  const restriction = intended === undefined ? guessRestriction(key) : asRestriction(intended);
-  const closesRoutes = restriction !== null && readLabel(restriction, labels) === null;
-  const isForRoutes =
-    intended === undefined
-      ? restriction !== null || /^\W*\w+[\W_]https?[\W_]/i.test(key)
-      : intended.key.startsWith("shoal.http.");
-  // Only an earlier release can have stored an invalid value.
-  const isIgnored =
-    known === undefined || (target === "container" ? labels[key] === undefined : closesRoutes);
-  return isForRoutes && isIgnored ? [{ target, key, closesRoutes }] : [];
+function findIgnored(spec: ServiceSpec, target: IgnoredLabel["target"], labels: Labels) {
+  const corrections = findIntendedLabels(labels);
+  return Object.keys(labels)
+    .filter(resemblesShoalKey)
+    .flatMap((key): IgnoredLabel[] => {
+      const known = findLabel(key);
+      const intended = known ?? corrections.get(key);
+      const restriction = intended === undefined ? guessRestriction(key) : asRestriction(intended);
+      const closesRoutes = restriction !== null && readLabel(restriction, spec.labels) === null;
+      const isForRoutes =
+        intended === undefined
+          ? restriction !== null || routeKeyPattern.test(key)
+          : intended.key.startsWith("shoal.http.");
+      // A known label of the service is ignored only if an earlier release has stored an invalid value.
+      const isIgnored =
+        known === undefined ||
+        (target === "container" ? spec.labels[key] === undefined : closesRoutes);
+      return isForRoutes && isIgnored ? [{ target, key, closesRoutes }] : [];
+    });
 }
 
 function asRestriction(label: LabelDefinition): LabelDefinition | null {
@@ -59,8 +67,7 @@ function asRestriction(label: LabelDefinition): LabelDefinition | null {
 
 /** Recognizes the words that other proxies use, such as `basicauth` and `ipwhitelist`. */
 function guessRestriction(key: string): LabelDefinition | null {
-  const [, word = ""] =
-    /^\W*[a-z]+[\W_](?:https?[\W_](.*)|(auth|allow)$)/i.exec(key)?.filter(Boolean) ?? [];
+  const word = routeKeyPattern.exec(key)?.[1] ?? /^shoal\.(auth|allow)$/.exec(key)?.[1] ?? "";
   if (/allow|deny|whitelist|sourcerange/i.test(word)) return shoalLabels.httpAllow;
   return /auth|passw|users|login/i.test(word) ? shoalLabels.httpAuth : null;
 }
