@@ -7,6 +7,7 @@ import {
   type LabelDefinition,
   type LabelTarget,
   labelKey,
+  shoalLabels,
 } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
@@ -16,6 +17,8 @@ const warningsMax = 20;
 const keyLengthMax = 64;
 /** The maximum number of unknown keys in one set of labels that are compared with all known ones. */
 const comparedKeysMax = 20;
+/** Matches keys of the form `shoal.http.NAME`, with any separators. */
+export const routeKeyPattern: RegExp = /^\W*[a-z]+[\W_]https?[\W_](.*)/i;
 
 /** Returns one sentence for each label that is unknown, misplaced or overridden. */
 export function labelWarnings(target: LabelTarget, labels: Labels): string[] {
@@ -79,6 +82,8 @@ export function findIntendedLabels(labels: Labels): ReadonlyMap<string, LabelDef
 
 /** Returns the label whose current or earlier name is most similar to `key`. Separators and case are ignored. */
 export function nearestLabel(key: string): LabelDefinition {
+  const restriction = guessRestriction(key);
+  if (restriction !== null) return restriction;
   const input = normalized(key.slice(0, keyLengthMax));
   const scored = allLabels
     .filter(({ isInternal }) => isInternal !== true)
@@ -92,6 +97,13 @@ export function nearestLabel(key: string): LabelDefinition {
     });
   return scored.reduce((best, candidate) => (candidate.distance < best.distance ? candidate : best))
     .definition;
+}
+
+/** Recognizes the words that other proxies use for a restriction, such as `basicauth` and `ipwhitelist`. */
+export function guessRestriction(key: string): LabelDefinition | null {
+  const word = routeKeyPattern.exec(key)?.[1] ?? /^shoal\.(auth|allow)$/.exec(key)?.[1] ?? "";
+  if (/allow|deny|whitelist|sourcerange/i.test(word)) return shoalLabels.httpAllow;
+  return /auth|passw|users|login/i.test(word) ? shoalLabels.httpAuth : null;
 }
 
 function normalized(key: string): string {

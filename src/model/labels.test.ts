@@ -58,6 +58,10 @@ test.each([
   ["service", "shoal_http_auth", 'similar label is "shoal.http.auth"'],
   ["service", "shaol.http.allow", 'similar label is "shoal.http.allow"'],
   ["service", " shoal.priority", 'similar label is "shoal.priority"'],
+  ["service", "shoal.auth", 'similar label is "shoal.http.auth"'],
+  ["service", "shoal.http.password", 'similar label is "shoal.http.auth"'],
+  ["service", "shoal.http.whitelist", 'similar label is "shoal.http.allow"'],
+  ["service", "shoal.http.allow-from", 'similar label is "shoal.http.allow"'],
   ["service", "soal.canary", 'similar label is "shoal.canary"'],
   ["network", "shoal.\u001b[31m", '"shoal.?[31m"'],
 ] as const)("the %s label %j causes a warning", (target, key, text) => {

@@ -2,8 +2,10 @@
 import { isRouted } from "../../../model/http-routes.ts";
 import {
   findIntendedLabels,
+  guessRestriction,
   labelWarnings,
   resemblesShoalKey,
+  routeKeyPattern,
 } from "../../../model/label-warnings.ts";
 import { findLabel, type LabelDefinition, readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
@@ -16,8 +18,6 @@ export interface IgnoredLabel {
   readonly closesRoutes: boolean;
 }
 
-/** Matches keys of the form `shoal.http.NAME`, with any separators. */
-const routeKeyPattern = /^\W*[a-z]+[\W_]https?[\W_](.*)/i;
 const cache = new WeakMap<ServiceSpec, readonly IgnoredLabel[]>();
 
 export function listIgnoredLabels(spec: ServiceSpec): readonly IgnoredLabel[] {
@@ -63,11 +63,4 @@ function findIgnored(spec: ServiceSpec, target: IgnoredLabel["target"], labels: 
 
 function asRestriction(label: LabelDefinition): LabelDefinition | null {
   return label === shoalLabels.httpAuth || label === shoalLabels.httpAllow ? label : null;
-}
-
-/** Recognizes the words that other proxies use, such as `basicauth` and `ipwhitelist`. */
-function guessRestriction(key: string): LabelDefinition | null {
-  const word = routeKeyPattern.exec(key)?.[1] ?? /^shoal\.(auth|allow)$/.exec(key)?.[1] ?? "";
-  if (/allow|deny|whitelist|sourcerange/i.test(word)) return shoalLabels.httpAllow;
-  return /auth|passw|users|login/i.test(word) ? shoalLabels.httpAuth : null;
 }

@@ -2,6 +2,7 @@
  * Keeps a client from repeating an upload that a task has broken off. HAProxy 2.6 sends no response if
  * it cannot write a request's body, and tells an HTTP/2 client that the request was not processed.
  * The client then repeats it at once, and these rules answer that repetition with the missing 502.
+ * They cannot tell it from the repetition of an upload that the client has cancelled itself.
  */
 import { abortedUploadMs, headerBufferBytes } from "./limits.ts";
 import { has, set, when } from "./syntax.ts";
@@ -16,6 +17,7 @@ export function refuseRepeatedUploads(): string[] {
     // A smaller body is written at once. A request whose password was just checked has no free counter.
     when(
       "http-request set-var-fmt(txn.upload) %[var(txn.client)]|%HM|%[req.hdr(content-length)]|%[var(txn.host)]%[var(txn.uri)]",
+      "{ fc_http_major eq 2 } { method POST PATCH }",
       `{ req.hdr_val(content-length) gt ${headerBufferBytes} } !${has("checked")}`,
     ),
     when("http-request track-sc1 var(txn.upload),sha2(256) table uploads", isUpload),

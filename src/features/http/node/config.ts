@@ -37,7 +37,7 @@ const ciphers = ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305"]
   .flatMap((cipher) => [`ECDHE-ECDSA-${cipher}`, `ECDHE-RSA-${cipher}`])
   .join(":");
 
-/** The fields are those of `AccessLogEntry`. */
+/** `parseEntry` turns these fields into an `AccessLogEntry`. */
 const logFormat = `{${[
   ...[
     ["service", "name"],
@@ -46,8 +46,7 @@ const logFormat = `{${[
     ["uri", "uri"],
   ].map(([key, variable]) => `"${key}":"%[var(txn.${variable}),json(utf8s)]"`),
   '"method":"%[capture.req.method,json(utf8s)]","protocol":"%HV"',
-  '"status":%ST,"bytes":%B,"ms":%Ta,"task":"%[var(txn.server)]"',
-  '"state":"%ts","failure":"%[var(txn.failure)]"',
+  '"status":%ST,"bytes":%B,"ms":%Ta,"state":"%ts","hop":"%[var(txn.hop)]"',
 ].join(",")}}`;
 
 /** Returns everything that only a reload can change, apart from the number of slots. */

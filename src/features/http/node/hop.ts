@@ -9,6 +9,7 @@
  *
  * Each frontend also has its own retries. `hop` repeats connections, and `web` repeats a request once.
  */
+import type { AccessLogEntry } from "../model/proxy.ts";
 import { oldProcessMsMax } from "./limits.ts";
 import { grpcSuffix, wakingBackend } from "./slots.ts";
 import { escapeWord, field, has, is, routeHas, section, set, when } from "./syntax.ts";
@@ -43,15 +44,30 @@ export function chooseHopBackend(): string[] {
 /** Returns the first rules of `web` for a response. They set `txn.server`, and `txn.failure` to `-` if a task has answered. */
 export function leaveHop(): string[] {
   return [
+    `http-response set-var(txn.hop) res.fhdr(${hopHeader})`,
     ...["server", "failure", "status"].map(
-      (name, index) =>
-        `http-response set-var(txn.${name}) res.fhdr(${hopHeader}),field(${index + 1},|)`,
+      (name, index) => `http-response set-var(txn.${name}) var(txn.hop),field(${index + 1},|)`,
     ),
     `http-response del-header ${hopHeader}`,
-    ...[200, lostStatus, 502].map((status) =>
+    ...[200, lostStatus].map((status) =>
       when(`http-response set-status ${status}`, is("status", String(status))),
     ),
   ];
+}
+
+/** Returns the last rules of `web` for a response. Unlike a forwarded response, its own also ends an upload. */
+export function answerFailures(): string[] {
+  return Object.entries(failureStates).map(([status, state]) =>
+    when(`http-response return status ${status} default-errorfiles`, is("failure", state)),
+  );
+}
+
+/** Completes a line of the access log, in which `web` has described its exchange with `hop`. */
+export function applyHopToLog(entry: AccessLogEntry, hop: string): AccessLogEntry {
+  const [task = "", failure] = hop.split("|");
+  if (failure === undefined) return { ...entry, task: "-" };
+  if (failure !== "-") return { ...entry, task, state: failure };
+  return { ...entry, task, bytes: Math.max(0, entry.bytes - hopHeader.length - hop.length) };
 }
 
 export function renderHop(socket: string, connectionsMax: number): string {
@@ -125,7 +141,7 @@ function describeResponse(): string[] {
     ...disguise(200, 204, "{ bc_http_major eq 2 } { res.hdr_cnt(grpc-status) gt 0 }"),
     // Older versions cannot repeat a request after an interim response, such as 103.
     rule("set-var-fmt(txn.sent) %B", is("failure", failureStates[502])),
-    ...disguise(502, lostStatus, is("sent", "0")),
+    rule(`set-status ${lostStatus}`, is("sent", "0")),
     rule(`set-header ${hopHeader} %[srv_name]|%[var(txn.failure,-)]|%[var(txn.status,-)]`),
   ];
 }

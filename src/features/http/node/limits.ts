@@ -35,7 +35,7 @@ export const keepAlive = { idleSeconds: 10, intervalSeconds: 5, probes: 3 } as c
 /** Further attempts to reach a task. With a single task, they are a second apart. */
 export const retriesMax = 7;
 /** The same upload within this time after one that got no response counts as its repetition. */
-export const abortedUploadMs = 3_000;
+export const abortedUploadMs = 1_000;
 /** For this long after a service has lost its last task, requests wait for the next one. */
 export const taskWaitMs = 15_000;
 /**
@@ -76,6 +76,8 @@ export const startTimeoutMs = 30_000;
 export const reloadWaitMs = 2_000;
 /** How often a slower reload is checked. Its worker has the tasks of the reload's beginning until then. */
 export const reloadPollMs = 250;
+/** A new proxy starts with the quickest password files that it loads in this time. */
+export const startPasswordsMsMax = 500;
 /** Earlier releases had no limit but `startTimeoutMs`, so this covers what a fast CPU loaded in that time. */
 export const loadedPasswordsMsMax: number = 3 * passwordLoadMsMax;
 /** A proxy that has answered no command for this long is replaced. */

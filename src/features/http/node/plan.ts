@@ -211,7 +211,7 @@ function planRoute(
     sticky: service.isSticky ? "sticky" : null,
     timeout: service.timeoutMs,
     plain: service.isPlainHttp ? "plain" : null,
-    auth: service.passwords === null ? null : "auth",
+    auth: service.passwords && (service.passwords.length > 0 ? "auth" : "nobody"),
     allow: service.allowedSubnets === null ? null : "allow",
   };
 }

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
+import type { ProxyService } from "../../../wire/http.ts";
 import type { NetworkPeer } from "../../../wire/session.ts";
 import { FakeClock } from "../../../worker/testing/fake-clock.ts";
 import { noTraffic, type RouteTraffic } from "../model/traffic.ts";
@@ -126,10 +127,10 @@ class FakeNode {
   }
 
   /** Starts a daemon, and gives it one route with one task. */
-  async serve(): Promise<HttpProxy> {
+  async serve(passwords: ProxyService["passwords"] = null): Promise<HttpProxy> {
     const proxy = await this.startDaemon();
     const table = new LoopbackProxy();
-    table.route("web", "web.test", { passwords: [{ user: "ann", hash: "hash" }] });
+    table.route("web", "web.test", { passwords });
     const [hosts, services] = [[...table.hosts.values()], [...table.services.values()]];
     proxy.receive({
       isComplete: true,
@@ -222,13 +223,15 @@ test("a proxy that hangs is reported, and replaced only after the limit", async 
   expect([node.startCount, proxy.status]).toEqual([2, serving]);
 });
 
-test("a proxy starts without users, and gets them by a reload", async () => {
+test.each([
+  [1, true],
+  [2, false],
+])("with %i slow hashes, a proxy has its users at the start: %s", async (length, isAtStart) => {
   const node = new FakeNode();
-  await node.serve();
-  expect([node.startConfig, node.config].map((text) => text.includes("user ann"))).toEqual([
-    false,
-    true,
-  ]);
+  const hash = `$2y$12$${"a".repeat(53)}`;
+  await node.serve(Array.from({ length }, (_, index) => ({ user: `u${index}`, hash })));
+  const hasUsers = (config: string) => config.includes("user u0");
+  expect([hasUsers(node.startConfig), hasUsers(node.config)]).toEqual([isAtStart, true]);
 });
 
 test("the plan is applied again until a slow reload has ended, and the proxy is never replaced", async () => {

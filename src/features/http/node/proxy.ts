@@ -21,11 +21,18 @@ import type { Program, ProxyContainer } from "./adapters/proxy-container.ts";
 import type { ProxyFiles } from "./adapters/proxy-files.ts";
 import { type ProcessOptions, renderFixedPart } from "./config.ts";
 import { IsolationDetector, isolationProblem } from "./isolation.ts";
-import { pollMs, reloadPollMs, stopTimeoutMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
+import {
+  pollMs,
+  reloadPollMs,
+  startPasswordsMsMax,
+  stopTimeoutMs,
+  taskWaitMs,
+  unresponsiveMsMax,
+} from "./limits.ts";
 import { type PlanInput, type ProxyPlan, planProxy, type RouteTable } from "./plan.ts";
 import { RouteStore } from "./route-store.ts";
 import { noSlots, type Slots } from "./slots.ts";
-import { noUserLists, planUserLists } from "./user-lists.ts";
+import { planUserLists } from "./user-lists.ts";
 
 export interface HttpProxyOptions {
   /** The ID of the proxy's container. */
@@ -323,8 +330,9 @@ export class HttpProxy {
     await this.#save();
     if (this.#run === null) {
       await this.#options.files.prepare();
-      // The users follow by a reload, so that their hashes cannot delay the sites that have none.
-      await haproxy.prepareStart(renderFixedPart(table.settings, noUserLists, options), plan);
+      // Slow hashes follow by a reload, so that they cannot delay the other sites.
+      const quick = planUserLists(table.services.values(), startPasswordsMsMax);
+      await haproxy.prepareStart(renderFixedPart(table.settings, quick, options), plan);
       await this.#startContainer(program, place, hasIpv6);
     }
     const fixedPart = renderFixedPart(table.settings, users, options);

@@ -7,7 +7,7 @@ import { challengePathPrefix, healthPath } from "../model/proxy.ts";
 import { latencyBoundsMs, statusClasses } from "../model/traffic.ts";
 import { refuseRepeatedUploads } from "./aborted-uploads.ts";
 import { unreachedIndex } from "./counters.ts";
-import { chooseHopBackend, enterHop, findOtherSpellings, leaveHop } from "./hop.ts";
+import { answerFailures, chooseHopBackend, enterHop, findOtherSpellings, leaveHop } from "./hop.ts";
 import { wrongPasswordsMax } from "./limits.ts";
 import { portSuffix } from "./plan.ts";
 import { field, has, is, reply, routeHas, routeLacks, set, when } from "./syntax.ts";
@@ -35,6 +35,7 @@ export function buildRules(
     ...leaveHop(),
     ...setStickyCookie(),
     ...countResponses(),
+    ...answerFailures(),
     when("use_backend %[var(txn.successor)]", has("successor")),
     ...chooseHopBackend(),
   ];
@@ -140,6 +141,15 @@ function admitClient(userLists: ReadonlyMap<string, string>): string[] {
       "{ var(txn.site),field(2,|) -m str https }",
       routeLacks("plain"),
     ),
+    // The users arrive with a reload. Until then, a correct password must not count as a wrong one.
+    ...[...userLists.keys()].map((id) => `acl has-users var(txn.service) -m str ${id}`),
+    set(
+      "answer",
+      "str(loading)",
+      `{ ${field("auth")} -m str auth }`,
+      isOpen,
+      ...(userLists.size > 0 ? ["!has-users"] : []),
+    ),
     set(
       "credentials",
       "req.fhdr(authorization),concat(/,txn.service),sha2(256)",
@@ -170,7 +180,6 @@ function admitClient(userLists: ReadonlyMap<string, string>): string[] {
     when("http-request sc-set-gpt0(1) 1", has("checked"), has("admitted")),
     when("http-request track-sc1 var(txn.client),ipmask(32,64) table failures", isChecked),
     when("http-request sc-inc-gpc0(1)", isChecked),
-    // A process whose configuration lacks the service's users admits nobody.
     set("answer", "str(unauthorized)", routeHas("auth"), `!${has("admitted")}`, isOpen),
   ];
 }
@@ -216,6 +225,10 @@ function answer({ httpsPort }: ProxySettings): string[] {
     redirect(`%[${field("stable")}]`, "redirect"),
     redirect(`https://%[var(txn.host)]${portSuffix(httpsPort, 443)}`, "upgrade"),
     reply(429, "Too many wrong passwords. Try again in a minute.", is("answer", "limited")),
+    when(
+      'http-request return status 503 content-type text/plain string "The passwords of this site are not loaded yet.\\n" hdr Retry-After 5',
+      is("answer", "loading"),
+    ),
     when("http-request auth realm Restricted", has("answer")),
   ];
 }

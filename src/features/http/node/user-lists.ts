@@ -13,13 +13,14 @@ export interface UserLists {
   readonly problem: string | null;
 }
 
-export const noUserLists: UserLists = { lists: new Map(), names: new Map(), problem: null };
-
 /**
  * Managers refuse what is too slow to load, but a rollback or an earlier release can still store it.
  * The slowest lists are then left out, so that they cannot delay the others.
  */
-export function planUserLists(services: Iterable<ProxyService>): UserLists {
+export function planUserLists(
+  services: Iterable<ProxyService>,
+  loadMsMax: number = loadedPasswordsMsMax,
+): UserLists {
   const candidates = [...services]
     .flatMap(({ id, name, passwords }) =>
       passwords?.length ? { id, name, passwords, ...describe(passwords) } : [],
@@ -30,7 +31,7 @@ export function planUserLists(services: Iterable<ProxyService>): UserLists {
   let totalMs = 0;
   for (const { id, passwords, list, loadMs } of candidates) {
     if (!lists.has(list)) totalMs += loadMs;
-    if (totalMs <= loadedPasswordsMsMax) lists.set(list, passwords);
+    if (totalMs <= loadMsMax) lists.set(list, passwords);
     if (lists.has(list)) names.set(id, list);
   }
   const omitted = candidates.findLast(({ id }) => !names.has(id));

@@ -7,6 +7,7 @@ import { parseTimestampNs } from "../../../../engine/rfc3339.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
 import { type NodeLogQuery, type NodeLogRecord, readNodeLogQuery } from "../../model/access-log.ts";
 import type { AccessLogEntry } from "../../model/proxy.ts";
+import { applyHopToLog } from "../hop.ts";
 
 /** The search for the last records reads this many times more lines in each round. */
 const searchGrowth = 16;
@@ -59,9 +60,9 @@ function createSelector({ isProxy, services }: NodeLogQuery): Selector {
 /** Returns null for a line that was cut off. */
 export function parseEntry(text: string): AccessLogEntry | null {
   try {
-    const { failure = "-", ...entry } = JSON.parse(text) as AccessLogEntry & { failure?: string };
-    // HAProxy regards a request as normal if the hop inside the proxy has answered in a task's place.
-    return failure === "-" ? entry : { ...entry, state: failure };
+    const { hop, ...entry } = JSON.parse(text) as AccessLogEntry & { hop?: string };
+    // The lines of earlier releases are complete.
+    return hop === undefined ? entry : applyHopToLog(entry, hop);
   } catch {
     return null;
   }

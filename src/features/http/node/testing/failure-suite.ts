@@ -127,9 +127,9 @@ export function testFailures(program: string): void {
     });
     await proxy.serve("upload", "upload.test", {}, server);
     const body = Buffer.alloc(4_000_000);
-    const upload = async (path: string): Promise<number | undefined> => {
+    const upload = async (path: string, session = connectHttp2()): Promise<number | undefined> => {
       const headers = { ":method": "POST", ":path": path, "content-length": body.length };
-      const stream = connectHttp2().request({ ":authority": "upload.test", ...headers });
+      const stream = session.request({ ":authority": "upload.test", ...headers });
       const status = await new Promise<number | undefined>((resolve) => {
         stream.once("response", (reply) => resolve(reply[":status"]));
         stream
@@ -137,19 +137,26 @@ export function testFailures(program: string): void {
           .once("close", resolve)
           .end(body);
       });
-      return stream.rstCode === http2.constants.NGHTTP2_REFUSED_STREAM ? upload(path) : status;
+      return stream.rstCode === http2.constants.NGHTTP2_REFUSED_STREAM
+        ? upload(path, session)
+        : status;
     };
     for (let round = 1; round <= 20; round++) {
-      expect([await upload(`/${round}`), count]).toEqual([502, round]);
+      // The reset that ends the upload can overtake the response in the client.
+      expect([502, undefined]).toContain(await upload(`/upload/${round}`));
+      await expect
+        .poll(() => findLines(`/upload/${round}`).map(({ status }) => status))
+        .toContain(502);
+      expect(count).toBe(round);
     }
   });
 
   test("equal uploads pass, at the same time and one after the other", async () => {
+    const session = connectHttp2();
     const upload = async () => {
-      const headers = { host: "frail.test" };
-      const target = { host: "127.0.0.1", port: proxy.httpPort, agent: false, headers };
-      const request = http.request({ ...target, method: "POST", path: "/401" });
-      return (await once(request.end(Buffer.alloc(100_000)), "response"))[0].resume().statusCode;
+      const headers = { ":method": "POST", ":path": "/401", "content-length": 100_000 };
+      const stream = session.request({ ":authority": "frail.test", ...headers });
+      return (await once(stream.end(Buffer.alloc(100_000)).resume(), "response"))[0][":status"];
     };
     for (let round = 0; round < 20; round++) {
       expect(await Promise.all(Array.from({ length: 8 }, upload))).toEqual(Array(8).fill(401));
@@ -170,6 +177,28 @@ export function testFailures(program: string): void {
     await proxy.serve(id === "moved" ? id : "other", `${id}.test`);
     request.socket.end();
     expect((await answer).status).toBe(status);
+  });
+
+  test.each([
+    ["POST", "HTTP/1.1"],
+    ["PUT", "HTTP/2"],
+  ])("a client can repeat a %s by %s that it has cancelled", async (method, protocol) => {
+    const id = method.toLowerCase();
+    const server = http.createServer();
+    await proxy.serve(id, `${id}.test`, {}, server);
+    const headers = { "content-length": 100_000 };
+    for (let attempt = 1; attempt <= 2; attempt++) {
+      const target = { host: "127.0.0.1", port: proxy.httpPort, agent: false, method };
+      const upload =
+        protocol === "HTTP/2"
+          ? connectHttp2().request({ ":authority": `${id}.test`, ":method": method, ...headers })
+          : http.request({ ...target, headers: { host: `${id}.test`, ...headers } });
+      upload.on("error", () => {}).write("part");
+      const [, response] = (await once(server, "request")) as [unknown, http.ServerResponse];
+      upload.destroy(new Error("cancelled"));
+      await once(response, "close");
+      expect(response.headersSent).toBe(false);
+    }
   });
 
   test("connections that fail do not use up the repetition of a lost response", async () => {

@@ -123,7 +123,10 @@ export function testReloads(program: string): void {
       await proxy.addTask("root", task);
       await proxy.applyOnce();
       expect([await body("a.test"), proxy.haproxy.isReloading]).toEqual([task, true]);
-      expect((await proxy.get("admin.test", signIn)).status).toBe(401);
+      expect(await proxy.get("admin.test", signIn)).toMatchObject({
+        status: 503,
+        headers: { "retry-after": "5" },
+      });
       await proxy.haproxy.countRequests();
       proxy.replaceDaemon();
     }
