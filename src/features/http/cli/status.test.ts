@@ -124,7 +124,7 @@ describe("a route states why it does not serve, and its advice works:", () => {
       commit(updateRow("services", swarm.service(name), { spec: { ...spec, labels } }));
     }
     expect(await list()).toMatch(
-      /ACCESS +STATUS\n.* closed +waiting\n[\s\S]*: the route admits nobody, because service label "shoal_http_allow" has no effect: .*"shoal.http.allow"/,
+      /ACCESS +STATUS\n.* closed +waiting\n[\s\S]*: the route refuses all requests, because service label "shoal_http_allow" has no effect: .*"shoal.http.allow"/,
     );
     const { Warnings } = JSON.parse((await swarm.access.call("deployer", "GET", "/info")).text);
     expect(Warnings).toEqual([

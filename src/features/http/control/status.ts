@@ -234,7 +234,7 @@ function findServiceProblem(view: View, service: Service, readyCount: number): P
   const { spec } = service;
   const closing = findClosingLabel(spec);
   if (closing !== undefined) {
-    const Message = `the route admits nobody, because ${describeIgnoredLabel(closing)}`;
+    const Message = `the route refuses all requests, because ${describeIgnoredLabel(closing)}`;
     return { isFatal: true, Summary: "unknown restriction", Message };
   }
   const passwords = findPasswords(view, spec.labels);

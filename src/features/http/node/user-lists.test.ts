@@ -18,5 +18,5 @@ test("services with the same users share a list", () => {
 test("the slowest list is left out if all of them take too long", () => {
   const { names, problem } = planUserLists([aService("a", 200, "12"), aService("b", 200, "05")]);
   expect([...names.keys()]).toEqual(["b"]);
-  expect(problem).toContain("nobody can sign in to service a,");
+  expect(problem).toContain("no user can sign in to service a,");
 });

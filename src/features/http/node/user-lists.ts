@@ -38,7 +38,7 @@ export function planUserLists(
   const problem =
     omitted === undefined
       ? null
-      : `nobody can sign in to service ${omitted.name}, because the swarm's password files take too long to load; create its hashes with a lower cost, such as the default of \`htpasswd -nB USER\``;
+      : `no user can sign in to service ${omitted.name}, because the swarm's password files take too long to load; create its hashes with a lower cost, such as the default of \`htpasswd -nB USER\``;
   return { lists, names, problem };
 }
 

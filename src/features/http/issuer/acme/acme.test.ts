@@ -189,6 +189,20 @@ describe.skipIf(!hasPebble)("with Pebble", () => {
     await fixture.certificate("staged.test", staged);
   });
 
+  test("a certificate that is kept from a staging server is renewed when the directory is restored", async () => {
+    const fixture = createSwarm("back.test").start();
+    const first = await fixture.certificate("back.test");
+    fixture.setAcme({ directory: `${pebble.directory}?staging` });
+    fixture.clock.jumpedMs = (first.notAfter - first.notBefore) * 0.67;
+    fixture.clock.skip(minuteMs);
+    const { reason } = await fixture.reason("back.test", /is a staging server/);
+    const [, directory = ""] = /--acme-directory ([^`]+)`/.exec(reason ?? "") ?? [];
+    fixture.setAcme({ directory });
+    const { origin } = await fixture.certificate("back.test", first);
+    expect(origin).toMatchObject({ directory: pebble.directory });
+    expect(fixture.host("back.test").issuance).toBeNull();
+  });
+
   test("nothing is ordered until an entry node serves", async () => {
     const fixture = new IssuerFixture().start();
     fixture.setAcme({ directory: pebble.directory, caPem: pebble.caPem });
