@@ -24,6 +24,10 @@ export interface ProxyHost {
   readonly isHttps: boolean;
   /** If true, the proxy answers HTTP challenges instead of passing them on. */
   readonly answersChallenges: boolean;
+  /** If true, the name has no open order, so a task that has an answer to a challenge may give it. */
+  readonly sharesChallenges?: true;
+  /** The owner of the name. Earlier releases do not send it. */
+  readonly stack?: string;
   /** The key, followed by the chain. Null while the host has no certificate. */
   readonly pem: string | null;
   readonly routes: readonly { readonly path: string; readonly target: RouteTarget }[];

@@ -1,7 +1,7 @@
 /** Refuses routes that the swarm could not serve, and changes that would break a route. */
 
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
-import { failure, type ShoalError } from "../../../lib/errors.ts";
+import { failure } from "../../../lib/errors.ts";
 import { findHttpNetwork, hasRoutedServices } from "../../../manager/common/proxy-network.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import {
@@ -27,6 +27,7 @@ import {
 import { parsePasswords } from "../model/passwords.ts";
 import { listHttpSecrets } from "../model/secrets.ts";
 import type { HttpSettings } from "../model/settings.ts";
+import { checkCertificate, findReplacementProblem } from "./certificate-checks.ts";
 import { chooseSource, getOwner, listClaimants } from "./hosts.ts";
 import {
   decodeSecret,
@@ -38,6 +39,7 @@ import {
   isProxyNeeded,
 } from "./lookup.ts";
 import { findBudgetProblem, readPasswords } from "./password-budget.ts";
+import { refuse } from "./refusal.ts";
 
 /**
  * Checks the spec that a service is about to get. `current` is null for a new service. Only what
@@ -205,28 +207,6 @@ function listRouteNames({ labels }: ServiceSpec): ReadonlySet<string> {
   return new Set([...routes.map(formatRoute), ...redirects]);
 }
 
-/** The leader verifies the content later, and reports a problem in `shoal http ls`. */
-function checkCertificate(view: View, spec: ServiceSpec): void {
-  const choice = readLabel(shoalLabels.httpTls, spec.labels);
-  if (choice?.kind !== "secret") return;
-  const secret = findSecret(view, listCandidateNames(choice.name, spec.labels));
-  if (secret === undefined) {
-    throw refuse(
-      spec,
-      `label shoal.http.tls: secret ${choice.name} does not exist; create it first, or use auto, off, internal or dns`,
-    );
-  }
-  if (isCertificateFile(decodeSecret(secret))) return;
-  throw refuse(spec, `label shoal.http.tls: secret ${secret.spec.name} ${certificateAdvice}`);
-}
-
-const certificateAdvice =
-  "must contain both a certificate and its private key in PEM format, such as the output of `cat fullchain.pem privkey.pem`";
-
-function isCertificateFile(text: string): boolean {
-  return text.includes("-----BEGIN CERTIFICATE-----") && text.includes("PRIVATE KEY-----");
-}
-
 /** Refuses new content for a secret that a route could not use. */
 export function checkSecretRenewal(view: View, secret: Secret, spec: SecretSpec): void {
   const text = decodeSecret({ ...secret, spec });
@@ -250,9 +230,9 @@ export function checkSecretRenewal(view: View, secret: Secret, spec: SecretSpec)
       isBudgetChecked = true;
     }
     const tls = readLabel(shoalLabels.httpTls, user.labels);
-    if (tls?.kind === "secret" && isNamed(tls.name) && !isCertificateFile(text)) {
-      throw reject("shoal.http.tls", `the new content ${certificateAdvice}`);
-    }
+    const isCertificate = tls?.kind === "secret" && isNamed(tls.name);
+    const problem = isCertificate ? findReplacementProblem(secret, spec) : null;
+    if (problem !== null) throw reject("shoal.http.tls", problem);
   }
 }
 
@@ -287,8 +267,4 @@ export function checkNetworkRemoval(view: View, network: Network): void {
     "failed-precondition",
     `network ${network.spec.name} is in use by the HTTP proxy; ${advice}`,
   );
-}
-
-function refuse({ name }: ServiceSpec, reason: string): ShoalError {
-  return failure("invalid", `service ${name}: ${reason}`);
 }

@@ -10,13 +10,8 @@ import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../
 import { prefersNearest } from "../../distance/model/zones.ts";
 import { findClosingLabel } from "../model/ignored-labels.ts";
 import { decideClaim, getOwner, listClaimants } from "./hosts.ts";
-import {
-  findBuiltInTarget,
-  findHost,
-  findPasswords,
-  getHttpSettings,
-  getHttpState,
-} from "./lookup.ts";
+import { findBuiltInTarget, findPasswords, getHttpSettings, getHttpState } from "./lookup.ts";
+import { describeTls } from "./served-certificate.ts";
 
 export interface ResolvedRoute {
   readonly host: string;
@@ -69,14 +64,12 @@ function listTargets({ id, spec }: Service, host: string): ProxyHost["routes"] {
 
 /** Returns null if no route uses the name. */
 export function toProxyHost(view: View, name: string): ProxyHost | null {
-  const source = decideClaim(view, name)?.source;
-  if (source === undefined) return null;
-  const certificate = source.kind === "off" ? null : (findHost(view, name)?.certificate ?? null);
+  const claim = decideClaim(view, name);
+  if (claim === null) return null;
   return {
     name,
-    isHttps: source.kind !== "off",
-    answersChallenges: source.kind === "acme-http",
-    pem: certificate && `${certificate.keyPem.trim()}\n${certificate.chainPem.trim()}\n`,
+    stack: claim.stack,
+    ...describeTls(view, name, claim.source),
     routes: resolveRoutes(view, name)
       .filter(({ conflict }) => conflict === null)
       .map(({ path, target }) => ({ path, target })),

@@ -3,17 +3,12 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { formatRoute, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
-import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Node } from "../../../model/node.ts";
 import type { Service } from "../../../model/service.ts";
-import { isAsleep } from "../../../model/sleep.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { ownsStack, type UserSpec } from "../../access/model/user.ts";
-import type { Certificate, HttpHost } from "../model/host.ts";
-import { describeIgnoredLabel, findClosingLabel } from "../model/ignored-labels.ts";
-import type { HttpSettings } from "../model/settings.ts";
-import type { EntryNodeStatus, RouteProblem, RouteStatus, TrafficStatus } from "../model/status.ts";
+import type { EntryNodeStatus, RouteStatus, TrafficStatus } from "../model/status.ts";
 import {
   addCounts,
   countErrors,
@@ -24,22 +19,23 @@ import {
   type TrafficCounts,
 } from "../model/traffic.ts";
 import { findAddressProblem, findAddressStatus } from "./address-holder.ts";
+import {
+  describeCertificate,
+  findCertificateProblem,
+  findVisibleHost,
+} from "./certificate-status.ts";
 import { findObstacle, isServingEntry, listSelectedNodes } from "./entry-nodes.ts";
 import { decideClaim, getOwner } from "./hosts.ts";
-import { findHost, findPasswords, getHttpSettings, isProxyNeeded } from "./lookup.ts";
+import { getHttpSettings, isProxyNeeded } from "./lookup.ts";
+import type { Problem } from "./problem.ts";
 import { type ResolvedRoute, resolveRoutes } from "./routes.ts";
+import { describeTarget, findServiceProblem } from "./target-status.ts";
 
 export interface StatusOptions {
   readonly now: InstantMs;
   readonly traffic: RecentTraffic | null;
   /** The user whose stacks limit the list, or null for an admin. */
   readonly user: UserSpec | null;
-}
-
-interface Problem extends Omit<RouteProblem, "NeedsAction"> {
-  readonly isTransient?: boolean;
-  /** True if the route serves no request because of it. */
-  readonly isFatal: boolean;
 }
 
 const disconnectedProblem =
@@ -128,50 +124,6 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
   return routes.sort((a, b) => (a.Route === b.Route ? 0 : a.Route < b.Route ? -1 : 1));
 }
 
-/** The errors of the swarm's DNS job are those of an admin's service, which users may not read. */
-function findVisibleHost(view: View, name: string, user: UserSpec | null): HttpHost | undefined {
-  const host = findHost(view, name);
-  if (user === null || host?.source.kind !== "acme-dns" || host.issuance === null) return host;
-  const [job] = host.source.names.flatMap((jobName) => [
-    ...view.table("services").by("name", jobName),
-  ]);
-  const { issuance } = host;
-  if (job === undefined || ownsStack(user, getOwner(job))) return host;
-  // Whatever else the reason says, it must not disclose the job's name.
-  const isNamed = issuance.reason?.includes(job.spec.name) === true;
-  const hasFailed = issuance.reason !== null && issuance.failure?.kind === "job";
-  if (!hasFailed && !isNamed) return host;
-  const reason = "the swarm's DNS job has not created the record; an admin can see why";
-  return { ...host, issuance: { ...issuance, reason } };
-}
-
-function describeTarget(route: ResolvedRoute, settings: HttpSettings, isHttps: boolean) {
-  const { host, path, target, service } = route;
-  const [scheme, port, usual] = isHttps
-    ? ["https", settings.httpsPort, 443]
-    : ["http", settings.httpPort, 80];
-  return {
-    Route: formatRoute(route),
-    Host: host,
-    URL: `${scheme}://${host}${port === usual ? "" : `:${port}`}${path}`,
-    ServiceID: service?.id ?? "",
-    Service: service?.spec.name ?? "",
-    Stack: service === null ? "" : getOwner(service),
-    Port: target.kind === "service" ? target.port : null,
-    Redirect: target.kind === "redirect" ? target.host : "",
-    BuiltIn: target.kind === "built-in" ? target.name : "",
-    Restrictions: target.kind === "service" && service !== null ? listRestrictions(service) : [],
-  };
-}
-
-function listRestrictions({ spec }: Service): RouteStatus["Restrictions"] {
-  if (findClosingLabel(spec) !== undefined) return ["closed"];
-  return [
-    ...(readLabel(shoalLabels.httpAllow, spec.labels) === null ? [] : (["allow"] as const)),
-    ...(readLabel(shoalLabels.httpAuth, spec.labels) === null ? [] : (["auth"] as const)),
-  ];
-}
-
 function judgeRoute(problems: readonly Problem[]): Pick<RouteStatus, "State" | "Problems"> {
   const fatal = problems.filter(({ isFatal }) => isFatal);
   const sorted = [...fatal, ...problems.filter(({ isFatal }) => !isFatal)];
@@ -230,22 +182,6 @@ function describeConflict(conflict: string): Problem {
   return { isFatal: true, Summary: "conflict", Message };
 }
 
-function findServiceProblem(view: View, service: Service, readyCount: number): Problem | null {
-  const { spec } = service;
-  const closing = findClosingLabel(spec);
-  if (closing !== undefined) {
-    const Message = `the route refuses all requests, because ${describeIgnoredLabel(closing)}`;
-    return { isFatal: true, Summary: "unknown restriction", Message };
-  }
-  const passwords = findPasswords(view, spec.labels);
-  if (typeof passwords === "string") {
-    return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
-  }
-  if (readyCount > 0 || isAsleep(service)) return null;
-  const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
-  return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
-}
-
 /** A task can stop listening, or become unreachable, while it is running and ready. */
 function findConnectionProblem(
   { target, service }: ResolvedRoute,
@@ -258,63 +194,6 @@ function findConnectionProblem(
   return { isFatal: false, isTransient: true, Summary: "tasks unreachable", Message };
 }
 
-/** Returns true in the last sixth of the lifetime, which is half of the time for a renewal. */
-export function isNearExpiry({ notBefore, notAfter }: Certificate, now: InstantMs): boolean {
-  return notAfter - now < (notAfter - notBefore) / 6;
-}
-
-export function findCertificateProblem(host: HttpHost | undefined, now: InstantMs): Problem | null {
-  const { certificate = null, issuance = null } = host ?? {};
-  const nextAttemptAt = issuance?.nextAttemptAt ?? now;
-  const retry = nextAttemptAt > now ? `; the next attempt is at ${formatTime(nextAttemptAt)}` : "";
-  const reason = issuance?.reason == null ? "" : `: ${issuance.reason}${retry}`;
-  const isFailing = (issuance?.failureCount ?? 0) > 0;
-  if (certificate === null) {
-    const Message = `there is no certificate yet${reason}`;
-    return { isFatal: true, isTransient: !isFailing, Summary: "no certificate", Message };
-  }
-  const expiry = formatTime(certificate.notAfter);
-  const cause = reason || (host?.source.kind === "secret" ? "; replace its secret" : "");
-  if (certificate.notAfter <= now) {
-    const Message = `the certificate expired at ${expiry}${cause}`;
-    return { isFatal: true, Summary: "certificate expired", Message };
-  }
-  if (isNearExpiry(certificate, now)) {
-    const Message = `the certificate expires at ${expiry}${cause}`;
-    return { isFatal: false, Summary: "certificate expiring", Message };
-  }
-  // A renewal that is under way is no problem until it fails.
-  if (reason === "" || (!isFailing && issuance?.order !== undefined)) return null;
-  return {
-    isFatal: false,
-    Summary: isFailing ? "renewal failing" : "renewal pending",
-    Message: `the certificate is valid until ${expiry}, and has not been replaced yet${reason}`,
-  };
-}
-
-function describeCertificate(
-  host: HttpHost | undefined,
-): Pick<RouteStatus, "Certificate" | "Issuance"> {
-  const { certificate = null, issuance = null, renewalRequestedAt = null } = host ?? {};
-  const isDue = issuance?.reason != null || renewalRequestedAt !== null;
-  return {
-    Certificate: certificate && {
-      Issuer: certificate.issuer,
-      Serial: certificate.serial,
-      NotBefore: formatTime(certificate.notBefore),
-      NotAfter: formatTime(certificate.notAfter),
-    },
-    Issuance: isDue
-      ? {
-          Requested: renewalRequestedAt !== null,
-          Reason: issuance?.reason ?? "",
-          Failures: issuance?.failureCount ?? 0,
-          NextAttempt: issuance?.nextAttemptAt == null ? null : formatTime(issuance.nextAttemptAt),
-        }
-      : null,
-  };
-}
-
 function summarizeTraffic(counts: TrafficCounts, windowMs: number): TrafficStatus {
   const requests = countResponses(counts);
   const p95 = latencyQuantileMs(counts, 0.95);
@@ -324,8 +203,4 @@ function summarizeTraffic(counts: TrafficCounts, windowMs: number): TrafficStatu
     ErrorRate: requests === 0 ? 0 : countErrors(counts) / requests,
     P95Ms: p95 === Number.POSITIVE_INFINITY ? -1 : p95,
   };
-}
-
-function formatTime(at: InstantMs): string {
-  return new Date(at).toISOString().replace(/\.\d+Z$/, "Z");
 }

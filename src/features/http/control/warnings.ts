@@ -1,8 +1,9 @@
 /** The warnings about HTTP routes in a manager's `docker info`. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { View } from "../../../store/types.ts";
+import { findCertificateProblem, isNearExpiry } from "./certificate-status.ts";
 import { isProxyNeeded } from "./lookup.ts";
-import { describeEntryNodes, findCertificateProblem, isNearExpiry } from "./status.ts";
+import { describeEntryNodes } from "./status.ts";
 
 /** The maximum number of warnings about nodes, and about certificates. */
 const warningsMax = 10;

@@ -1,0 +1,69 @@
+/** Describes where a route leads and whom it admits, and why its service cannot answer. */
+import { formatRoute } from "../../../model/http-routes.ts";
+import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import type { Service } from "../../../model/service.ts";
+import { isAsleep } from "../../../model/sleep.ts";
+import type { View } from "../../../store/types.ts";
+import { describeIgnoredLabel, findClosingLabel } from "../model/ignored-labels.ts";
+import type { HttpSettings } from "../model/settings.ts";
+import type { RouteStatus } from "../model/status.ts";
+import { getOwner } from "./hosts.ts";
+import { findPasswords } from "./lookup.ts";
+import type { Problem } from "./problem.ts";
+import type { ResolvedRoute } from "./routes.ts";
+
+type TargetStatus = Omit<
+  RouteStatus,
+  "Tasks" | "TLS" | "Certificate" | "Issuance" | "Traffic" | "State" | "Problems"
+>;
+
+export function describeTarget(
+  route: ResolvedRoute,
+  settings: HttpSettings,
+  isHttps: boolean,
+): TargetStatus {
+  const { host, path, target, service } = route;
+  const [scheme, port, usual] = isHttps
+    ? ["https", settings.httpsPort, 443]
+    : ["http", settings.httpPort, 80];
+  return {
+    Route: formatRoute(route),
+    Host: host,
+    URL: `${scheme}://${host}${port === usual ? "" : `:${port}`}${path}`,
+    ServiceID: service?.id ?? "",
+    Service: service?.spec.name ?? "",
+    Stack: service === null ? "" : getOwner(service),
+    Port: target.kind === "service" ? target.port : null,
+    Redirect: target.kind === "redirect" ? target.host : "",
+    BuiltIn: target.kind === "built-in" ? target.name : "",
+    Restrictions: target.kind === "service" && service !== null ? listRestrictions(service) : [],
+  };
+}
+
+function listRestrictions({ spec }: Service): RouteStatus["Restrictions"] {
+  if (findClosingLabel(spec) !== undefined) return ["closed"];
+  return [
+    ...(readLabel(shoalLabels.httpAllow, spec.labels) === null ? [] : (["allow"] as const)),
+    ...(readLabel(shoalLabels.httpAuth, spec.labels) === null ? [] : (["auth"] as const)),
+  ];
+}
+
+export function findServiceProblem(
+  view: View,
+  service: Service,
+  readyCount: number,
+): Problem | null {
+  const { spec } = service;
+  const closing = findClosingLabel(spec);
+  if (closing !== undefined) {
+    const Message = `the route refuses all requests, because ${describeIgnoredLabel(closing)}`;
+    return { isFatal: true, Summary: "unknown restriction", Message };
+  }
+  const passwords = findPasswords(view, spec.labels);
+  if (typeof passwords === "string") {
+    return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
+  }
+  if (readyCount > 0 || isAsleep(service)) return null;
+  const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
+  return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
+}
