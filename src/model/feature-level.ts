@@ -46,6 +46,8 @@ export const featureLevels = {
   labelNames: 16,
   /** Recovery from the loss of a node or of the swarm, and what alerts say about it. */
   recovery: 16,
+  /** Headers, rewriting, forward authentication and TCP on routes, and the watch on their errors. */
+  frontDoor: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
