@@ -124,7 +124,7 @@ export interface VerdictHooks {
   /** Returns lines for `docker info`. */
   warnAboutSwarm?(view: View, now: InstantMs): readonly string[];
   /** Returns warnings for the response to a create or an update, and for `docker info`. */
-  warnAboutSpec?(spec: ServiceSpec): readonly string[];
+  warnAboutSpec?(spec: ServiceSpec, view: View): readonly string[];
   /** Returns warnings that only `docker info` shows. */
   warnAboutService?(service: Service, view: View): readonly string[];
   /** Returns sentences about what the swarm gives up with a node that is about to be removed. */

@@ -20,7 +20,7 @@ export function serviceLabelWarnings(view: View, spec: ServiceSpec): string[] {
   const volumeLabels = Object.assign({}, ...mounts.map(({ volume }) => volume?.labels));
   return [
     ...targetWarnings(view, "service", spec.labels),
-    ...hooksOf(view, "verdicts").flatMap((hooks) => hooks.warnAboutSpec?.(spec) ?? []),
+    ...hooksOf(view, "verdicts").flatMap((hooks) => hooks.warnAboutSpec?.(spec, view) ?? []),
     ...labelWarnings("container", labels),
     ...labelWarnings("volume", volumeLabels),
   ];

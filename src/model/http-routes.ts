@@ -4,7 +4,16 @@ import {
   isWildcard,
   listRoutedPorts,
 } from "../features/http/model/label-parsers.ts";
-import { invalidLabel, type LabelDefinition, labelText, readLabel, shoalLabels } from "./labels.ts";
+import { asTcpScheme, type TcpScheme } from "../features/http/model/site-parsers.ts";
+import { findRuleConflict, readScheme } from "../features/http/model/site-rules.ts";
+import {
+  allLabels,
+  invalidLabel,
+  type LabelDefinition,
+  labelText,
+  readLabel,
+  shoalLabels,
+} from "./labels.ts";
 import type { NetworkSpec } from "./network.ts";
 import { isJob, type ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
@@ -41,6 +50,12 @@ export function isPlainHttp(labels: Labels): boolean {
   return readLabel(shoalLabels.httpTls, labels)?.kind === "off";
 }
 
+/** Returns how the connections for a host name are routed if they do not carry HTTP, or null. */
+export function findTcpScheme(labels: Labels, host: string): TcpScheme | null {
+  const route = readRouting(labels).routes.find((item) => item.host === host);
+  return route === undefined ? null : asTcpScheme(readScheme(labels, route.port));
+}
+
 /** Returns true for the network between the proxies and the tasks that have routes. */
 export function isHttpNetwork({ spec }: { readonly spec: Pick<NetworkSpec, "labels"> }): boolean {
   return readLabel(shoalLabels.policy, spec.labels) === "http";
@@ -60,18 +75,13 @@ export function validateRouting(spec: ServiceSpec): void {
 function parseRouting(labels: Labels): Routing {
   const routes = readLabel(shoalLabels.http, labels);
   if (routes === null) return noRouting;
-  const redirects = readLabel(shoalLabels.httpRedirect, labels) ?? [];
+  const redirects = readLabel(shoalLabels.httpRedirect, labels)?.hosts ?? [];
   const hosts = [...new Set([...routes.map(({ host }) => host), ...redirects])];
   return { routes, redirects, hosts, ports: listRoutedPorts(routes) };
 }
 
 const dependentLabels: readonly LabelDefinition[] = [
-  shoalLabels.httpAllow,
-  shoalLabels.httpAuth,
-  shoalLabels.httpRedirect,
-  shoalLabels.httpSticky,
-  shoalLabels.httpTimeout,
-  shoalLabels.httpTls,
+  ...allLabels.filter(({ key }) => key.startsWith("shoal.http.")),
   shoalLabels.canaryHeader,
   shoalLabels.canaryRequests,
 ];
@@ -98,5 +108,5 @@ function findConflict(spec: ServiceSpec): readonly [LabelDefinition, string] | n
   if (looping !== undefined) return [httpRedirect, `${looping} is also a route in ${http.key}`];
   return redirects.length > 0 && isWildcard(first.host)
     ? [httpRedirect, `the names redirect to the first route, and ${first.host} is a wildcard`]
-    : null;
+    : findRuleConflict(spec.labels, routes);
 }

@@ -10,6 +10,8 @@ export interface LabelParser<T> {
   readonly expected: string;
   /** Returns undefined for an invalid value. */
   parse(text: string): T | undefined;
+  /** Returns a clause that names the part of an invalid value, and the rule that it breaks. */
+  explain?(text: string): string | undefined;
   /** Returns the feature level that introduced this value, if it is newer than the label. */
   valueLevel?(text: string): FeatureLevel | undefined;
 }

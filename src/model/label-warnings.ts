@@ -103,6 +103,7 @@ export function nearestLabel(key: string): LabelDefinition {
 export function guessRestriction(key: string): LabelDefinition | null {
   const word = routeKeyPattern.exec(key)?.[1] ?? /^shoal\.(auth|allow)$/.exec(key)?.[1] ?? "";
   if (/allow|deny|whitelist|sourcerange/i.test(word)) return shoalLabels.httpAllow;
+  if (/forward.?auth|auth.?(request|url)/i.test(word)) return shoalLabels.httpForwardAuth;
   return /auth|passw|users|login/i.test(word) ? shoalLabels.httpAuth : null;
 }
 

@@ -63,8 +63,10 @@ export function validateLabelValues(target: LabelTarget, labels: Labels): void {
     if (definition === undefined || !definition.targets.includes(target)) continue;
     const text = labels[key] ?? "";
     const value = definition.parser.parse(text);
-    if (value === undefined)
-      throw invalidLabel(key, text, `expected ${definition.parser.expected}`);
+    if (value === undefined) {
+      const clauses = [definition.parser.explain?.(text), `expected ${definition.parser.expected}`];
+      throw invalidLabel(key, text, clauses.filter(Boolean).join("; "));
+    }
     const earlier = labelKey(definition, labels);
     if (findName(definition, earlier) === findName(definition, key)) continue;
     if (isDeepEqual(value, definition.parser.parse(labels[earlier] ?? ""))) continue;
@@ -76,8 +78,12 @@ export function validateLabelValues(target: LabelTarget, labels: Labels): void {
   }
 }
 
+const shownLengthMax = 500;
+
 export function invalidLabel(key: string, text: string, reason: string): ShoalError {
   // Errors are printed on terminals, so control characters are escaped.
-  const shown = text.replace(/\p{Cc}/gu, (character) => JSON.stringify(character).slice(1, -1));
+  const shown = (
+    text.length > shownLengthMax ? `${text.slice(0, shownLengthMax)}...` : text
+  ).replace(/\p{Cc}/gu, (character) => JSON.stringify(character).slice(1, -1));
   return failure("invalid", `invalid label ${key}=${shown}: ${reason}`);
 }

@@ -5,11 +5,12 @@ import { listRestorableHosts } from "../features/http/model/restorable-hosts.ts"
 import { listHttpSecrets } from "../features/http/model/secrets.ts";
 import { involvedNodeIds, type ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 import type { Cluster } from "../model/cluster.ts";
-import { parseDependencies } from "../model/depends-on.ts";
+import { listCandidateNames, parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
 import { isExclusive, leaseDurationMs } from "../model/exclusive.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import { isHttpNetwork, isRouted, proxyContainerId, readRouting } from "../model/http-routes.ts";
+import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import { rebalanceMode } from "../model/placement-labels.ts";
@@ -115,6 +116,14 @@ export const tableIndexes: TableIndexes = {
     routed: { unique: null, indexValues: ({ spec }) => (isRouted(spec.labels) ? ["yes"] : []) },
     "http-host": { unique: null, indexValues: ({ spec }) => readRouting(spec.labels).hosts },
     "http-restorable-host": { unique: null, indexValues: listRestorableHosts },
+    // The names that the service in `shoal.http.forward-auth` can have.
+    "http-auth-service": {
+      unique: null,
+      indexValues: ({ spec: { labels } }) => {
+        const address = readLabel(shoalLabels.httpForwardAuth, labels);
+        return address === null ? [] : listCandidateNames(address.service, labels);
+      },
+    },
     // The names that the secrets in the HTTP labels can have.
     "http-secret": {
       unique: null,

@@ -108,6 +108,7 @@ export interface Indexes {
     | "routed"
     | "http-host"
     | "http-restorable-host"
+    | "http-auth-service"
     | "http-secret";
   tasks:
     | "service"

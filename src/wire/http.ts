@@ -1,6 +1,8 @@
 /** What the leader and the HTTP proxy of an entry node tell each other. */
 import type { PasswordEntry } from "../features/http/model/passwords.ts";
 import type { BuiltInTarget, HttpSettings } from "../features/http/model/settings.ts";
+import type { TcpScheme } from "../features/http/model/site-parsers.ts";
+import type { SiteRules } from "../features/http/model/site-rules.ts";
 import type { RouteTraffic } from "../features/http/model/traffic.ts";
 
 export interface ProxySettings
@@ -14,8 +16,19 @@ export interface ProxySettings
 }
 
 export type RouteTarget =
-  | { readonly kind: "service"; readonly serviceId: string; readonly port: number }
-  | { readonly kind: "redirect"; readonly host: string; readonly isHttps: boolean }
+  | {
+      readonly kind: "service";
+      readonly serviceId: string;
+      readonly port: number;
+      /** Absent for a route that carries HTTP. */
+      readonly tcp?: TcpScheme;
+    }
+  | {
+      readonly kind: "redirect";
+      readonly host: string;
+      readonly isHttps: boolean;
+      readonly hsts?: string;
+    }
   | { readonly kind: "built-in"; readonly name: BuiltInTarget };
 
 export interface ProxyHost {
@@ -53,6 +66,10 @@ export interface ProxyService {
   readonly allowedSubnets: readonly string[] | null;
   /** Null if no password is required. An empty list admits nobody. */
   readonly passwords: readonly PasswordEntry[] | null;
+  /** Absent if the service has none. */
+  readonly rules?: SiteRules;
+  /** The ID of the service that `rules.forwardAuth` names. Without it, the routes admit no client. */
+  readonly authServiceId?: string;
 }
 
 /** The node keeps all of this only in memory. */

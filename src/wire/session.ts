@@ -376,6 +376,8 @@ export interface NetworkPeer {
   readonly ipv6Disabled?: true;
   /** The ports that the task opens to the HTTP proxies. It is set only on their network. */
   readonly routedPorts?: readonly number[];
+  /** What the task speaks on each of those ports. Absent means `http` on all. */
+  readonly routedSchemes?: readonly string[];
 }
 
 /** The image that a name resolves to on a node. */

@@ -2,6 +2,7 @@
 
 import { getStack } from "../../features/access/model/user.ts";
 import { getZone, prefersNearest } from "../../features/distance/model/zones.ts";
+import { readScheme } from "../../features/http/model/site-rules.ts";
 import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { canaryShare } from "../../model/canary.ts";
@@ -58,6 +59,11 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     task.spec.container.sysctls,
   );
   const routedPorts = readRouting(task.serviceLabels).ports;
+  const routedSchemes = routedPorts.map((port) => readScheme(task.serviceLabels, port));
+  const routing = {
+    routedPorts,
+    ...(routedSchemes.some((scheme) => scheme !== "http") && { routedSchemes }),
+  };
   return task.attachments.map(({ networkId, address, mac, aliases, isScoped }, index) => ({
     key: peerKey(networkId, taskId),
     networkId,
@@ -77,7 +83,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     ...(allowFrom !== undefined && { hasPolicy: true as const }),
     ...(task.isCanary === true && { isCanary: true as const }),
     ...(interfaces[index]?.ipv6Disabled && { ipv6Disabled: true as const }),
-    ...(routedPorts.length > 0 && networkId === findHttpNetwork(view)?.id && { routedPorts }),
+    ...(routedPorts.length > 0 && networkId === findHttpNetwork(view)?.id && routing),
   }));
 }
 

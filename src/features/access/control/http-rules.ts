@@ -33,7 +33,7 @@ export function checkRoutes(text: string, context: RuleContext): void {
 }
 
 export function checkRedirects(text: string, context: RuleContext): void {
-  for (const host of httpRedirect.parser.parse(text) ?? []) requireDomain(host, context);
+  for (const host of httpRedirect.parser.parse(text)?.hosts ?? []) requireDomain(host, context);
 }
 
 export function checkPasswordSecret(text: string, context: RuleContext): void {

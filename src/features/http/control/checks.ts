@@ -5,6 +5,7 @@ import { failure } from "../../../lib/errors.ts";
 import { findHttpNetwork, hasRoutedServices } from "../../../manager/common/proxy-network.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import {
+  findTcpScheme,
   formatRoute,
   isHttpNetwork,
   isPlainHttp,
@@ -40,6 +41,7 @@ import {
 } from "./lookup.ts";
 import { findBudgetProblem, readPasswords } from "./password-budget.ts";
 import { refuse } from "./refusal.ts";
+import { checkSiteRules } from "./rule-checks.ts";
 
 /**
  * Checks the spec that a service is about to get. `current` is null for a new service. Only what
@@ -62,14 +64,15 @@ export function checkServiceRoutes(view: View, spec: ServiceSpec, current: Servi
   if (!hasRoutes) return;
   const before = current?.spec.labels ?? {};
   const isMoved = current !== null && getOwner(current) !== getOwner({ spec });
-  const differs = (key: "http" | "httpRedirect" | "httpTls" | "httpAuth") =>
+  const differs = (key: "http" | "httpRedirect" | "httpTls" | "httpAuth" | "httpScheme") =>
     isMoved || spec.labels[shoalLabels[key].key] !== before[shoalLabels[key].key];
   if (differs("http")) checkProxy(view, spec, current, isNeeded);
-  if (differs("http") || differs("httpRedirect") || differs("httpTls")) {
+  if (differs("http") || differs("httpRedirect") || differs("httpTls") || differs("httpScheme")) {
     checkHosts(view, spec, current);
     checkCertificate(view, spec);
   }
   if (differs("httpAuth")) checkPasswords(view, spec, current);
+  checkSiteRules(view, spec, current);
 }
 
 /** Any label is valid in Docker, but one that is meant for a route must not be ignored. */
@@ -191,6 +194,12 @@ function checkNeighbor(
     );
   }
   const specs = [spec, other];
+  if (specs.some(({ labels }) => findTcpScheme(labels, host) !== null)) {
+    throw refuse(
+      spec,
+      `service ${other.name} also has ${host}, and a TCP route cannot share its name; choose another name`,
+    );
+  }
   const hasNoChoice = ({ labels }: ServiceSpec) =>
     readLabel(shoalLabels.httpTls, labels) === null || isPlainHttp(labels);
   if (specs.some(hasNoChoice)) return;

@@ -12,6 +12,7 @@ import {
 import { httpHostController } from "./hosts.ts";
 import { httpProxyController } from "./proxy-tasks.ts";
 import { HttpSessions } from "./sessions.ts";
+import { warnAboutRoutes } from "./spec-warnings.ts";
 import { HttpTraffic } from "./traffic-reports.ts";
 import { listHttpWarnings } from "./warnings.ts";
 
@@ -36,5 +37,5 @@ export const httpFeature: ControlFeature = {
     checkSecretRenewal,
     listSecretUsers,
   },
-  verdicts: { warnAboutSwarm: listHttpWarnings },
+  verdicts: { warnAboutSwarm: listHttpWarnings, warnAboutSpec: warnAboutRoutes },
 };

@@ -9,7 +9,7 @@ import { type Controller, type Decision, noChange } from "../../../manager/commo
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { isPlainHttp, readRouting } from "../../../model/http-routes.ts";
+import { findTcpScheme, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Service } from "../../../model/service.ts";
 import { compareCreation, type Labels } from "../../../model/stored.ts";
@@ -103,6 +103,7 @@ export function followsDirectory(view: View, { name, stack, source }: HttpHost):
 }
 
 export function chooseSource(name: string, labels: Labels, acme: AcmeSettings): CertificateSource {
+  if (findTcpScheme(labels, name) === "passthrough") return { kind: "off" };
   const choice = readLabel(shoalLabels.httpTls, labels) ?? { kind: "auto" };
   const swarmJob = acme.dnsJob === null ? [] : [acme.dnsJob.toLowerCase()];
   switch (choice.kind) {

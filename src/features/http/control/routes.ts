@@ -1,7 +1,7 @@
 /** Resolves the routes of a host name, and converts them to what the proxies receive. */
 
 import { canaryShare } from "../../../model/canary.ts";
-import { isPlainHttp, readRouting } from "../../../model/http-routes.ts";
+import { findTcpScheme, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { readScalePolicy } from "../../../model/scale-policy.ts";
 import type { Service } from "../../../model/service.ts";
@@ -9,6 +9,8 @@ import type { View } from "../../../store/types.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
 import { prefersNearest } from "../../distance/model/zones.ts";
 import { findClosingLabel } from "../model/ignored-labels.ts";
+import { readSiteRules } from "../model/site-rules.ts";
+import { findAuthService } from "./forward-auth.ts";
 import { decideClaim, getOwner, listClaimants } from "./hosts.ts";
 import { findBuiltInTarget, findPasswords, getHttpSettings, getHttpState } from "./lookup.ts";
 import { describeTls } from "./served-certificate.ts";
@@ -55,11 +57,18 @@ function listTargets({ id, spec }: Service, host: string): ProxyHost["routes"] {
   const [first] = routes;
   if (first !== undefined && redirects.includes(host)) {
     const isHttps = !isPlainHttp(spec.labels);
-    return [{ path: "", target: { kind: "redirect", host: first.host, isHttps } }];
+    const hsts = readSiteRules(spec.labels)?.hsts;
+    return [
+      { path: "", target: { kind: "redirect", host: first.host, isHttps, ...(hsts && { hsts }) } },
+    ];
   }
+  const tcp = findTcpScheme(spec.labels, host);
   return routes
     .filter((route) => route.host === host)
-    .map(({ path, port }) => ({ path, target: { kind: "service", serviceId: id, port } }));
+    .map(({ path, port }) => ({
+      path,
+      target: { kind: "service", serviceId: id, port, ...(tcp && { tcp }) },
+    }));
 }
 
 /** Returns null if no route uses the name. */
@@ -83,6 +92,8 @@ export function toProxyService(view: View, id: string): ProxyService | null {
   if (service === undefined || ports.length === 0) return null;
   const { name, labels } = service.spec;
   const passwords = findPasswords(view, labels);
+  const rules = readSiteRules(labels);
+  const authService = findAuthService(view, service.spec);
   return {
     id,
     name,
@@ -96,7 +107,15 @@ export function toProxyService(view: View, id: string): ProxyService | null {
     timeoutMs: Math.ceil(readLabel(shoalLabels.httpTimeout, labels)),
     allowedSubnets: findClosingLabel(service.spec) ? [] : readLabel(shoalLabels.httpAllow, labels),
     passwords: typeof passwords === "string" ? [] : passwords,
+    ...(rules !== null && { rules }),
+    ...(authService !== null &&
+      typeof authService !== "string" && { authServiceId: authService.id }),
   };
+}
+
+/** A proxy of an earlier release would ignore the rules, so it must refuse the service's requests. */
+export function closeIfRuled(service: ProxyService): ProxyService {
+  return service.rules === undefined ? service : { ...service, allowedSubnets: [] };
 }
 
 /** `hasActiveEntry` is true if some entry node serves and is not drained. */

@@ -11,11 +11,12 @@ import type {
   SessionContext,
   SessionPart,
 } from "../../../manager/dispatcher/session-part.ts";
+import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
 import { readRouting } from "../../../model/http-routes.ts";
 import type { Change, View } from "../../../store/types.ts";
 import type { ProxyHost, ProxyService } from "../../../wire/http.ts";
 import { isServingEntry } from "./entry-nodes.ts";
-import { toProxyHost, toProxyService, toProxySettings } from "./routes.ts";
+import { closeIfRuled, toProxyHost, toProxyService, toProxySettings } from "./routes.ts";
 
 /** The items that all entry nodes have received, and those that may have changed since. */
 class SentItems<T> {
@@ -44,8 +45,8 @@ export class HttpSessions implements SessionPart {
   readonly #requestFlush: () => void;
   readonly #hosts = new SentItems<ProxyHost>();
   readonly #services = new SentItems<ProxyService>();
-  /** The settings that each session of an entry node has received, as JSON. */
-  readonly #sentSettings = new WeakMap<NodeSession, string>();
+  /** The settings that each session of an entry node has received as JSON, and in which form it has the services. */
+  readonly #sent = new WeakMap<NodeSession, { settings: string; knowsRules: boolean }>();
   #isStale = false;
 
   constructor({ sessions, requestFlush }: SessionContext) {
@@ -92,20 +93,22 @@ export class HttpSessions implements SessionPart {
     const hasActiveEntry = hasActiveEntryNode(view);
     for (const session of sessions) {
       if (findProxyTask(view, session.nodeId) === undefined) {
-        if (this.#sentSettings.delete(session)) revoke(session, view);
+        if (this.#sent.delete(session)) revoke(session, view);
         continue;
       }
       const settings = toProxySettings(view, session.nodeId, hasActiveEntry);
-      const [before, text] = [this.#sentSettings.get(session), JSON.stringify(settings)];
-      if (before === text && !hasChanges) continue;
-      this.#sentSettings.set(session, text);
-      const isComplete = before === undefined;
+      const knowsRules = hasLevel(view.table("nodes").get(session.nodeId), featureLevels.frontDoor);
+      const [before, text] = [this.#sent.get(session), JSON.stringify(settings)];
+      const isComplete = before?.knowsRules !== knowsRules;
+      if (!isComplete && before?.settings === text && !hasChanges) continue;
+      this.#sent.set(session, { settings: text, knowsRules });
+      const changed = isComplete ? [...this.#services.items.values()] : services.put;
       session.channel.send({
         kind: "http",
         isComplete,
         settings,
         hosts: isComplete ? [...this.#hosts.items.values()] : hosts.put,
-        services: isComplete ? [...this.#services.items.values()] : services.put,
+        services: knowsRules ? changed : changed.map(closeIfRuled),
         removedHosts: isComplete ? [] : hosts.removed,
         removedServices: isComplete ? [] : services.removed,
       });
@@ -116,11 +119,17 @@ export class HttpSessions implements SessionPart {
     switch (table) {
       case "services": {
         const [was, is] = [before, after].map((row) => readRouting(row?.spec.labels ?? {}).hosts);
-        if (!was?.length && !is?.length) return false;
-        this.#services.stale.add((after ?? before)?.id ?? "");
-        if (isDeepEqual(before?.spec.labels, after?.spec.labels)) return true;
+        const isRouted = Boolean(was?.length || is?.length);
+        if (isRouted) this.#services.stale.add((after ?? before)?.id ?? "");
+        const identify = (row: typeof before) => [row?.spec.name, row?.spec.labels];
+        if (isDeepEqual(identify(before), identify(after))) return isRouted;
+        for (const name of [before, after].flatMap((row) => row?.spec.name.toLowerCase() ?? [])) {
+          for (const { id } of view.table("services").by("http-auth-service", name)) {
+            this.#services.stale.add(id);
+          }
+        }
         for (const host of [...(was ?? []), ...(is ?? [])]) this.#hosts.stale.add(host);
-        return true;
+        return this.#services.stale.size > 0;
       }
       case "httpHosts":
         this.#hosts.stale.add((after ?? before)?.name ?? "");

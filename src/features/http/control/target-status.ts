@@ -6,11 +6,14 @@ import { isAsleep } from "../../../model/sleep.ts";
 import type { View } from "../../../store/types.ts";
 import { describeIgnoredLabel, findClosingLabel } from "../model/ignored-labels.ts";
 import type { HttpSettings } from "../model/settings.ts";
+import { readSiteRules } from "../model/site-rules.ts";
 import type { RouteStatus } from "../model/status.ts";
+import { findAuthService } from "./forward-auth.ts";
 import { getOwner } from "./hosts.ts";
 import { findPasswords } from "./lookup.ts";
 import type { Problem } from "./problem.ts";
 import type { ResolvedRoute } from "./routes.ts";
+import { findOutdatedEntry } from "./rule-checks.ts";
 
 type TargetStatus = Omit<
   RouteStatus,
@@ -23,9 +26,12 @@ export function describeTarget(
   isHttps: boolean,
 ): TargetStatus {
   const { host, path, target, service } = route;
-  const [scheme, port, usual] = isHttps
-    ? ["https", settings.httpsPort, 443]
-    : ["http", settings.httpPort, 80];
+  const isTcp = target.kind === "service" && target.tcp !== undefined;
+  const [scheme, port, usual] = isTcp
+    ? ["tls", settings.httpsPort, null]
+    : isHttps
+      ? ["https", settings.httpsPort, 443]
+      : ["http", settings.httpPort, 80];
   return {
     Route: formatRoute(route),
     Host: host,
@@ -40,12 +46,18 @@ export function describeTarget(
   };
 }
 
+const restrictions = [
+  ["allow", shoalLabels.httpAllow],
+  ["auth", shoalLabels.httpAuth],
+  ["forward-auth", shoalLabels.httpForwardAuth],
+  ["rate-limit", shoalLabels.httpRateLimit],
+] as const;
+
 function listRestrictions({ spec }: Service): RouteStatus["Restrictions"] {
   if (findClosingLabel(spec) !== undefined) return ["closed"];
-  return [
-    ...(readLabel(shoalLabels.httpAllow, spec.labels) === null ? [] : (["allow"] as const)),
-    ...(readLabel(shoalLabels.httpAuth, spec.labels) === null ? [] : (["auth"] as const)),
-  ];
+  return restrictions.flatMap(([word, label]) =>
+    readLabel<unknown>(label, spec.labels) === null ? [] : word,
+  );
 }
 
 export function findServiceProblem(
@@ -63,7 +75,19 @@ export function findServiceProblem(
   if (typeof passwords === "string") {
     return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
   }
-  if (readyCount > 0 || isAsleep(service)) return null;
+  const authService = findAuthService(view, spec);
+  if (typeof authService === "string") {
+    const Message = `the route refuses all requests, because of its label shoal.http.forward-auth: ${authService}`;
+    return { isFatal: true, Summary: "no authentication service", Message };
+  }
+  if (readyCount > 0 || isAsleep(service)) return findReleaseProblem(view, service);
   const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
   return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
+}
+
+function findReleaseProblem(view: View, { spec }: Service): Problem | null {
+  const outdated = readSiteRules(spec.labels) === null ? undefined : findOutdatedEntry(view);
+  if (outdated === undefined) return null;
+  const Message = `entry node ${outdated} refuses the route's requests, because its release cannot apply the shoal.http.* labels; upgrade it`;
+  return { isFatal: false, Summary: "entry node too old", Message };
 }

@@ -62,5 +62,6 @@ function findIgnored(spec: ServiceSpec, target: IgnoredLabel["target"], labels: 
 }
 
 function asRestriction(label: LabelDefinition): LabelDefinition | null {
-  return label === shoalLabels.httpAuth || label === shoalLabels.httpAllow ? label : null;
+  const { httpAllow, httpAuth, httpForwardAuth } = shoalLabels;
+  return [httpAllow, httpAuth, httpForwardAuth].find((other) => other === label) ?? null;
 }

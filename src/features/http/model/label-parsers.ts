@@ -5,6 +5,7 @@
 import { formatCidr, parseCidr } from "../../../lib/ipv4.ts";
 import { formatCidr6, parseCidr6 } from "../../../lib/ipv6.ts";
 import type { LabelParser } from "../../../model/label-parsers.ts";
+import { findCharacter, listOf, Violation } from "./list-parser.ts";
 
 export interface HttpRoute {
   /** A host name in lower case, which can start with `*.`. */
@@ -27,20 +28,72 @@ export const routePathLengthMax = 128;
 export const allowedSubnetsMax = 100;
 
 const dnsLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
-const pathSegment = /^(?!\.+$)[\w.~@+-]+$/;
-const objectName = /^[a-zA-Z0-9][\w.-]{0,63}$/;
+export const objectName: RegExp = /^[a-zA-Z0-9][\w.-]{0,63}$/;
 
 /** Returns the name in lower case, or undefined if it is neither a DNS name nor a wildcard. */
 export function parseHostName(text: string): string | undefined {
-  if (!/^[\w*.-]+$/.test(text) || text.length > hostNameLengthMax) return undefined;
+  const name = readHostName(text);
+  return name instanceof Violation ? undefined : name;
+}
+
+export function readHostName(text: string): string | Violation {
+  if (text.length > hostNameLengthMax) {
+    return new Violation(`the host name has more than ${hostNameLengthMax} characters`);
+  }
+  const character = findCharacter("a host name", text, /[^A-Za-z0-9*.-]/u);
+  if (character !== null) return new Violation(character.rule + advisePunycode(text));
   const name = text.toLowerCase().replace(/\.$/, "");
   const parts = name.replace(/^\*\./, "").split(".");
-  const isAddress = /^\d+$/.test(parts.at(-1) ?? "");
-  return !isAddress && parts.every((part) => dnsLabel.test(part)) ? name : undefined;
+  if (/^\d+$/.test(parts.at(-1) ?? "")) return new Violation("an IP address is not a host name");
+  if (parts.some((part) => part.includes("*"))) {
+    return new Violation("a wildcard must have the form *.DOMAIN");
+  }
+  return parts.every((part) => dnsLabel.test(part))
+    ? name
+    : new Violation(
+        "each part of a host name needs 1 to 63 characters, and cannot begin or end with a hyphen",
+      );
+}
+
+function advisePunycode(name: string): string {
+  const url = `http://${name}`;
+  const ascii = /^[\p{L}\p{M}\d.-]+$/u.test(name) && URL.canParse(url) ? new URL(url).hostname : "";
+  return ascii.includes("xn--") ? `, so write it in Punycode as ${ascii}` : "";
+}
+
+/** Returns the path without its trailing slash. */
+export function readPath(text: string): string | Violation {
+  const path = text.replace(/\/$/, "");
+  if (!/^(\/|$)/.test(text)) return new Violation("the path must begin with a slash");
+  if (path.length > routePathLengthMax) {
+    return new Violation(
+      `the path has ${path.length} characters, and the limit is ${routePathLengthMax}`,
+    );
+  }
+  if (path.endsWith("*")) {
+    return new Violation("the path is a prefix already, so remove the asterisk");
+  }
+  const isNormal = !/\/\.*(\/|$)/.test(path);
+  return (
+    findCharacter("a path", path, /[^\w.~@+/-]/u) ??
+    (isNormal ? path : new Violation("a segment of the path is empty or has only dots"))
+  );
+}
+
+export function readPort(text: string): number | Violation {
+  const port = /^\d{1,5}$/.test(text) ? Number(text) : 0;
+  return port >= 1 && port <= 65_535
+    ? port
+    : new Violation("the port must be a number from 1 to 65535");
 }
 
 export function isWildcard(host: string): boolean {
   return host.startsWith("*.");
+}
+
+/** Returns the wildcard that matches a name. */
+export function toWildcard(host: string): string {
+  return host.replace(/^[^.]+/, "*");
 }
 
 /** Returns an IPv4 or IPv6 subnet in its canonical form. An address means only itself. */
@@ -52,53 +105,40 @@ export function parseSubnet(text: string): string | undefined {
   return ipv6 === null ? undefined : formatCidr6(ipv6.block);
 }
 
-function listOf<T>(
-  expected: string,
-  parseEntry: (text: string) => T | undefined,
-  entriesMax = Number.POSITIVE_INFINITY,
-): LabelParser<readonly T[]> {
-  return {
-    expected,
-    parse(text) {
-      // Only spaces are trimmed, so that a line break makes its entry invalid.
-      const entries = text.split(",").map((entry) => parseEntry(trimSpaces(entry)));
-      const isValid = entries.length <= entriesMax && !entries.includes(undefined);
-      return isValid ? (entries as T[]) : undefined;
-    },
-  };
-}
-
-function trimSpaces(text: string): string {
-  return /^ *([^ ]+) *$/.exec(text)?.[1] ?? text;
-}
-
 /** Parses `HOST/PATH:PORT`, or `HOST:PORT/PATH` as in a URL. */
-function parseRoute(text: string): HttpRoute | undefined {
-  const match = /^([^:/]+)(\/[^:]*)?:(\d{1,5})(\/[^:]*)?$/.exec(text);
-  if (match === null || (match[2] !== undefined && match[4] !== undefined)) return undefined;
-  const host = parseHostName(match[1] ?? "");
-  const path = (match[2] ?? match[4] ?? "").replace(/\/$/, "");
-  const port = Number(match[3]);
-  const segments = path.split("/").slice(1);
-  const isPath = path.length <= routePathLengthMax && segments.every((s) => pathSegment.test(s));
-  return host !== undefined && isPath && port >= 1 && port <= 65_535
-    ? { host, path, port }
-    : undefined;
+function readRoute(text: string): HttpRoute | Violation {
+  if (text.includes("://")) return new Violation("the route must not begin with a scheme");
+  if (/\s/.test(text)) return new Violation("only a comma can separate two routes");
+  if (!text.includes(":")) return new Violation("the port is missing");
+  const match = /^([^:/]+)(\/[^:]*)?:([^:/]*)(\/[^:]*)?$/.exec(text);
+  if (match === null || (match[2] !== undefined && match[4] !== undefined)) {
+    return new Violation("there must be one host name, one port and at most one path");
+  }
+  const host = readHostName(match[1] ?? "");
+  if (host instanceof Violation) return host;
+  const path = readPath(match[2] ?? match[4] ?? "");
+  if (path instanceof Violation) return path;
+  const port = readPort(match[3] ?? "");
+  return port instanceof Violation ? port : { host, path, port };
+}
+
+/** Returns true if the path is `prefix` or lies below it. */
+export function isBelow(path: string, prefix: string): boolean {
+  return `${path}/`.startsWith(`${prefix}/`);
 }
 
 export const httpRoutes: LabelParser<readonly HttpRoute[]> = listOf(
   "HOST:PORT or HOST/PATH:PORT, separated by commas on one line, where PORT is the port on which the tasks listen, such as shop.example.com:8000, example.com/api:9000",
-  parseRoute,
+  readRoute,
 );
 
-export const redirectHosts: LabelParser<readonly string[]> = listOf(
-  "host names, separated by commas on one line, such as www.example.com",
-  parseHostName,
-);
+export function readSubnet(text: string): string | Violation {
+  return parseSubnet(text) ?? new Violation("there is no valid IP address or subnet");
+}
 
 export const allowedSubnets: LabelParser<readonly string[]> = listOf(
   `up to ${allowedSubnetsMax} IP addresses or subnets, separated by commas, such as 192.0.2.0/24, 2001:db8::/32`,
-  parseSubnet,
+  readSubnet,
   allowedSubnetsMax,
 );
 

@@ -3,6 +3,8 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import { type LabelDefinition, label } from "../../../model/label-definition.ts";
 import * as parse from "../../../model/label-parsers.ts";
 import * as syntax from "./label-parsers.ts";
+import { type Redirects, redirects } from "./redirects.ts";
+import * as site from "./site-parsers.ts";
 
 const common = {
   targets: ["service"],
@@ -47,14 +49,15 @@ export const httpAuth: LabelDefinition<string | null> = label({
   effect: "[Asks for a password](../operate/https.md#restrict-access) from this htpasswd file.",
 });
 
-export const httpRedirect: LabelDefinition<readonly string[] | null> = label({
+export const httpRedirect: LabelDefinition<Redirects | null> = label({
   ...common,
   key: "shoal.http.redirect",
-  parser: syntax.redirectHosts,
+  parser: redirects,
   default: null,
   access: "checked",
-  values: "a list of host names, such as `www.example.com`",
-  effect: "Redirects these names to the host of the first route.",
+  values: "a list of host names and of PATH -> TARGET, such as `www.example.com`",
+  effect:
+    "[Redirects](../operate/sites.md#redirects) these names to the host of the first route, and these paths to their targets.",
 });
 
 export const httpSticky: LabelDefinition<boolean> = label({
@@ -86,6 +89,101 @@ export const httpTls: LabelDefinition<syntax.TlsChoice | null> = label({
   values: "`auto`, `off`, `internal`, `dns`, dns:JOB, or the name of a secret",
   effect:
     "Selects [the source of the certificates](../operate/https.md#certificates). It is `auto` unless a service of the name sets it.",
+});
+
+const siteRule = { ...common, level: featureLevels.frontDoor, access: "free" } as const;
+
+export const httpResponseHeaders: LabelDefinition<readonly site.Header[] | null> = label({
+  ...siteRule,
+  key: "shoal.http.response-headers",
+  parser: site.headers,
+  default: null,
+  values: "one header on each line, such as `X-Frame-Options: DENY`",
+  effect: "[Sets or removes headers](../operate/sites.md#headers) of the tasks' responses.",
+});
+
+export const httpRequestHeaders: LabelDefinition<readonly site.Header[] | null> = label({
+  ...siteRule,
+  key: "shoal.http.request-headers",
+  parser: site.headers,
+  default: null,
+  values: "one header on each line, such as `X-Script-Name: /wiki`",
+  effect: "[Sets or removes headers](../operate/sites.md#headers) of the requests to the tasks.",
+});
+
+export const httpHsts: LabelDefinition<string | false | null> = label({
+  ...siteRule,
+  key: "shoal.http.hsts",
+  parser: site.hsts,
+  default: null,
+  values: "`true`, `false`, or a duration and options, such as `730d, includeSubDomains, preload`",
+  effect: "Sends [Strict-Transport-Security](../operate/sites.md#headers). `true` means a year.",
+});
+
+export const httpStripPrefix: LabelDefinition<boolean | readonly string[]> = label({
+  ...siteRule,
+  key: "shoal.http.strip-prefix",
+  parser: site.strippedPrefixes,
+  default: "false",
+  values: "`true`, `false`, or a list of paths, such as `/api`",
+  effect: "[Removes the route's path](../operate/sites.md#paths) from each request.",
+});
+
+export const httpPublic: LabelDefinition<readonly string[] | null> = label({
+  ...siteRule,
+  key: "shoal.http.public",
+  parser: site.publicPaths,
+  default: null,
+  values: "a list of paths and OPTIONS, such as `/webhooks, /static`",
+  effect: "[Exempts these paths](../operate/sites.md#public-paths) from the routes' restrictions.",
+});
+
+export const httpCompress: LabelDefinition<boolean> = label({
+  ...siteRule,
+  key: "shoal.http.compress",
+  parser: parse.boolean,
+  default: "false",
+  values: "`true`, `false`",
+  effect: "[Compresses text responses](../operate/sites.md#compression) with gzip.",
+});
+
+export const httpRateLimit: LabelDefinition<site.RateLimit | null> = label({
+  ...siteRule,
+  key: "shoal.http.rate-limit",
+  parser: site.rateLimit,
+  default: null,
+  values: "requests per second, minute or hour, such as `20/s`, `600/m` or `5000/h`",
+  effect:
+    "[Limits the requests](../operate/sites.md#rate-limits) of each client on each entry node.",
+});
+
+export const httpForwardAuth: LabelDefinition<site.ForwardAuth | null> = label({
+  ...siteRule,
+  key: "shoal.http.forward-auth",
+  parser: site.forwardAuth,
+  default: null,
+  values: "SERVICE:PORT/PATH and further headers to copy, such as `sso:4180/oauth2/auth`",
+  effect: "[Asks this service](../operate/sites.md#single-sign-on) whether a request may pass.",
+});
+
+export const httpUnavailablePage: LabelDefinition<string | null> = label({
+  ...siteRule,
+  key: "shoal.http.unavailable-page",
+  parser: site.page,
+  default: null,
+  values: "HTML or JSON, such as `<h1>Back soon</h1>`",
+  effect: "The [response](../operate/sites.md#a-page-for-outages) while no task is ready.",
+});
+
+export const httpScheme: LabelDefinition<site.Schemes> = label({
+  ...siteRule,
+  key: "shoal.http.scheme",
+  parser: site.schemes,
+  default: "http",
+  change: "replaces-task",
+  values: "`http`, `https`, `h2c`, `tcp`, `passthrough`, or a list of PORT=SCHEME",
+  effect:
+    "The [protocol that the tasks speak](../operate/sites.md#other-protocols) on their routed ports.",
 });
 
 export const canaryHeader: LabelDefinition<string | null> = label({

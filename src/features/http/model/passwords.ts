@@ -21,6 +21,8 @@ export const bcryptCostMax = 12;
 export const passwordLoadMsMax = 20_000;
 /** The CPU time of a bcrypt hash with the cost 12, and of one round of a SHA-2 hash, on a slow server. */
 const hashingMs = { bcrypt: 370, shaRound: 0.001 };
+/** @limit HTTP routes: Rounds of a SHA-2 hash. */
+export const shaRoundsMax = 99_999;
 const shaRoundsDefault = 5_000;
 
 const userPattern = /^\w[\w.@+-]{0,63}$/;
@@ -56,8 +58,14 @@ export function estimateLoadMs(entries: readonly PasswordEntry[]): number {
 
 function findProblem(user: string, hash: string): string | null {
   const advice = "create each line with `htpasswd -nB USER`";
-  if (!userPattern.test(user) || hash === "") return `is not of the form USER:HASH; ${advice}`;
+  if (user === "" || hash === "") return `is not of the form USER:HASH; ${advice}`;
+  if (!userPattern.test(user)) {
+    return "has an invalid user name; use up to 64 ASCII letters, digits and _.@+-, beginning with a letter or a digit";
+  }
   if (shaCryptPattern.test(hash)) return null;
+  if (/^\$[56]\$rounds=\d{6}/.test(hash)) {
+    return `has a SHA-2 hash with more than ${shaRoundsMax} rounds; ${advice}`;
+  }
   const cost = Number(bcryptPattern.exec(hash)?.[1]);
   if (!(cost >= 4)) return `has no bcrypt or SHA-2 hash; ${advice}`;
   return cost > bcryptCostMax ? `has a bcrypt cost above ${bcryptCostMax}; ${advice}` : null;

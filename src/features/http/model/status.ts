@@ -17,8 +17,8 @@ export interface RouteStatus {
   readonly Redirect: string;
   /** `dashboard`, `registry` or empty. */
   readonly BuiltIn: string;
-  /** `allow` and `auth` stand for their labels. A `closed` route admits nobody. */
-  readonly Restrictions: readonly ("allow" | "auth" | "closed")[];
+  /** A `closed` route admits no client. The other words stand for their labels. */
+  readonly Restrictions: readonly ("allow" | "auth" | "forward-auth" | "rate-limit" | "closed")[];
   /** Null unless the route leads to a service. */
   readonly Tasks: { readonly Ready: number; readonly Desired: number } | null;
   /** Where the certificate comes from. It is empty if another stack has the name. */

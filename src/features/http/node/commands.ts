@@ -1,6 +1,7 @@
 /** Compares what an HAProxy process has with the plan, and returns the commands of its runtime API. */
-import { certificateList, serverOptions } from "./config.ts";
-import { type MapName, mapNames, type ProxyPlan } from "./plan.ts";
+import { certificateList } from "./config.ts";
+import { type MapName, mapNames } from "./map-fields.ts";
+import type { ProxyPlan } from "./plan.ts";
 
 export interface ProcessState {
   readonly maps: ProxyPlan["maps"];
@@ -32,7 +33,7 @@ export function diffProcess(
     // The slot is missing if a reload has failed.
     if (!state.backends.has(backend)) continue;
     if (isEnabled === undefined) {
-      commands.push(`add server ${key} ${address} ${serverOptions(backend)}`);
+      commands.push(`add server ${key} ${address}`);
     }
     commands.push(`set server ${key} state ready`);
     servers.set(key, true);
@@ -71,9 +72,9 @@ export function renderMap(entries: ReadonlyMap<string, string>): string {
   return [...entries].map(([key, value]) => `${key} ${value}\n`).join("");
 }
 
-/** Each entry names its host, so that a certificate is never presented for its other names. */
+/** Each entry names its host, so that a certificate is never presented for its other names. Some clients send the name with a final dot. */
 export function renderCertificateEntry(file: string, host: string): string {
-  return `${file} ${host}\n`;
+  return `${file} ${host} ${host}.\n`;
 }
 
 /** Returns the commands that add a certificate, each with the text that its output has on success. */
@@ -105,7 +106,7 @@ export function parseMap(output: string): ReadonlyMap<string, string> {
 export function parseServers(output: string): Pick<ProcessState, "servers" | "distantServers"> {
   const servers = new Map<string, boolean>();
   const distantServers = new Set<string>();
-  const rows = output.matchAll(/^\d+ (b\d+g?) \d+ (\S+) \S+ \d+ (\d+) (\d+) /gm);
+  const rows = output.matchAll(/^\d+ (b\d+[gt]?) \d+ (\S+) \S+ \d+ (\d+) (\d+) /gm);
   for (const [, backend, name, adminState, weight] of rows) {
     servers.set(`${backend}/${name}`, adminState === "0");
     if (weight === "0") distantServers.add(`${backend}/${name}`);

@@ -3,14 +3,26 @@
 import type { ProxySettings } from "../../../wire/http.ts";
 import { holdMsMax } from "../../sleep/model/limits.ts";
 import { builtInTargets } from "../model/settings.ts";
+import { labelHeadersMax } from "../model/site-parsers.ts";
 import { uploadTable } from "./aborted-uploads.ts";
 import { unreachedIndex } from "./counters.ts";
 import { renderHop } from "./hop.ts";
 import * as limits from "./limits.ts";
 import type { ProxyPlan } from "./plan.ts";
-import { buildRules } from "./rules.ts";
-import { backendName, grpcSuffix, wakingBackend } from "./slots.ts";
+import { accessTables } from "./rules/access.ts";
+import { buildRules } from "./rules/index.ts";
+import { loadScript } from "./script.ts";
+import {
+  backendName,
+  chooseSchemeOptions,
+  grpcSuffix,
+  listBackendSuffixes,
+  taskConnections,
+  tcpSuffix,
+  wakingBackend,
+} from "./slots.ts";
 import { section } from "./syntax.ts";
+import { renderTcpRoutes } from "./tcp-routes.ts";
 import type { UserLists } from "./user-lists.ts";
 
 /** All paths are relative to the proxy's working directory. */
@@ -29,6 +41,7 @@ export interface ProcessOptions {
   readonly relayName: string;
   /** Changes when HAProxy or a library is upgraded, so that a reload runs the new code. */
   readonly programStamp: string;
+  readonly routesTcp: boolean;
 }
 
 const schemes = ["http", "https"];
@@ -58,6 +71,13 @@ export function renderFixedPart(
   const bind = (address: string, scheme: string) =>
     `bind ${address} name ${scheme}${address.startsWith("[") ? " v6only" : ""}`;
   const relaySocket = (scheme: string) => `abns@shoal-${scheme}-${options.relayName}`;
+  const { routesTcp } = options;
+  // A connection that passes the frontend for TCP routes needs six descriptors instead of four.
+  const connectionsMax = Math.floor(options.connectionsMax * (routesTcp ? 4 / 6 : 1));
+  const certificates = `ssl crt-list ${certificateList}`;
+  const httpsBinds = routesTcp
+    ? [`${bind(relaySocket("tls"), "https")} accept-proxy`]
+    : options.httpsAddresses.map((address) => bind(address, "https"));
   return [
     `# Shoal writes this file for ${options.programStamp}.\n`,
     section("global", [
@@ -69,11 +89,12 @@ export function renderFixedPart(
       `tune.bufsize ${limits.headerBufferBytes}`,
       "tune.maxrewrite 2048",
       // The hop also counts the headers that the proxy has added.
-      `tune.http.maxhdr ${limits.headersMax + 16}`,
+      `tune.http.maxhdr ${limits.headersMax + 16 + 2 * labelHeadersMax}`,
       // The default of 64 KiB limits an upload to that much per round trip.
       "tune.h2.initial-window-size 262144",
       "ssl-default-bind-options ssl-min-ver TLSv1.2",
       `ssl-default-bind-ciphers ${ciphers}`,
+      ...loadScript(relaySocket("hop")),
     ]),
     ...[...users.lists].map(([name, passwords]) =>
       section(
@@ -94,10 +115,8 @@ export function renderFixedPart(
     section("frontend web from common", [
       ...schemes.map((scheme) => `${bind(relaySocket(scheme), scheme)} accept-proxy proto h2`),
       ...options.httpAddresses.map((address) => bind(address, "http")),
-      ...options.httpsAddresses.map(
-        (address) => `${bind(address, "https")} ssl crt-list ${certificateList} alpn h2,http/1.1`,
-      ),
-      `maxconn ${options.connectionsMax}`,
+      ...httpsBinds.map((line) => `${line} ${certificates} alpn h2,http/1.1`),
+      `maxconn ${connectionsMax}`,
       "log global",
       `log-format '${logFormat}'`,
       "option dontlognull",
@@ -105,15 +124,14 @@ export function renderFixedPart(
       "option idle-close-on-response",
       ...buildRules(settings, users.names),
     ]),
-    renderHop(relaySocket("hop"), options.connectionsMax),
+    renderHop(relaySocket("hop"), connectionsMax),
     table(
       "traffic",
       `string len 416 size 20k expire 1m store gpc(${unreachedIndex + 1}),gpt(1),conn_cur,conn_cnt`,
     ),
     table("uploads", uploadTable),
-    table("turns", "string len 16 size 20k expire 1d store gpc0"),
-    table("passwords", `binary len 32 size 20k expire ${limits.passwordCacheMs} store gpt0`),
-    table("failures", "ipv6 size 100k expire 1m store gpc0,gpc0_rate(1m)"),
+    table("turns", "ip size 20k expire 1d store gpc0"),
+    ...Object.entries(accessTables).map(([name, definition]) => table(name, definition)),
     ...schemes.map((scheme) =>
       section(`backend ${scheme}-successor from common`, [
         // The successor applies the route's timeout.
@@ -126,29 +144,36 @@ export function renderFixedPart(
       section(`backend ${name} from common`, [`server shoald unix@${name}.sock`]),
     ),
     section("defaults tasks from common", [
-      "balance roundrobin",
-      `retries ${limits.retriesMax}`,
-      "option redispatch 1",
+      ...taskConnections,
       "http-reuse always",
       "option abortonclose",
-      // A connection that only waits for a response would not notice that the task's node is lost.
-      "option srvtcpka",
-      `srvtcpka-idle ${limits.keepAlive.idleSeconds}s`,
-      `srvtcpka-intvl ${limits.keepAlive.intervalSeconds}s`,
-      `srvtcpka-cnt ${limits.keepAlive.probes}`,
       "http-request set-timeout server var(txn.timeout)",
     ]),
-    ...["", grpcSuffix].map((suffix) =>
-      section(`backend ${wakingBackend}${suffix} from tasks`, [
-        // The node resets the connection before this time.
-        `timeout connect ${holdMsMax + limits.connectTimeoutMs}`,
-        "retries 0",
-        "http-request set-dst var(txn.wake),field(1,:)",
-        "http-request set-dst-port var(txn.wake),field(2,:)",
-        // A connection that is kept would let a request pass the hold.
-        `server ${wakingBackend} 0.0.0.0:0 pool-max-conn 0${suffix ? " proto h2" : ""}`,
-      ]),
+    ...["", grpcSuffix].flatMap((suffix) =>
+      ["http", "https", "h2c"].map((scheme) =>
+        section(
+          `backend ${wakingBackend}${scheme === "http" ? "" : `-${scheme}`}${suffix} from tasks`,
+          [
+            // The node resets the connection before this time.
+            `timeout connect ${holdMsMax + limits.connectTimeoutMs}`,
+            "retries 0",
+            "http-request set-dst var(txn.wake),field(1,:)",
+            "http-request set-dst-port var(txn.wake),field(2,:)",
+            // A connection that is kept would let a request pass the hold.
+            `server ${wakingBackend} 0.0.0.0:0 pool-max-conn 0 ${chooseSchemeOptions(suffix, scheme)}`,
+          ],
+        ),
+      ),
     ),
+    routesTcp
+      ? renderTcpRoutes(settings, {
+          binds: options.httpsAddresses.map((address) => bind(address, "https")),
+          webSocket: relaySocket("tls"),
+          endingSocket: relaySocket("tcp"),
+          certificates,
+          connectionsMax,
+        })
+      : "",
   ].join("");
 }
 
@@ -156,29 +181,23 @@ export function renderWorkerSocket(path: string): string {
   return section("global", [`stats socket ${path} mode 600 level admin`]);
 }
 
-export function renderBackends({ slots, servers, distantServers }: ProxyPlan): string {
+export function renderBackends({ slots, servers, distantServers, routesTcp }: ProxyPlan): string {
   const lines = new Map<string, string[]>();
   for (let slot = 0; slot < slots.count; slot++) {
-    for (const isGrpc of [false, true]) {
+    for (const suffix of listBackendSuffixes(routesTcp)) {
       const sticky = "use-server %[var(txn.task)] if { var(txn.task) -m sub . }";
-      lines.set(backendName(slot, isGrpc), [sticky]);
+      lines.set(backendName(slot) + suffix, suffix === tcpSuffix ? [] : [sticky]);
     }
   }
-  for (const [key, address] of servers) {
+  for (const [key, server] of servers) {
     const [backend = "", name] = key.split("/");
     const weight = distantServers.has(key) ? " weight 0" : "";
-    lines.get(backend)?.push(`server ${name} ${address} ${serverOptions(backend)}${weight}`);
+    lines.get(backend)?.push(`server ${name} ${server}${weight}`);
   }
-  return [...lines].map(([name, body]) => section(`backend ${name} from tasks`, body)).join("");
-}
-
-/**
- * Idle connections are closed soon. Otherwise they would keep a stopping task waiting, or the task
- * would close one just as the proxy sends a request.
- */
-export function serverOptions(backend: string): string {
-  // HAProxy 2.6 keeps no idle connections to a server that was added at run time, unless it is told to.
-  return `pool-max-conn -1 pool-purge-delay 500ms${backend.endsWith(grpcSuffix) ? " proto h2" : ""}`;
+  const defaults = (name: string) => (name.endsWith(tcpSuffix) ? "tcp-tasks" : "tasks");
+  return [...lines]
+    .map(([name, body]) => section(`backend ${name} from ${defaults(name)}`, body))
+    .join("");
 }
 
 const errorPages = [

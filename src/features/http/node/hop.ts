@@ -15,7 +15,7 @@ import { grpcSuffix, wakingBackend } from "./slots.ts";
 import { escapeWord, field, has, is, routeHas, section, set, when } from "./syntax.ts";
 
 /** Carries `hopVariables` with the request, and `SERVER|FAILURE|STATUS` with the response. */
-const hopHeader = "x-shoal-hop";
+export const hopHeader = "x-shoal-hop";
 const hopVariables = ["domain", "prefix", "service", "group", "task", "grpc"];
 /** Stands for a lost response between the frontends, because a task's own 502 must not be repeated. */
 const lostStatus = 425;
@@ -25,6 +25,18 @@ const failureStates = { 502: "SH", 503: "SC", 504: "sH" };
 /** The characters of a header's name that CGI, PHP and WSGI servers can read as a hyphen. */
 const separators = [..."-_.!#$%&'*+^`|~"];
 const reservedPattern = "(^|,)x[^a-z0-9,](forwarded[^a-z0-9,]|real[^a-z0-9,]ip(,|$))";
+
+/** Event streams are missing, because some clients buffer a compressed one. */
+const compressedTypes = [
+  ..."html plain css csv xml javascript markdown calendar".split(" ").map((name) => `text/${name}`),
+  ..."json javascript xml xhtml+xml rss+xml atom+xml ld+json manifest+json problem+json wasm"
+    .split(" ")
+    .map((name) => `application/${name}`),
+  "image/svg+xml",
+  "font/ttf",
+  "font/otf",
+];
+const compression = ["compression algo gzip", `compression type ${compressedTypes.join(" ")}`];
 
 /** Returns a rule that must follow the removal of the reserved headers in their usual spelling. */
 export function findOtherSpellings(): string {
@@ -37,8 +49,18 @@ export function enterHop(): string {
   return `http-request set-header ${hopHeader} ${value}`;
 }
 
+/** Returns the header's value for a request to the stable tasks of a route that has not passed `web`. */
+export function formatHopValue(domain: string, prefix: string, serviceId: string): string {
+  return [domain, prefix, serviceId, "s", "-", "-"].join("|");
+}
+
 export function chooseHopBackend(): string[] {
-  return [when("use_backend to-hop-filtered", has("misspelled")), "default_backend to-hop"];
+  return [
+    when("use_backend to-hop-filtered-compressed", has("misspelled"), has("compress")),
+    when("use_backend to-hop-filtered", has("misspelled")),
+    when("use_backend to-hop-compressed", has("compress")),
+    "default_backend to-hop",
+  ];
 }
 
 /** Returns the first rules of `web` for a response. They set `txn.server`, and `txn.failure` to `-` if a task has answered. */
@@ -87,7 +109,9 @@ export function renderHop(socket: string, connectionsMax: number): string {
     ]);
   return [
     backend("to-hop", []),
+    backend("to-hop-compressed", compression),
     backend("to-hop-filtered", removeOtherSpellings()),
+    backend("to-hop-filtered-compressed", [...removeOtherSpellings(), ...compression]),
     section("listen hop from common", [
       `bind ${socket}`,
       `maxconn ${connectionsMax}`,
@@ -119,6 +143,8 @@ function chooseBackend(): string[] {
     set("backend", field("canary"), isCanary),
     set("wake", field("wake"), routeHas("wake")),
     set("backend", `str(${wakingBackend})`, has("wake")),
+    set("scheme", field("scheme"), has("wake"), routeHas("scheme")),
+    set("backend", "var(txn.backend),concat(-,txn.scheme)", has("scheme")),
     set("backend", `var(txn.backend),concat(${grpcSuffix})`, is("grpc", "1")),
   ];
 }

@@ -93,3 +93,16 @@ export const isolationFailuresMin = 3;
 export const isolationRequestsMax = 20;
 export const isolationPeersMax = 256;
 export const isolationPingMs = 1_000;
+
+/**
+ * @limit HTTP routes: Time in which the service of `shoal.http.forward-auth` must answer, in
+ * milliseconds. The client gets the status 503.
+ */
+export const forwardAuthMsMax = 30_000;
+/**
+ * @limit HTTP routes: Refusal by the service of `shoal.http.forward-auth`, in bytes. A larger one is
+ * passed on without its body.
+ */
+export const forwardAuthBytesMax: number = 28 * 1024;
+/** @limit HTTP routes: Clients that a node's rate limits remember, for each period. The oldest are forgotten. */
+export const ratedClientsMax = 200_000;

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { formatIpv4 } from "../../../lib/ipv4.ts";
 import { parseSubnet } from "../model/label-parsers.ts";
 import { diffCounters } from "./counters.ts";
-import { listHexPrefixes } from "./plan.ts";
+import { listHexPrefixes } from "./maps.ts";
 import { assignSlots, noSlots } from "./slots.ts";
 
 test("the prefixes of a subnet match exactly its addresses", () => {

@@ -326,6 +326,7 @@ export class HttpProxy {
       httpsAddresses: listen(443),
       relayName: "relay",
       programStamp: program.stamp,
+      routesTcp: plan.routesTcp,
     };
     await this.#save();
     if (this.#run === null) {

@@ -1,5 +1,5 @@
 /** Writes the sections, rules and conditions of HAProxy's configuration. */
-import { type RouteField, routeFields } from "./plan.ts";
+import { type RouteField, routeFields, type SiteField, siteFields } from "./map-fields.ts";
 
 export function section(title: string, lines: readonly string[]): string {
   return `${title}\n${lines.map((line) => `  ${line}\n`).join("")}`;
@@ -30,6 +30,16 @@ export function is(name: string, value: string): string {
 /** Returns the expression for a field of the entry of routes.map that is in `txn.route`. */
 export function field(name: RouteField): string {
   return `var(txn.route),field(${routeFields.indexOf(name) + 1},|)`;
+}
+
+/** Returns the expression for a field of the entry of hosts.map that is in `txn.site`. */
+export function siteField(name: SiteField): string {
+  return `var(txn.site),field(${siteFields.indexOf(name) + 1},|)`;
+}
+
+/** Each flag of a site has its own name as its value. */
+export function siteHas(name: SiteField): string {
+  return `{ ${siteField(name)} -m str ${name} }`;
 }
 
 export function routeLacks(name: RouteField): string {

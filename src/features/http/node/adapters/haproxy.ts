@@ -28,7 +28,9 @@ import {
   type RequestCounters,
 } from "../counters.ts";
 import * as limits from "../limits.ts";
-import { mapNames, type ProxyPlan } from "../plan.ts";
+import { mapNames } from "../map-fields.ts";
+import type { ProxyPlan } from "../plan.ts";
+import { script, scriptFile } from "../script.ts";
 import { backendName } from "../slots.ts";
 import { masterSocketName } from "./command-socket.ts";
 import { createDefaultCertificate } from "./default-certificate.ts";
@@ -304,6 +306,7 @@ export class Haproxy {
       list += api.renderCertificateEntry(file, name);
     }
     await this.#write(certificateList, list);
+    await this.#write(scriptFile, script);
     await this.#writeMaps(plan);
     const socket = await this.#workers.nameSocket(fixedPart);
     const socketPart = renderWorkerSocket(`${this.#options.innerSocketDirectory}/${socket}`);

@@ -3,9 +3,11 @@ import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import * as http from "node:http";
+import * as https from "node:https";
 import { type AddressInfo, createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { gunzipSync } from "node:zlib";
 import { systemClock } from "../../../../io/host/system-clock.ts";
 import { after, type Clock, sleep } from "../../../../lib/clock.ts";
 import type { ProxyHost, ProxyService, ProxySettings } from "../../../../wire/http.ts";
@@ -214,7 +216,7 @@ export class LoopbackProxy {
   async addTask(
     serviceId: string,
     taskId: string,
-    options: { isCanary?: true; server?: Server; nodeId?: string } = {},
+    options: { isCanary?: true; server?: Server; nodeId?: string; scheme?: string } = {},
   ): Promise<Server> {
     const server =
       options.server ??
@@ -234,24 +236,28 @@ export class LoopbackProxy {
       serviceId,
       named: true,
       routedPorts: [this.#taskPort],
+      ...(options.scheme && { routedSchemes: [options.scheme] }),
       ...canary,
     });
     return server;
   }
 
-  /** `target` is `HOST` or `HOST/PATH`. */
+  /** `target` is `HOST` or `HOST/PATH`, optionally after `https://`. */
   async get(target: string, { headers, ...options }: http.RequestOptions = {}): Promise<Reply> {
-    const [, host = "", path] = /^([^/]*)(.*)$/.exec(target) ?? [];
-    const request = http.request({
+    const [, isHttps, host = "", path] = /^(https:\/\/)?([^/]*)(.*)$/.exec(target) ?? [];
+    const request = (isHttps ? https : http).request({
       host: "127.0.0.1",
-      port: this.httpPort,
+      port: isHttps ? this.httpsPort : this.httpPort,
+      rejectUnauthorized: false,
       path: path || "/",
       agent: false,
       headers: { host, ...headers },
       ...options,
     });
     const [response] = (await once(request.end(), "response")) as [http.IncomingMessage];
-    const body = Buffer.concat(await response.toArray()).toString();
+    const bytes = Buffer.concat(await response.toArray());
+    const isCompressed = response.headers["content-encoding"] === "gzip";
+    const body = (isCompressed ? gunzipSync(bytes) : bytes).toString();
     return { status: response.statusCode ?? 0, headers: response.headers, body };
   }
 
@@ -276,6 +282,7 @@ export class LoopbackProxy {
       httpsAddresses: [`127.0.0.1:${this.httpsPort}`],
       relayName: String(this.httpPort),
       programStamp: "a test",
+      routesTcp: plan.routesTcp,
     });
     return [fixedPart + this.#extraConfig, plan] as const;
   }

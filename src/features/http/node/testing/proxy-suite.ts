@@ -1,12 +1,20 @@
 /** The tests that every supported version of HAProxy must pass with Shoal's configuration. */
 import { describe } from "vitest";
+import { testClients } from "./client-suite.ts";
 import { testFailures } from "./failure-suite.ts";
+import { testForwardAuth } from "./forward-auth-suite.ts";
 import { testGrpc } from "./grpc-suite.ts";
 import { testReloads } from "./reload-suite.ts";
 import { testRoutes } from "./route-suite.ts";
+import { testSchemes } from "./scheme-suite.ts";
+import { testSiteRules } from "./site-suite.ts";
 
 export function testProxy(program: string): void {
   describe("routes", () => testRoutes(program));
+  describe("clients", () => testClients(program));
+  describe("site rules", () => testSiteRules(program));
+  describe("forward authentication", () => testForwardAuth(program));
+  describe("schemes", () => testSchemes(program));
   describe("tasks that fail", () => testFailures(program));
   describe("gRPC", () => testGrpc(program));
   describe("reloads", () => testReloads(program));

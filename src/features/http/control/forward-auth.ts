@@ -1,0 +1,55 @@
+/** Finds the service that decides who may use a route with `shoal.http.forward-auth`. */
+import { listCandidateNames } from "../../../model/depends-on.ts";
+import { readRouting } from "../../../model/http-routes.ts";
+import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import type { Service, ServiceSpec } from "../../../model/service.ts";
+import type { View } from "../../../store/types.ts";
+import { findClosingLabel } from "../model/ignored-labels.ts";
+import { isBelow } from "../model/label-parsers.ts";
+import { asTcpScheme, type ForwardAuth } from "../model/site-parsers.ts";
+import { findStrippedPrefix, readScheme, readSiteRules } from "../model/site-rules.ts";
+import { getOwner } from "./hosts.ts";
+
+/** Returns the service, the reason why the routes admit no client, or null without the label. */
+export function findAuthService(view: View, spec: ServiceSpec): Service | string | null {
+  const address = readSiteRules(spec.labels)?.forwardAuth;
+  if (address === undefined) return null;
+  const [service] = listCandidateNames(address.service, spec.labels).flatMap((name) => [
+    ...view.table("services").by("name", name),
+  ]);
+  const { port, path } = address;
+  if (service === undefined || getOwner(service) !== getOwner({ spec })) {
+    // A deployer must not learn from this message what another stack has.
+    return service !== undefined && isPublic(service.spec, address)
+      ? service
+      : `there is no service ${address.service} that it may ask; deploy one with a route to port ${port}, which in another stack must serve the path ${path || "/"} without a password and without stripping it`;
+  }
+  const { name, labels } = service.spec;
+  if (name === spec.name) return "a service cannot decide about its own requests; name another one";
+  return servesHttp(service.spec, port) && readRouting(labels).ports.includes(port)
+    ? service
+    : `service ${name} has no HTTP route to port ${port}, so the proxy cannot reach it; add one to its label shoal.http`;
+}
+
+function servesHttp({ labels }: ServiceSpec, port: number): boolean {
+  return asTcpScheme(readScheme(labels, port)) === null;
+}
+
+/**
+ * Returns true if any client could send this request, so that another stack gains nothing by it. The
+ * proxy applies the service's allowed subnets to each client.
+ */
+function isPublic(spec: ServiceSpec, { port, path }: ForwardAuth): boolean {
+  const rules = readSiteRules(spec.labels) ?? {};
+  const isRestricted =
+    readLabel(shoalLabels.httpAuth, spec.labels) !== null ||
+    rules.forwardAuth !== undefined ||
+    findClosingLabel(spec) !== undefined;
+  if (isRestricted || !servesHttp(spec, port)) return false;
+  return readRouting(spec.labels).routes.some(
+    (route) =>
+      route.port === port &&
+      isBelow(path, route.path) &&
+      findStrippedPrefix(rules, route.path) === "",
+  );
+}

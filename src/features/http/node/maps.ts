@@ -1,0 +1,205 @@
+/** Computes the maps from which the proxy's rules read everything about a route. */
+import { parseCidr } from "../../../lib/ipv4.ts";
+import { parseCidr6 } from "../../../lib/ipv6.ts";
+import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
+import { isWildcard, toWildcard } from "../model/label-parsers.ts";
+import { preflightEntry } from "../model/site-parsers.ts";
+import { findStrippedPrefix } from "../model/site-rules.ts";
+import { formatHopValue } from "./hop.ts";
+import { formatRoute, formatSite, type MapName, type RouteValue } from "./map-fields.ts";
+import { type AuthRoute, listScriptInputs } from "./script.ts";
+
+export interface RouteTable {
+  readonly settings: ProxySettings;
+  readonly hosts: ReadonlyMap<string, ProxyHost>;
+  readonly services: ReadonlyMap<string, ProxyService>;
+}
+
+/** Returns the fields of a route that depend on its tasks. */
+type FindTasks = (serviceId: string, port: number) => RouteValue | undefined;
+
+export function planMaps(
+  table: RouteTable,
+  findTasks: FindTasks,
+): Record<MapName, ReadonlyMap<string, string>> {
+  const { settings, services } = table;
+  const index = indexRoutes(table);
+  const hosts = new Map<string, string>();
+  const routes = new Map<string, string>();
+  for (const host of table.hosts.values()) {
+    hosts.set(host.name, planSite(host, table));
+    for (const { path, target } of host.routes) {
+      const value =
+        target.kind === "service"
+          ? planServiceRoute(target, path, table, index, findTasks)
+          : planOwnRoute(target, settings);
+      if (value === null) continue;
+      routes.set(`${host.name}${path}/`, formatRoute({ ...value, path: path || "/" }));
+    }
+  }
+  const texts = new Map<string, string>();
+  for (const service of services.values()) {
+    const { id, rules } = service;
+    if (rules === undefined) continue;
+    const inputs = listScriptInputs(rules, findAuthRoute(service, index));
+    for (const [name, text] of Object.entries(inputs)) {
+      if (text) texts.set(`${id}/${name}`, toBase64(text));
+    }
+  }
+  return {
+    "flags.map": planFlags(settings),
+    "clients.map": planClients(services.values()),
+    "texts.map": texts,
+    "routes.map": routes,
+    "hosts.map": hosts,
+  };
+}
+
+/** The HTTP routes of each service, by its ID. */
+type RouteIndex = ReadonlyMap<string, readonly { host: string; path: string; port: number }[]>;
+
+function indexRoutes({ hosts }: RouteTable): RouteIndex {
+  const index = new Map<string, { host: string; path: string; port: number }[]>();
+  for (const { name: host, routes } of hosts.values()) {
+    for (const { path, target } of routes) {
+      if (target.kind !== "service" || target.tcp !== undefined) continue;
+      const list = index.get(target.serviceId) ?? [];
+      list.push({ host, path, port: target.port });
+      index.set(target.serviceId, list);
+    }
+  }
+  return index;
+}
+
+function findAuthRoute(
+  { rules, authServiceId = "" }: ProxyService,
+  index: RouteIndex,
+): AuthRoute | null {
+  const route = index.get(authServiceId)?.find(({ port }) => port === rules?.forwardAuth?.port);
+  if (route === undefined) return null;
+  const hopValue = formatHopValue(route.host, route.path || "/", authServiceId);
+  return { host: route.host.replace(/^\*\./, ""), hopValue };
+}
+
+function planSite(host: ProxyHost, { hosts, services }: RouteTable): string {
+  const { name, stack, routes } = host;
+  const isWhole = routes.some(({ path }) => path === "");
+  const wildcard = isWhole || isWildcard(name) ? undefined : hosts.get(toWildcard(name));
+  const fallback = stack !== undefined && wildcard?.stack === stack ? wildcard.name : null;
+  const readsPaths = ({ target }: ProxyHost["routes"][number]) => {
+    const rules = target.kind === "service" ? services.get(target.serviceId)?.rules : undefined;
+    return (rules?.strippedPrefixes ?? rules?.redirects ?? rules?.publicPaths) !== undefined;
+  };
+  return formatSite({
+    name,
+    https: host.isHttps,
+    acme: host.answersChallenges,
+    paths: routes.length > 1 || fallback !== null || routes.some(readsPaths),
+    shares: host.sharesChallenges === true,
+    fallback,
+  });
+}
+
+function planOwnRoute(
+  target: Exclude<RouteTarget, { kind: "service" }>,
+  { httpPort, httpsPort }: ProxySettings,
+): RouteValue {
+  const { kind } = target;
+  if (kind === "built-in") return { kind, name: target.name, stable: target.name };
+  const [scheme, port, usual] = target.isHttps ? ["https", httpsPort, 443] : ["http", httpPort, 80];
+  // Only a worker of an earlier release reads the port.
+  const stable = `${scheme}://${target.host}${port === usual ? "" : `:${port}`}`;
+  return { kind, stable, hsts: target.hsts && toBase64(target.hsts) };
+}
+
+function planServiceRoute(
+  { serviceId, port, tcp }: Extract<RouteTarget, { kind: "service" }>,
+  path: string,
+  { services }: RouteTable,
+  index: RouteIndex,
+  findTasks: FindTasks,
+): RouteValue | null {
+  const [service, tasks] = [services.get(serviceId), findTasks(serviceId, port)];
+  if (service === undefined || tasks === undefined) return null;
+  const { rules = {}, passwords, allowedSubnets } = service;
+  const hasOtherPath = index.get(serviceId)?.some((route) => route.path !== path) === true;
+  const authService = services.get(service.authServiceId ?? "");
+  const stripped = findStrippedPrefix(rules, path);
+  const editsRequest = stripped !== "" || rules.requestHeaders || rules.forwardAuth;
+  const scheme = typeof rules.schemes === "object" ? rules.schemes[port] : rules.schemes;
+  return {
+    ...tasks,
+    kind: tcp ?? "service",
+    name: service.name,
+    service: serviceId,
+    header: service.canaryHeader,
+    sticky: service.isSticky && (hasOtherPath ? "shared" : "sticky"),
+    port: service.isSticky && service.ports.length > 1 && port,
+    timeout: service.timeoutMs,
+    plain: service.isPlainHttp,
+    // A worker of an earlier release refuses all requests for a value that it does not know.
+    auth: passwords
+      ? passwords.length > 0
+        ? "auth"
+        : "nobody"
+      : rules.forwardAuth
+        ? "forward"
+        : tcp,
+    allow: allowedSubnets !== null,
+    rules: service.rules !== undefined,
+    // A route that was closed has no public path.
+    public: rules.publicPaths !== undefined && allowedSubnets?.length !== 0,
+    gate: rules.forwardAuth !== undefined,
+    gateAllow: authService?.allowedSubnets ? authService.id : null,
+    rate: rules.rateLimit?.requests,
+    period: rules.rateLimit?.period,
+    moves: rules.redirects !== undefined,
+    strip: stripped || null,
+    request: Boolean(editsRequest),
+    response: Boolean(rules.responseHeaders ?? rules.forwardAuth),
+    hsts: rules.hsts && toBase64(rules.hsts),
+    compress: rules.compresses,
+    page: rules.unavailablePage !== undefined,
+    scheme: scheme === "https" || scheme === "h2c" ? scheme : null,
+  };
+}
+
+/** A label's text can then be neither a line of a file nor a command. */
+function toBase64(text: string): string {
+  return Buffer.from(text).toString("base64");
+}
+
+function planFlags({ thumbprint, isDraining }: ProxySettings): ReadonlyMap<string, string> {
+  const flags = new Map<string, string>();
+  if (thumbprint !== null) flags.set("thumbprint", thumbprint);
+  if (isDraining) flags.set("draining", "yes");
+  return flags;
+}
+
+/** A map has one type of key, so the allowed subnets and the public paths of all services become text prefixes. */
+function planClients(services: Iterable<ProxyService>): ReadonlyMap<string, string> {
+  const clients = new Map<string, string>();
+  for (const { id, allowedSubnets, rules } of services) {
+    for (const prefix of (allowedSubnets ?? []).flatMap(listHexPrefixes)) {
+      clients.set(`${id}/${prefix}`, "yes");
+    }
+    for (const path of rules?.publicPaths ?? []) {
+      clients.set(path === preflightEntry ? `${id}/preflight` : `${id}/public${path}/`, "yes");
+    }
+  }
+  return clients;
+}
+
+/** Returns prefixes of the form `DIGIT_COUNT/HEXADECIMAL_DIGITS` that cover exactly the subnet. */
+export function listHexPrefixes(subnet: string): readonly string[] {
+  const ipv4 = parseCidr(subnet)?.block;
+  const block = ipv4 ?? parseCidr6(subnet)?.block;
+  if (block === undefined) return [];
+  const digitCount = ipv4 === undefined ? 32 : 8;
+  const length = Math.ceil(block.prefixLength / 4);
+  const first = BigInt(block.base) >> BigInt(4 * (digitCount - length));
+  return Array.from({ length: 2 ** (4 * length - block.prefixLength) }, (_, offset) => {
+    const digits = (first + BigInt(offset)).toString(16).toUpperCase().padStart(length, "0");
+    return `${digitCount}/${digits.slice(0, length)}`;
+  });
+}
