@@ -16,6 +16,13 @@ export const promises = {
   "entry-nodes":
     "Once the swarm has settled, every entry node serves every route, with the same valid certificate.",
   canaries: "A canary gets its share of a route's requests, and is aborted if it fails them.",
+  "at-most-once":
+    "A request that is not idempotent reaches tasks at most once, and the client is never told that it did not.",
+  counted: "Every request is logged and counted once, however it ends.",
+  restrictions: "A restriction that is not understood closes the route.",
+  neighbors:
+    "No input of one stack, and no slow or refused configuration, stops another stack's site.",
+  certificates: "A working certificate is never replaced by a worse one unasked.",
   alerts: "Each trouble that lasts raises an alert, and nothing else does.",
   logs: "The log of a removed task has each of its lines once, until it expires or is removed.",
   maintenance: "Maintenance takes at most one node at a time.",

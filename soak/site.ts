@@ -33,6 +33,8 @@ export interface Visit {
   readonly host: string;
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
+  /** If true, the request is a POST by HTTP/2. */
+  readonly isPost?: boolean;
   /** If true, the request uses HTTP instead of HTTPS. */
   readonly isPlain?: boolean;
   readonly port?: number;

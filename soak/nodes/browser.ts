@@ -1,5 +1,7 @@
 /** Sends requests to the HTTP proxies of real nodes. */
+import { once } from "node:events";
 import { get as getPlain, type IncomingMessage } from "node:http";
+import { connect } from "node:http2";
 import { Agent, get } from "node:https";
 import { text } from "node:stream/consumers";
 import type { TLSSocket } from "node:tls";
@@ -23,6 +25,7 @@ export class Browser {
 
   visit(address: string, visit: Visit): Promise<Page> {
     const { host, path, isPlain, authority } = visit;
+    if (visit.isPost) return post(address, visit);
     const options = {
       host: address,
       port: visit.port ?? (isPlain ? 80 : 443),
@@ -47,5 +50,19 @@ export class Browser {
       const send = isPlain ? getPlain : get;
       send(options, (response) => void read(response).then(resolve, reject)).on("error", reject);
     });
+  }
+}
+
+/** Rejects if the proxy resets the stream, after which a browser would send the request again. */
+async function post(address: string, { host, path }: Visit): Promise<Page> {
+  const options = { host: address, servername: host, rejectUnauthorized: false };
+  const session = connect(`https://${host}`, options).on("error", () => {});
+  try {
+    const signal = AbortSignal.timeout(requestMsMax);
+    const stream = session.request({ ":method": "POST", ":path": path }, { signal }).end();
+    const [headers] = await once(stream, "response", { signal });
+    return { status: headers[":status"], headers: {}, serial: null, body: await text(stream) };
+  } finally {
+    session.destroy();
   }
 }

@@ -7,7 +7,8 @@
  *   server idle      only waits
  *
  * A path that ends with /name gets the variables NAME and RELEASE, with the status in STATUS, and
- * /task gets the container's host name.
+ * /task gets the container's host name. A path that ends with /echo gets the request itself. A POST is
+ * printed, and gets no response.
  *
  * The answer to /add names the container, so that a client can tell two databases apart.
  *
@@ -85,9 +86,16 @@ static void send_name(int client) {
   send_text(client, atoi(getenv("STATUS") ?: "200"), text);
 }
 
+static void send_request(int client, const char *request) {
+  const char *head = "HTTP/1.1 200 -\r\nConnection: close\r\nContent-Type: text/plain";
+  dprintf(client, "%s\r\nContent-Length: %zu\r\n\r\n%s", head, strlen(request), request);
+}
+
 static void answer(int client, int is_database) {
   char request[1024] = "", path[128] = "";
-  if (read(client, request, sizeof request - 1) <= 0 || sscanf(request, "GET %120s", path) != 1) return;
+  if (read(client, request, sizeof request - 1) <= 0) return;
+  if (sscanf(request, "POST %120s", path) == 1) dprintf(1, "got %s\n", path);
+  if (sscanf(request, "GET %120s", path) != 1) return;
   if (is_database && strncmp(path, "/add/", 5) == 0) {
     int is_added = take_turn() == 0 && append("/data/rows", strcat(path, "\n") + 5) == 0;
     char text[sizeof writer + 8];
@@ -96,6 +104,7 @@ static void answer(int client, int is_database) {
   } else if (is_database && strcmp(path, "/rows") == 0) send_file(client, "/data/rows");
   else if (is_database && strcmp(path, "/writers") == 0) send_file(client, "/data/writers");
   else if (strcmp(strrchr(path, '/') ?: "", "/name") == 0) send_name(client);
+  else if (strcmp(strrchr(path, '/') ?: "", "/echo") == 0) send_request(client, request);
   else if (strcmp(path, "/task") == 0) send_text(client, 200, writer);
   else send_text(client, 200, getenv("RELEASE") ? getenv("RELEASE") : "");
 }

@@ -17,6 +17,7 @@ import { routeVerbs } from "./routes.ts";
 import { scalingVerbs } from "./scaling.ts";
 import { scratchVolumeVerbs } from "./scratch-volumes.ts";
 import { serviceVerbs } from "./services.ts";
+import { siteVerbs } from "./sites.ts";
 import { sleepVerbs } from "./sleep.ts";
 import { swarmVerbs } from "./swarm.ts";
 import { swarmBackupVerbs } from "./swarm-backups.ts";
@@ -45,6 +46,7 @@ export const verbs: readonly Verb[] = [
   ...swarmVerbs,
   ...swarmBackupVerbs,
   ...routeVerbs,
+  ...siteVerbs,
   ...proxyVerbs,
   ...alertVerbs,
   ...logVerbs,

@@ -11,7 +11,7 @@ import { atRest, pickOne, settled, type Turn, type Verb } from "./verb.ts";
 
 export const sitePage = { host: "site.test", path: "/name" } as const;
 /** The user `guest` has the password `sesame`. */
-const passwordFile = "guest:$5$soak$8VyrQSYcyerAPY/YNFNbnKcWRG3ZLQz7dUntH/iqcW9\n";
+export const passwordFile = "guest:$5$soak$8VyrQSYcyerAPY/YNFNbnKcWRG3ZLQz7dUntH/iqcW9\n";
 const signIn = (password: string) => ({ authorization: `Basic ${btoa(`guest:${password}`)}` });
 
 /** Waits until the nodes give one of the answers. */
@@ -49,7 +49,7 @@ export async function withSite(
   }
 }
 
-async function expectRelease(operator: Operator, release: string): Promise<void> {
+export async function expectRelease(operator: Operator, release: string): Promise<void> {
   const findDeviation = (state: SwarmState) => {
     const service = state.service("site");
     if (service === undefined) return "the service does not exist";
@@ -60,7 +60,7 @@ async function expectRelease(operator: Operator, release: string): Promise<void>
   await expectPage(operator, "a route is not served", {}, `200 site ${release}`);
 }
 
-function updateSite(operator: Operator, flags: string): Promise<string> {
+export function updateSite(operator: Operator, flags: string): Promise<string> {
   const line = `shoal service update --detach --no-resolve-image ${flags} site`;
   return outputOf(operator, "root", line);
 }

@@ -6,6 +6,7 @@ import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { findClosingLabel } from "../model/ignored-labels.ts";
 import { isBelow } from "../model/label-parsers.ts";
+import { findRedirect } from "../model/redirects.ts";
 import { asTcpScheme, type ForwardAuth } from "../model/site-parsers.ts";
 import { findStrippedPrefix, readScheme, readSiteRules } from "../model/site-rules.ts";
 import { getOwner } from "./hosts.ts";
@@ -14,20 +15,22 @@ import { getOwner } from "./hosts.ts";
 export function findAuthService(view: View, spec: ServiceSpec): Service | string | null {
   const address = readSiteRules(spec.labels)?.forwardAuth;
   if (address === undefined) return null;
-  const [service] = listCandidateNames(address.service, spec.labels).flatMap((name) => [
-    ...view.table("services").by("name", name),
-  ]);
+  const find = (name: string) => [...view.table("services").by("name", name)];
+  const own = listCandidateNames(address.service, spec.labels)
+    .flatMap(find)
+    .find((other) => getOwner(other) === getOwner({ spec }));
+  const service = own ?? find(address.service.toLowerCase())[0];
   const { port, path } = address;
-  if (service === undefined || getOwner(service) !== getOwner({ spec })) {
+  if (own === undefined) {
     // A deployer must not learn from this message what another stack has.
     return service !== undefined && isPublic(service.spec, address)
       ? service
       : `there is no service ${address.service} that it may ask; deploy one with a route to port ${port}, which in another stack must serve the path ${path || "/"} without a password and without stripping it`;
   }
-  const { name, labels } = service.spec;
+  const { name, labels } = own.spec;
   if (name === spec.name) return "a service cannot decide about its own requests; name another one";
-  return servesHttp(service.spec, port) && readRouting(labels).ports.includes(port)
-    ? service
+  return servesHttp(own.spec, port) && readRouting(labels).ports.includes(port)
+    ? own
     : `service ${name} has no HTTP route to port ${port}, so the proxy cannot reach it; add one to its label shoal.http`;
 }
 
@@ -49,6 +52,7 @@ function isPublic(spec: ServiceSpec, { port, path }: ForwardAuth): boolean {
   return readRouting(spec.labels).routes.some(
     (route) =>
       route.port === port &&
+      findRedirect(rules.redirects ?? [], route.host, path || "/")?.target !== "" &&
       isBelow(path, route.path) &&
       findStrippedPrefix(rules, route.path) === "",
   );

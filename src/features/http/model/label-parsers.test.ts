@@ -10,9 +10,9 @@ import {
   httpRoutes,
   parseHostName,
   passwordSecret,
-  redirectHosts,
   tlsChoice,
 } from "./label-parsers.ts";
+import { redirects } from "./redirects.ts";
 
 const seeded = { seed: 1, numRuns: 500 };
 const route = (host: string, path: string, port: number) => ({ host, path, port });
@@ -100,7 +100,7 @@ test.each([
 
 test.each([
   ["a.test/api:80, b.test:81", httpRoutes],
-  ["www.a.test, b.test", redirectHosts],
+  ["www.a.test, b.test", redirects],
   ["192.0.2.0/24, 2001:db8::/32", allowedSubnets],
   ["secret:site", tlsChoice],
   ["users", passwordSecret],

@@ -9,8 +9,9 @@ import { passwordLoadMsMax } from "../model/passwords.ts";
  */
 export const requestHeadersMs = 10_000;
 /**
- * @limit HTTP routes: URL and headers of a request to a site, in bytes. The proxy keeps about 2 KiB
- * of it. A larger request gets the status 400 or 431.
+ * @limit HTTP routes: URL and headers of a request to a site, or the headers of its response, in bytes.
+ * The proxy keeps about 2 KiB of it. A larger request gets the status 400 or 431, or with HTTP/2 a
+ * protocol error. A larger response becomes a 502.
  *
  * The buffer for the request line and all headers. 2 KiB of it are kept for the proxy's headers.
  */
