@@ -3,6 +3,7 @@ import type { FastifyRequest } from "fastify";
 import type { ApiContext } from "../../../api/context.ts";
 import { GoJsonReader } from "../../../api/convert/go-json-reader.ts";
 import { parseTimestamp } from "../../../api/convert/time.ts";
+import { parseFilters } from "../../../api/filters.ts";
 import { sendJsonList } from "../../../api/json-list.ts";
 import { readServiceTail } from "../../../api/logs.ts";
 import { clientSignal, type OpenStream, openStream, sendJson } from "../../../api/reply.ts";
@@ -13,6 +14,7 @@ import { WriteBatch } from "../../../api/write-batch.ts";
 import { failure } from "../../../lib/errors.ts";
 import { type AccessLogQuery, tailLinesMax } from "../model/access-log.ts";
 import { hostsMax } from "../model/host.ts";
+import { compileLogFilters, logFilterNames } from "../model/log-filter.ts";
 import { type HttpSettingsChange, httpApiPath } from "../model/status.ts";
 
 const resource = "http";
@@ -97,7 +99,14 @@ function readLogQuery(query: Query): AccessLogQuery {
     throw failure("invalid", `tail value must be at most ${tailLinesMax} or "all"`);
   }
   const sinceNs = parseTimestamp("since", query.get("since"));
-  return { follow: query.flag("follow"), tail, sinceNs, isProxy: query.flag("proxy") };
+  const logQuery = { follow: query.flag("follow"), tail, sinceNs, isProxy: query.flag("proxy") };
+  const filters = Object.fromEntries(parseFilters(query.get("filters"), logFilterNames));
+  if (Object.keys(filters).length === 0) return logQuery;
+  if (logQuery.isProxy) {
+    throw failure("invalid", "filters select requests, not the proxy's messages; omit the filters");
+  }
+  compileLogFilters(filters);
+  return { ...logQuery, filters };
 }
 
 async function writeRecords(stream: OpenStream, records: AsyncIterable<object>): Promise<void> {

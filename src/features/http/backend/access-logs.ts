@@ -8,12 +8,8 @@ import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
 import type { Node } from "../../../model/node.ts";
 import type { Store } from "../../../store/types.ts";
 import { listSelectedNodes } from "../control/entry-nodes.ts";
-import {
-  type AccessLogRecord,
-  type NodeLogQuery,
-  type NodeLogRecord,
-  writeNodeLogQuery,
-} from "../model/access-log.ts";
+import type { AccessLogRecord, NodeLogQuery } from "../model/access-log.ts";
+import { queryNodeLog } from "./node-log-query.ts";
 
 /** The maximum number of records of one node that are buffered for a slow reader. */
 const bufferedRecordsMax = 1_024;
@@ -153,10 +149,9 @@ export class MergedAccessLogs {
   async #read(node: Node, Node: string, source: Source): Promise<void> {
     const { position, queue } = source;
     const resumed = position.count > 0 && { tail: -1, sinceNs: parseTimestampNs(position.time) };
-    const search = writeNodeLogQuery({ ...this.#query, ...resumed });
+    const read = (search: URLSearchParams) => this.#options.read(node, search, this.#stop.signal);
     let repeatedCount = position.count;
-    for await (const text of this.#options.read(node, search, this.#stop.signal)) {
-      const record = JSON.parse(text) as NodeLogRecord;
+    for await (const record of queryNodeLog(node, { ...this.#query, ...resumed }, read)) {
       if ("Error" in record) throw failure("unavailable", String(record.Error));
       const time = withNineDigits(record.Time);
       if (time !== position.time) [position.time, position.count, repeatedCount] = [time, 0, 0];

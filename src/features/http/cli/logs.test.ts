@@ -4,14 +4,21 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { failure } from "../../../lib/errors.ts";
+import { currentLevel, featureLevels, hasLevel } from "../../../model/feature-level.ts";
+import { aDescription } from "../../../model/testing/rows.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { MergedAccessLogs, type NodeLogReader } from "../backend/access-logs.ts";
 import { anEntryNode, HttpFixture } from "../backend/testing/http-fixture.ts";
+import type { NodeLogQuery } from "../model/access-log.ts";
+import type { AccessLogEntry } from "../model/proxy.ts";
 import { serveAccessLog } from "../node/adapters/access-log.ts";
 
 let directory = "";
-const readFile: NodeLogReader = ({ id }, query, signal) =>
-  serveAccessLog(join(directory, id, "access.log"), query, signal);
+const readFile: NodeLogReader = (node, query, signal) => {
+  // An earlier release ignores the parameter.
+  if (!hasLevel(node, featureLevels.frontDoor)) query.delete("filters");
+  return serveAccessLog(join(directory, node.id, "access.log"), query, signal);
+};
 const swarm = new HttpFixture({ readAccessLog: readFile });
 
 beforeEach(async () => {
@@ -98,9 +105,9 @@ test("a node that is down is reported, and the others are printed", async () => 
   });
 });
 
-function merge(read: NodeLogReader, follow: boolean) {
+function merge(read: NodeLogReader, follow: boolean, changes: Partial<NodeLogQuery> = {}) {
   const { store, clock } = swarm.access;
-  const query = { follow, tail: -1, sinceNs: null, isProxy: false, services: null };
+  const query = { follow, tail: -1, sinceNs: null, isProxy: false, services: null, ...changes };
   const records = new MergedAccessLogs({ store, clock, read }, query).records(
     new AbortController().signal,
   );
@@ -145,4 +152,81 @@ test("following continues after a lost connection without repeating a line", asy
   expect(await next()).toBe("/4");
   await records.return?.();
   expect(swarm.access.clock.pending).toBe(0);
+});
+
+function logEntry(node: string, second: number, fields: Partial<AccessLogEntry>, count = 1): void {
+  const request = { service: "shop_web", client: "192.0.2.9", method: "GET", host: "shop.test" };
+  const response = {
+    protocol: "HTTP/2.0",
+    status: 200,
+    bytes: 5,
+    ms: 3,
+    task: "t.80",
+    state: "--",
+  };
+  append(node, second, "stdout", JSON.stringify({ ...request, ...response, ...fields }), count);
+}
+
+const tcp = { protocol: "TCP", method: "-", uri: "-", status: 0, ms: 1 };
+
+test.each([
+  ["the current", "w3"],
+  ["an earlier", "w2"],
+])("filters select the lines of a node of %s release, and --tail counts those", async (_, node) => {
+  const description = aDescription({ hostname: "w3", featureLevel: currentLevel });
+  swarm.access.proposer.commit([insertRow("nodes", anEntryNode("w3", { description }))]);
+  logEntry(node, 1, { uri: "/api/a", status: 500, ms: 500 });
+  logEntry(node, 1, { uri: "/b", status: 503, client: "2001:db8::1" });
+  logEntry(node, 2, { uri: "/api/c", status: 404, client: "198.51.100.7", ms: 2_000 });
+  logEntry(node, 3, { uri: "/left", status: -1, client: "-" });
+  logEntry(node, 3, tcp);
+  logEntry(node, 4, { uri: "/ok" }, 1_500);
+  for (const [flags, expected] of [
+    ["status=5xx", "/api/a /b"],
+    ["status=5xx --tail 1", "/b"],
+    ["status=5xx --tail 0", ""],
+    ["status=404 --filter status=503 --tail 5", "/b /api/c"],
+    ["status=400-500", "/api/a /api/c"],
+    ["duration=500ms", "/api/a /api/c"],
+    ["path=/api --filter duration=1s", "/api/c"],
+    ["client=198.51.100.0/24", "/api/c"],
+    ["client=2001:db8::1", "/b"],
+  ]) {
+    expect((await listUris(`--filter ${flags}`)).join(" "), flags).toBe(expected);
+  }
+});
+
+test("a filtered log of an earlier release is followed without repeating a line", async () => {
+  for (const uri of ["/1", "/2"]) logEntry("w2", 1, { uri, status: 500 });
+  logEntry("w2", 1, { uri: "/ok" });
+  const records = merge(readFile, true, { tail: 1, filters: { status: ["5xx"] } });
+  const first = records.next();
+  await swarm.access.clock.advance(1_000);
+  expect((await first).value.Request.uri).toBe("/2");
+  logEntry("w2", 1, { uri: "/ok" });
+  logEntry("w2", 1, { uri: "/3", status: 502 });
+  expect((await records.next()).value.Request.uri).toBe("/3");
+  await records.return?.();
+});
+
+test.each([
+  ["code=500", "invalid filter 'code': use client, duration, path, status"],
+  ["status=6xx", "invalid filter 'status=6xx': expected a status, a class or a range"],
+  ["status=499-400", "expected a status"],
+  ["status=", "expected a status"],
+  ["duration=5", "expected the least duration, such as 500ms"],
+  ["path=api", "expected the start of a path"],
+  ["client=192.0.2.0/33", "expected an IP address or a subnet"],
+  [`path=/${"a".repeat(1_000)}`, "the filters exceed 1000 bytes"],
+  ["status=500 --proxy", "filters select requests"],
+])("invalid filter %# is refused", async (filter, message) => {
+  const { code, err } = await swarm.shoal(`http logs --filter ${filter}`);
+  expect([code, err]).toEqual([1, expect.stringContaining(message)]);
+});
+
+test("a TCP connection is printed without a method, a path or a status", async () => {
+  logEntry("w1", 1, tcp);
+  expect((await swarm.shoal("http logs")).out).toContain(
+    ' w1 shop_web 192.0.2.9 "TCP shop.test" - 5B 1ms\n',
+  );
 });

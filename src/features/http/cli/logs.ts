@@ -1,13 +1,15 @@
 /** `shoal http logs` prints the access logs of all entry nodes. */
 import { once } from "node:events";
 import { type Cli, warn } from "../../../cli/cli.ts";
+import { filterQuery } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { logFlags } from "../../../cli/common-flags.ts";
 import { escapeLine, escapeValues } from "../../../cli/output/escape.ts";
 import { parseTemplate } from "../../../cli/output/template.ts";
 import { failure } from "../../../lib/errors.ts";
-import { parseTimestamp } from "../../../specs/values.ts";
+import { parseFilterFlags, parseTimestamp } from "../../../specs/values.ts";
 import type { AccessLogRecord } from "../model/access-log.ts";
+import { compileLogFilters, type RequestTest } from "../model/log-filter.ts";
 import { httpApiPath } from "../model/status.ts";
 
 type LogLine = Exclude<AccessLogRecord, { readonly Error: string }>;
@@ -19,6 +21,11 @@ export const logs: CommandSpec = {
   arguments: [0, 1],
   flags: [
     ...logFlags.filter(({ name }) => name === "follow" || name === "since"),
+    {
+      name: "filter",
+      kind: "filter",
+      help: "Filter requests by 'status' (404, 5xx, 400-499), least 'duration' (500ms), 'path' prefix or 'client' (address or subnet)",
+    },
     { name: "format", kind: "string", help: "Format output: 'json' or 'TEMPLATE'" },
     { name: "proxy", kind: "bool", help: "Show the proxy's own messages instead of requests" },
     {
@@ -32,17 +39,21 @@ export const logs: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const format = createFormatter(flags.text("format") ?? "");
     const since = flags.text("since");
+    const filters = parseFilterFlags(flags.list("filter"));
+    const values = Object.entries(filters ?? {}).map(([name, set]) => [name, Object.keys(set)]);
+    const matches = compileLogFilters(Object.fromEntries(values));
     const response = await cli.engine().stream("GET", `${httpApiPath}/logs`, {
       query: {
         service: args[0] ?? null,
         follow: flags.isEnabled("follow") ? "1" : null,
         proxy: flags.isEnabled("proxy") ? "1" : null,
+        filters: filterQuery(filters),
         tail: flags.text("tail"),
         since: since === null ? null : parseTimestamp(since, cli.now()),
       },
       signal: cli.signal,
     });
-    const isComplete = await printRecords(cli, response.setEncoding("utf8"), format);
+    const isComplete = await printRecords(cli, response.setEncoding("utf8"), format, matches);
     if (flags.isEnabled("follow")) throw failure("unavailable", "the daemon has ended the log");
     return isComplete ? 0 : 1;
   },
@@ -53,6 +64,7 @@ async function printRecords(
   cli: Cli,
   chunks: AsyncIterable<string>,
   format: (line: LogLine) => string,
+  matches: RequestTest,
 ): Promise<boolean> {
   let [isComplete, partialLine] = [true, ""];
   for await (const chunk of chunks) {
@@ -64,6 +76,9 @@ async function printRecords(
       if ("Error" in record) {
         warn(cli, escapeLine(`WARNING: the log of ${record.Node} is missing: ${record.Error}`));
         isComplete = false;
+      } else if ("Request" in record && !matches(record.Request)) {
+        const reason = "this manager runs an earlier release, which ignores --filter";
+        throw failure("failed-precondition", `filtering the log: ${reason}; upgrade it first`);
       } else output += `${format(record)}\n`;
     }
     cli.out.write(output);
@@ -105,8 +120,10 @@ function formatLine(line: LogLine): string {
   const start = `${line.Time.slice(0, 23)}Z ${line.Node}`;
   if ("Message" in line) return `${start} ${line.Message}`;
   const { service, client, method, host, uri, protocol, status, bytes, ms, state } = line.Request;
+  // A TCP connection has no method, path or status.
+  const isTcp = protocol === "TCP";
   // The quotes keep a client's text from passing as the fields after it.
-  const request = JSON.stringify(`${method} ${host}${uri} ${protocol}`);
+  const request = JSON.stringify(isTcp ? `TCP ${host}` : `${method} ${host}${uri} ${protocol}`);
   const ending = state === "--" ? "" : ` ${state}`;
-  return `${start} ${service || "-"} ${client || "-"} ${request} ${status} ${bytes}B ${ms}ms${ending}`;
+  return `${start} ${service || "-"} ${client || "-"} ${request} ${isTcp ? "-" : status} ${bytes}B ${ms}ms${ending}`;
 }

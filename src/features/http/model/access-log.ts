@@ -1,4 +1,5 @@
 /** The records of `shoal http logs`, and the query with which a manager requests them from a node. */
+import type { LogFilters } from "./log-filter.ts";
 import type { AccessLogEntry } from "./proxy.ts";
 
 /**
@@ -16,6 +17,8 @@ export interface AccessLogQuery {
   readonly sinceNs: bigint | null;
   /** If true, the records are the proxy's own messages instead of requests. */
   readonly isProxy: boolean;
+  /** Absent if all requests are wanted. */
+  readonly filters?: LogFilters;
 }
 
 export interface NodeLogQuery extends AccessLogQuery {
@@ -43,16 +46,18 @@ export function writeNodeLogQuery(query: NodeLogQuery): URLSearchParams {
     tail: String(query.tail),
     ...(query.sinceNs !== null && { since: String(query.sinceNs) }),
     ...(query.services !== null && { services: query.services.join(" ") }),
+    ...(query.filters && { filters: JSON.stringify(query.filters) }),
   });
 }
 
 export function readNodeLogQuery(query: URLSearchParams): NodeLogQuery {
-  const since = query.get("since");
+  const [since, filters] = [query.get("since"), query.get("filters")];
   return {
     follow: query.get("follow") === "true",
     isProxy: query.get("proxy") === "true",
     tail: Math.min(Number(query.get("tail") ?? -1), tailLinesMax),
     sinceNs: since === null ? null : BigInt(since),
     services: query.get("services")?.split(" ") ?? null,
+    ...(filters !== null && { filters: JSON.parse(filters) as LogFilters }),
   };
 }

@@ -6,6 +6,7 @@ import type { ContainerLogLine } from "../../../../engine/containers/logs.ts";
 import { parseTimestampNs } from "../../../../engine/rfc3339.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
 import { type NodeLogQuery, type NodeLogRecord, readNodeLogQuery } from "../../model/access-log.ts";
+import { compileLogFilters } from "../../model/log-filter.ts";
 import type { AccessLogEntry } from "../../model/proxy.ts";
 import { applyHopToLog } from "../hop.ts";
 
@@ -45,7 +46,8 @@ export async function* serveAccessLog(
 
 type Selector = (line: ContainerLogLine) => NodeLogRecord | null;
 
-function createSelector({ isProxy, services }: NodeLogQuery): Selector {
+function createSelector({ isProxy, services, filters = {} }: NodeLogQuery): Selector {
+  const matches = compileLogFilters(filters);
   const names = services === null ? null : new Set(services);
   return ({ stream, time: Time, line }) => {
     const text = decoder.decode(line).trimEnd();
@@ -53,7 +55,8 @@ function createSelector({ isProxy, services }: NodeLogQuery): Selector {
     const isRequest = stream === "stdout" && text.startsWith("{");
     if (isProxy) return isRequest ? null : { Time, Message: text };
     const Request = isRequest ? parseEntry(text) : null;
-    return Request !== null && (names?.has(Request.service) ?? true) ? { Time, Request } : null;
+    if (Request === null || names?.has(Request.service) === false) return null;
+    return matches(Request) ? { Time, Request } : null;
   };
 }
 
