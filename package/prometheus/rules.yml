@@ -56,6 +56,13 @@ groups:
         annotations:
           summary: The update of service {{ $labels.service_name }} is paused after a failure
           description: Run "shoal service explain {{ $labels.service_name }}".
+      - alert: HttpRouteFailing
+        expr: shoal_alert_firing{rule="HttpRouteFailing"} and on (instance) swarm_manager_leader == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: A site of service {{ $labels.subject }} answers with server errors
+          description: Run "shoal http ls".
       - alert: SwarmServiceDown
         expr: shoal_service_tasks_running == 0 and shoal_service_tasks_wanted > 0 and on (instance) swarm_manager_leader == 1
         for: 5m

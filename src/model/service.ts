@@ -85,6 +85,47 @@ export interface UpdateStatus {
   readonly restoresRevision?: true;
   /** Why the leader has rolled the update back. Absent if a user has. */
   readonly failure?: string;
+  /** Use `readUpdateTraffic` to read this field, because it remains set if the update is resumed. */
+  readonly traffic?: UpdateTraffic;
+}
+
+/** What the responses of the HTTP proxies say about an update without canaries. */
+export interface UpdateTraffic {
+  /** The record applies only while the update has this `startedVersion`. */
+  readonly startedVersion: number;
+  /** The responses before the update, with which a new leader continues to compare. */
+  readonly baseline: { readonly requests: number; readonly errors: number };
+  /** The error rate has risen, and the update waits for more responses until this time at most. */
+  readonly heldUntil: InstantMs | null;
+  /** The error rates in words, if they fail the update. */
+  readonly failure: string | null;
+}
+
+export function readUpdateTraffic({ updateStatus: status }: Service): UpdateTraffic | undefined {
+  const isCurrent = status?.traffic?.startedVersion === status?.startedVersion;
+  return isCurrent && status?.state === "updating" ? status.traffic : undefined;
+}
+
+/** A route whose error rate has stayed high. */
+export interface FailingRoute {
+  readonly route: string;
+  /** When the errors began. */
+  readonly since: InstantMs;
+  /** The responses that showed the failure. They are not updated. */
+  readonly requests: number;
+  readonly errors: number;
+  /** The deployment after which the errors began, if any. */
+  readonly deployment: SuspectedDeployment | null;
+  /** The ID of a service that this one needs, and that was down at the time of the last error. */
+  readonly downServiceId: string | null;
+}
+
+export interface SuspectedDeployment {
+  /** The stack that has these revisions, or null if they are those of the service. */
+  readonly stack: string | null;
+  readonly revision: number;
+  /** The revision to go back to, or null if there is none. */
+  readonly goodRevision: number | null;
 }
 
 export type RolloutOperation = "pause" | "resume" | "promote" | "abort";
@@ -235,6 +276,8 @@ export interface Service extends Stored {
   readonly canary?: CanaryState | null;
   /** True while a user has paused the update. */
   readonly isUpdatePaused?: boolean;
+  /** It is written only when a route begins or ceases to fail, or the cause changes. */
+  readonly failingRoutes?: readonly FailingRoute[];
   /** Absent until the autoscaler has written the row. */
   readonly scaling?: ScalingStatus;
   /** Absent if the service is not a job. */

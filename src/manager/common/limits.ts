@@ -52,3 +52,6 @@ export const clockCorrectionMsMin = 10_800_000;
  * incorrect clock.
  */
 export const clockSkewMsMax = 10_000;
+
+/** An update waits this long for more responses after the error rate of its routes has risen. */
+export const trafficHoldMs = 20_000;

@@ -10,6 +10,7 @@ import { readCanaryPolicy } from "../../model/canary.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
+  readUpdateTraffic,
   type Service,
   type ServiceSpec,
   specVersionOfThisWrite,
@@ -29,7 +30,7 @@ import {
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { findDiskHold } from "../common/disk-hold.ts";
-import { blockedSlotPollMs, progressDeadlineMs } from "../common/limits.ts";
+import { blockedSlotPollMs, progressDeadlineMs, trafficHoldMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
 import { hooksOf } from "../hooks.ts";
@@ -114,13 +115,19 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   }
 
   const tried = progress.filter((entry) => entry.tried);
-  const failurePlan = applyFailureAction(
-    context,
-    config,
-    tried,
-    remainingSlots.length + tried.length,
-  );
-  if (failurePlan !== null) return failurePlan;
+  const traffic = readUpdateTraffic(service);
+  const failure =
+    findTaskFailure(config, tried, remainingSlots.length + tried.length) ??
+    toTrafficFailure(traffic?.failure ?? null);
+  if (failure !== null && config.failureAction !== "continue") {
+    return applyFailureAction(context, status, config, failure);
+  }
+  const heldUntil = traffic?.heldUntil ?? now;
+  // A time that is further away was written before the clock was set back.
+  if (heldUntil > now && heldUntil <= after(now, 2 * trafficHoldMs)) {
+    builder.requeueAt(heldUntil);
+    return emptyPlan;
+  }
 
   let inProgressCount = -countNonBlockingSlots(tried);
   let monitorEndsAt = now;
@@ -146,7 +153,8 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   }
   const isRollback = status.state === "rollback_started";
   const state = isRollback ? "rollback_completed" : "completed";
-  const message = isRollback ? rollbackCompleted(status) : "update completed";
+  const remark = traffic?.failure ? `, although ${traffic.failure}` : "";
+  const message = isRollback ? rollbackCompleted(status) : `update completed${remark}`;
   return { ...emptyPlan, service: setUpdateState(service, status, state, message, now) };
 }
 
@@ -352,28 +360,44 @@ function runningAt(task: Task): InstantMs | null {
   return task.status.state === "running" ? endedAt(task) : null;
 }
 
-/**
- * Applies the failure action if too many slots have failed. Returns null if the update can
- * continue.
- */
-function applyFailureAction(
-  context: ReconcileContext,
+interface UpdateFailure {
+  /** It begins with "due to", as in Docker. */
+  readonly cause: string;
+  readonly error: string;
+}
+
+function toTrafficFailure(error: string | null): UpdateFailure | null {
+  return error === null ? null : { cause: `due to HTTP errors: ${error}`, error };
+}
+
+/** Returns null unless too many slots have failed. */
+function findTaskFailure(
   config: UpdateConfig,
   tried: readonly SlotProgress[],
   total: number,
-): UpdatePlan | null {
-  const { service, now } = context;
-  const status = service.updateStatus;
+): UpdateFailure | null {
   const failures = tried.filter((entry) => entry.failed !== null);
   const last = failures.reduce<SlotProgress | null>(
     (found, entry) =>
       found === null || (entry.settledAt ?? 0) > (found.settledAt ?? 0) ? entry : found,
     null,
   );
-  if (status === null || last === null || last.failed === null) return null;
-  if (config.failureAction === "continue") return null;
+  if (last === null || last.failed === null) return null;
   if (failures.length / total <= config.maxFailureRatio) return null;
-  const cause = `due to failure or early termination of task ${last.failed.id}`;
+  return {
+    cause: `due to failure or early termination of task ${last.failed.id}`,
+    error: last.failed.status.error ?? `task ${last.failed.id} ended too early`,
+  };
+}
+
+/** Pauses the update or rolls it back. */
+function applyFailureAction(
+  context: ReconcileContext,
+  status: UpdateStatus,
+  config: UpdateConfig,
+  { cause, error }: UpdateFailure,
+): UpdatePlan {
+  const { service, now } = context;
   // A rollback is never rolled back, because that could loop forever.
   if (status.state === "rollback_started") {
     const message = `rollback paused ${cause}`;
@@ -405,10 +429,7 @@ function applyFailureAction(
       startedVersion: context.view.index,
       completedAt: null,
       ...rolledBack(cause, keepsNewPorts),
-      failure: abbreviate(
-        last.failed.status.error ?? `task ${last.failed.id} ended too early`,
-        2_000,
-      ),
+      failure: abbreviate(error, 2_000),
     },
   });
   return { slotsToReplace: new Set(), service: action, rollsBack: true };

@@ -17,6 +17,7 @@ import type { Subject } from "../model/alert.ts";
 import type { RuleName } from "../model/rules.ts";
 import { findLastNodeId, findOutage, isExempt } from "./down-services.ts";
 import { findNodeCause } from "./node-troubles.ts";
+import { findRouteTrouble } from "./route-troubles.ts";
 import { listTaskValues, scrub } from "./scrub.ts";
 import type { Findings, NodeCause } from "./trouble.ts";
 import { listBackupValues } from "./volume-troubles.ts";
@@ -62,7 +63,9 @@ export function* findServiceTroubles(
   // Only its end shows whether a run or an update has corrected the trouble.
   if (health.state === "running" || health.state === "updating") findings.undecided.add(key);
   const missingMetric = (findActivePolicy(service) && service.scaling?.missingMetric) ?? null;
-  if (rules.length === 0 && failure === null && missingMetric === null) return;
+  // The alert of a service that is down, or that of its node, names the cause of its errors.
+  const route = outage === null && health.wanted > 0 ? findRouteTrouble(service, view) : null;
+  if (rules.length === 0 && failure === null && missingMetric === null && route === null) return;
   const subject: Subject = {
     kind: "service",
     id,
@@ -70,6 +73,7 @@ export function* findServiceTroubles(
     stack: getStack(spec.labels) ?? "",
   };
   const hide = (text: string) => scrub(text, listValues(service, view));
+  if (route !== null) findings.add(key, [{ ...route, subject, specVersion }]);
   if (missingMetric !== null) {
     const describe = () => ({ cause: `the metric ${missingMetric} is missing` });
     findings.add(key, [{ rule: "SwarmScaleMetricMissing", subject, specVersion, describe }]);

@@ -59,6 +59,7 @@ export type RuleName =
   | "SwarmServiceShort"
   | "SwarmUpdateRolledBack"
   | "SwarmUpdatePaused"
+  | "HttpRouteFailing"
   | "SwarmServiceDown"
   | "SwarmServiceCrashLoop"
   | "SwarmServiceGivenUp"
@@ -139,6 +140,15 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     delayMs: 0,
     summary: "The update of service $name is paused after a failure",
     expression: onLeader("shoal_service_update_paused == 1"),
+  },
+  HttpRouteFailing: {
+    ...service,
+    ...repeated("HttpRouteFailing"),
+    severity: "critical",
+    delayMs: minuteMs,
+    summary: "A site of service $name answers with server errors",
+    advice: 'Run "shoal http ls".',
+    recovery: "The sites of service $name do not answer with server errors anymore",
   },
   SwarmServiceDown: {
     ...service,

@@ -1,10 +1,7 @@
 /** Compares the responses of canaries with those of the other tasks of their service. */
 import type { CanaryTraffic } from "../../../model/service.ts";
+import { errorRate, formatRate, measureEvidence, noTally, type Tally } from "./tally.ts";
 
-export interface Tally {
-  readonly requests: number;
-  readonly errors: number;
-}
 export interface CanaryTally {
   /** All requests that the canaries have answered. */
   readonly served: number;
@@ -13,7 +10,6 @@ export interface CanaryTally {
   readonly stable: Tally;
 }
 
-const noTally: Tally = { requests: 0, errors: 0 };
 export const emptyTally: CanaryTally = { served: 0, canary: noTally, stable: noTally };
 
 /** Earlier responses lose weight beyond this many, so that a canary that fails late is noticed. */
@@ -52,11 +48,7 @@ export function judgeCanaries({
   const [canaryRate, stableRate] = [errorRate(canary), errorRate(stable)];
   const difference = canaryRate - stableRate;
   if (difference <= errorRateMargin) return { served, verdict: "good", comparison: "" };
-  const both = {
-    requests: canary.requests + stable.requests,
-    errors: canary.errors + stable.errors,
-  };
-  const evidence = 2 * (logLikelihood(canary) + logLikelihood(stable) - logLikelihood(both));
+  const evidence = measureEvidence(canary, stable);
   const isBeyondChance = stable.requests === 0 || evidence >= evidenceMin;
   const others =
     stable.requests === 0
@@ -67,18 +59,4 @@ export function judgeCanaries({
     verdict: canary.errors >= canaryErrorsMin && isBeyondChance ? "bad" : "doubtful",
     comparison: `the canaries answered ${formatRate(canaryRate)} of ${Math.round(canary.requests)} requests with a 5xx status, and ${others}`,
   };
-}
-
-/** Returns the logarithm of the probability of these responses at their own error rate. */
-function logLikelihood({ requests, errors }: Tally): number {
-  const term = (count: number) => (count > 0 ? count * Math.log(count / requests) : 0);
-  return term(errors) + term(requests - errors);
-}
-
-function errorRate({ requests, errors }: Tally): number {
-  return requests === 0 ? 0 : errors / requests;
-}
-
-function formatRate(rate: number): string {
-  return `${Number((100 * rate).toFixed(1))}%`;
 }

@@ -9,6 +9,7 @@ import {
   checkServiceRoutes,
   listSecretUsers,
 } from "./checks.ts";
+import { HttpErrorWatch } from "./error-watch.ts";
 import { httpHostController } from "./hosts.ts";
 import { httpProxyController } from "./proxy-tasks.ts";
 import { HttpSessions } from "./sessions.ts";
@@ -25,7 +26,7 @@ export const httpFeature: ControlFeature = {
       createAddressHolderController(clock),
     ],
   },
-  sessionParts: [HttpSessions, HttpTraffic],
+  sessionParts: [HttpSessions, HttpTraffic, HttpErrorWatch],
   admission: {
     checkService(view, spec, current) {
       checkRouteLabels(spec, current);

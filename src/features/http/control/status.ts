@@ -25,10 +25,12 @@ import {
   findVisibleHost,
 } from "./certificate-status.ts";
 import { findObstacle, isServingEntry, listSelectedNodes } from "./entry-nodes.ts";
+import { describeFailingRoute } from "./failing-routes.ts";
 import { decideClaim, getOwner } from "./hosts.ts";
 import { getHttpSettings, isProxyNeeded } from "./lookup.ts";
 import type { Problem } from "./problem.ts";
 import { type ResolvedRoute, resolveRoutes } from "./routes.ts";
+import { isReadyTask } from "./serving-tasks.ts";
 import { describeTarget, findServiceProblem } from "./target-status.ts";
 
 export interface StatusOptions {
@@ -108,6 +110,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
         conflict === null ? proxyProblem : describeConflict(conflict),
         service !== null && Tasks !== null ? findServiceProblem(view, service, Tasks.Ready) : null,
         Tasks?.Ready ? findConnectionProblem(route, served ?? noTraffic) : null,
+        conflict === null ? findErrorProblem(view, route) : null,
         tls === "" || tls === "off" ? null : findCertificateProblem(host, now),
       ].filter((problem) => problem !== null);
       routes.push({
@@ -139,12 +142,7 @@ function judgeRoute(problems: readonly Problem[]): Pick<RouteStatus, "State" | "
 
 function countTasks(view: View, { id }: Service): NonNullable<RouteStatus["Tasks"]> {
   const tasks = [...view.table("tasks").by("service", id)].filter((t) => !isTerminal(t.desired));
-  const ready = tasks.filter(
-    ({ status, nodeId }) =>
-      status.state === "running" &&
-      status.isUnready !== true &&
-      view.table("nodes").get(nodeId ?? "")?.state !== "down",
-  );
+  const ready = tasks.filter((task) => isReadyTask(task, view));
   return { Ready: ready.length, Desired: tasks.length };
 }
 
@@ -192,6 +190,16 @@ function findConnectionProblem(
   if (target.kind !== "service" || unreached === 0 || unreached < total / 10) return null;
   const Message = `in the last minute, ${unreached} of ${total} requests found no task of service ${service?.spec.name} that accepts connections on port ${target.port}; check that its tasks still listen there, and test the network with \`shoal network doctor\``;
   return { isFatal: false, isTransient: true, Summary: "tasks unreachable", Message };
+}
+
+/** It is transient, because it outlasts the deployment that corrects it. */
+function findErrorProblem(view: View, route: ResolvedRoute): Problem | null {
+  const { service } = route;
+  const failing = service?.failingRoutes?.find((one) => one.route === formatRoute(route));
+  if (service === null || failing === undefined) return null;
+  const { cause, remedy } = describeFailingRoute(view, service, failing, "`");
+  const Message = `${cause}; run ${remedy}`;
+  return { isFatal: false, isTransient: true, Summary: "server errors", Message };
 }
 
 function summarizeTraffic(counts: TrafficCounts, windowMs: number): TrafficStatus {

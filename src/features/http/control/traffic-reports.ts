@@ -24,6 +24,7 @@ import {
   type RouteTraffic,
 } from "../model/traffic.ts";
 import { addResponses, type CanaryTally, emptyTally, judgeCanaries } from "./canary-traffic.ts";
+import { HttpErrorWatch } from "./error-watch.ts";
 
 /** The recent traffic is that of the current period and of this many before it. */
 const periodMs = 10_000;
@@ -54,13 +55,16 @@ export class HttpTraffic implements SessionPart {
     for (const id of this.#tallies.keys()) {
       if (!isJudged(view.table("services").get(id))) this.#tallies.delete(id);
     }
+    const accepted: TrafficSample[] = [];
     for (const sample of samples.slice(0, samplesPerReportMax).filter(isSample)) {
       const [host = ""] = sample.route.split("/", 1);
       if (view.table("httpHosts").by("name", host).next().done === true) continue;
       if (totals.size < 2 * samplesPerReportMax) accumulate(totals, sample);
       const service = view.table("services").get(sample.serviceId);
       if (service !== undefined && isJudged(service)) this.#tally(view, service, sample);
+      accepted.push(sample);
     }
+    this.#options.getPart(HttpErrorWatch).record(view, accepted);
   }
 
   /** Returns the responses that the proxies have reported in about the last minute. */

@@ -1,0 +1,148 @@
+// Deploys sites that answer with errors, and runs the commands that the swarm advises.
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { runOnSimulatedSite } from "../soak/simulator/episode.ts";
+import { SimProxy } from "../soak/simulator/proxy.ts";
+import type { Site } from "../soak/site.ts";
+import { images } from "../soak/stack-file.ts";
+import { noTraffic } from "../src/features/http/model/traffic.ts";
+import type { TrafficSample } from "../src/wire/http.ts";
+
+/** The status with which every task answers instead of its own, or null. */
+let forcedStatus: number | null = null;
+
+// The simulated proxy reports only the responses of services that have canaries.
+beforeEach(() => {
+  forcedStatus = null;
+  const senders = new Map<SimProxy, (samples: readonly TrafficSample[]) => void>();
+  const { answer } = SimProxy.prototype;
+  vi.spyOn(SimProxy.prototype, "onTraffic").mockImplementation(function (this: SimProxy, send) {
+    senders.set(this, send);
+  });
+  vi.spyOn(SimProxy.prototype, "answer").mockImplementation(function (
+    this: SimProxy,
+    visit,
+    networks,
+    forward,
+  ) {
+    return answer.call(this, visit, networks, (peer) => {
+      const [own, body] = forward(peer);
+      const status = forcedStatus ?? own;
+      const counts = { ...noTraffic, statuses: noTraffic.statuses.with(status / 100 - 1, 1) };
+      const { serviceId } = peer;
+      senders.get(this)?.([{ route: visit.host, serviceId, isCanary: false, taskIds: [], counts }]);
+      return [status, body];
+    });
+  });
+});
+afterEach(() => vi.restoreAllMocks());
+
+const stackFile = (action: string, release: number, status: number, apiRelease = 1) => `services:
+  web:
+    image: ${images.server}
+    environment: {NAME: web, RELEASE: "${release}", STATUS: "${status}"}
+    deploy:
+      replicas: 2
+      labels: {shoal.http: "shop.test:80"}
+      update_config: {failure_action: ${action}}
+  api:
+    image: ${images.server}
+    environment: {NAME: api, RELEASE: "${apiRelease}"}
+`;
+
+/** Runs `work` while a client sends four requests a second. */
+function withVisitors(work: (shell: ReturnType<typeof openShell>, site: Site) => Promise<void>) {
+  return runOnSimulatedSite(1, async (site) => {
+    let isDone = false;
+    const visitor = (async () => {
+      while (!isDone) {
+        // No proxy runs before the first deployment.
+        await site
+          .visit(site.workers[0] ?? "", { host: "shop.test", path: "/name" })
+          .catch(() => {});
+        await site.sleep(250);
+      }
+    })();
+    await work(openShell(site), site).finally(() => {
+      isDone = true;
+    });
+    await visitor;
+  });
+}
+
+function openShell(site: Site) {
+  const [node = ""] = site.managers;
+  const run = (line: string, user = "root", input?: string) =>
+    site.run({ user, node, words: line.split(" "), input, timeoutMs: 120_000 });
+  const must = async (line: string, user = "root") => {
+    const outcome = await run(line, user);
+    expect(outcome, line).toMatchObject({ code: 0 });
+    return outcome.out;
+  };
+  return {
+    must,
+    async deploy(...file: Parameters<typeof stackFile>) {
+      const line = "shoal stack deploy --resolve-image never --detach -c - shop";
+      const outcome = await run(line, "root", stackFile(...file));
+      expect(outcome).toMatchObject({ code: 0 });
+      await site.sleep(90_000);
+    },
+    async listAlerts(user = "root"): Promise<readonly Record<string, string>[]> {
+      const lines = (await must("shoal alert ls --format json", user)).split("\n").filter(Boolean);
+      return lines.map((line) => JSON.parse(line));
+    },
+  };
+}
+
+const findRollback = (text: string) => /shoal \w+ rollback [^"`\\]+/.exec(text)?.[0] ?? text;
+
+test("an alert names the first bad revision of a stack, outlasts the leader, and its advice ends it", () =>
+  withVisitors(async ({ must, deploy, listAlerts }, site) => {
+    await deploy("continue", 1, 200);
+    await deploy("continue", 2, 200);
+    await deploy("continue", 3, 500);
+    await deploy("continue", 4, 500);
+    expect(await must("shoal http ls")).toContain("requests got a 5xx status");
+    const alerts = await listAlerts();
+    expect(alerts).toMatchObject([{ Rule: "HttpRouteFailing" }]);
+    for (const [user, stack, count] of [
+      ["ana", "shop", 1],
+      ["bob", "blog", 0],
+    ] as const) {
+      await must(`shoal user create ${user} --role deployer --stack ${stack}`);
+      await site.signIn(user, site.managers[0] ?? "");
+      expect(await listAlerts(user)).toHaveLength(count);
+    }
+    for (const manager of site.managers) {
+      await site.restartDaemon(manager);
+      await site.sleep(30_000);
+    }
+    expect(await listAlerts()).toMatchObject([{ ID: alerts[0]?.["ID"], State: "firing" }]);
+    const explanation = await must("shoal alert explain shop_web");
+    expect(explanation).toContain("after revision 3 of stack shop was deployed");
+    expect(findRollback(explanation)).toBe("shoal stack rollback --to 2 shop");
+    await must(findRollback(explanation));
+    await site.sleep(150_000);
+    expect(await must("shoal http ls")).not.toContain("5xx status");
+    expect(await listAlerts()).toEqual([]);
+  }));
+
+test("a deployment that changes only another service of the stack is named too", () =>
+  withVisitors(async ({ must, deploy }, site) => {
+    await deploy("pause", 1, 200);
+    const breaking = site.sleep(10_000).then(() => {
+      forcedStatus = 500;
+    });
+    await Promise.all([deploy("pause", 1, 200, 2), breaking]);
+    expect(findRollback(await must("shoal http ls"))).toBe("shoal stack rollback --to 1 shop");
+  }));
+
+test("a stack's bad version is rolled back, and the alert has the numbers", () =>
+  withVisitors(async ({ must, deploy }) => {
+    await deploy("rollback", 1, 200);
+    await deploy("rollback", 2, 500);
+    expect(await must("shoal stack history shop")).toContain("rolled back");
+    expect(await must("shoal alert explain shop_web")).toMatch(
+      /\d+ of \d+ requests got a 5xx status/,
+    );
+    expect(await must("shoal http ls")).not.toContain("5xx status");
+  }));

@@ -1,0 +1,30 @@
+/** Derives the trouble of a service whose routes keep answering with server errors. */
+import type { Service } from "../../../model/service.ts";
+import type { View } from "../../../store/types.ts";
+import { describeFailingRoute, hasRoute } from "../../http/control/failing-routes.ts";
+import { isExempt } from "./down-services.ts";
+import type { Trouble } from "./trouble.ts";
+
+export function findRouteTrouble(
+  service: Service,
+  view: View,
+): Pick<Trouble, "rule" | "describe"> | null {
+  const [first, ...others] = (service.failingRoutes ?? [])
+    .filter(({ route, downServiceId }) => {
+      // A service that is down has its own alert.
+      const down = view.table("services").get(downServiceId ?? "");
+      return hasRoute(service, route) && (down === undefined || isExempt(down));
+    })
+    .sort((a, b) => a.since - b.since);
+  if (first === undefined) return null;
+  const describe = () => {
+    const { cause, remedy } = describeFailingRoute(view, service, first, '"');
+    const more = others.length > 0 ? `, and so do ${others.length} more of its routes` : "";
+    return {
+      summary: `Site ${first.route} of service ${service.spec.name} answers with server errors${more}`,
+      cause,
+      advice: `Run ${remedy}.`,
+    };
+  };
+  return { rule: "HttpRouteFailing", describe };
+}

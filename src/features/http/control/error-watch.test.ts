@@ -1,0 +1,266 @@
+// Follows the proxies' reports to the state of a route, and to the outcome of an update.
+import { describe, expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { controlRollout } from "../../../manager/control/rollouts.ts";
+import { rollBackService } from "../../../manager/control/services.ts";
+import { describeRoutes } from "./status.ts";
+import { routedSpec } from "./testing/route-fixture.ts";
+import { SiteFixture } from "./testing/site-fixture.ts";
+
+function readProblem({ swarm }: SiteFixture): string | undefined {
+  const options = { now: swarm.cluster.clock.now(), traffic: null, user: null };
+  const [route] = runToCompletion(describeRoutes(swarm.view, options));
+  return route?.Problems.find(({ Summary }) => Summary === "server errors")?.Message;
+}
+
+describe("a route", () => {
+  const start = () => new SiteFixture(2, { failureAction: "continue" }).start();
+
+  test.each([
+    ["all of 20 requests a second", 20, 1, 45],
+    ["a quarter of 20 requests a second", 20, 4, 45],
+    ["half of a request every 2 seconds", 0.5, 2, 140],
+    ["all of a request every 2 minutes", 1 / 120, 1, 1_330],
+  ])("that fails %s is reported with one write, and recovers", async (_, rate, nth, seconds) => {
+    const site = await start();
+    [site.requestsPerSecond, site.fails] = [rate, (_, request) => request % nth === 0];
+    await site.run(seconds);
+    expect(readProblem(site)).toMatch(
+      /^\d+ of \d+ requests got a 5xx .* UTC; run `shoal http logs/,
+    );
+    const { version } = site.service.meta;
+    await site.run(600);
+    expect(site.service.meta.version).toBe(version);
+    site.fails = () => false;
+    await site.run(seconds);
+    expect(readProblem(site)).toBeUndefined();
+  });
+
+  test.each([
+    ["5% of many requests", 20, 600, (request: number) => request % 20 === 0],
+    ["every eighth of a few requests", 0.2, 2_000, (request: number) => request % 8 === 0],
+    ["a crawler's 20 requests in a row", 2, 600, (request: number) => request % 400 < 20],
+    ["all of a handful of requests", 0.05, 170, () => true],
+    ["everything for 15 seconds", 20, 300, (request: number) => request > 3_000 && request < 3_300],
+  ])("that fails %s causes no write", async (_, rate, seconds, fails) => {
+    const site = await start();
+    const { version } = site.service.meta;
+    [site.requestsPerSecond, site.fails] = [rate, (_, request) => fails(request)];
+    await site.run(seconds);
+    expect(site.service.meta.version).toBe(version);
+  });
+
+  test("is not judged by the proxy's own refusals", async () => {
+    const site = await start();
+    for (let count = 0; count < 60; count++) {
+      site.report("", 0, 500);
+      await site.run(2);
+    }
+    expect(readProblem(site)).toBeUndefined();
+  });
+
+  test("does not flap while its error rate varies around the threshold", async () => {
+    const site = await start();
+    site.fails = (_, request) => request % (Math.floor(request / 1_200) % 2 === 0 ? 3 : 8) === 0;
+    await site.run(60);
+    const { version } = site.service.meta;
+    await site.run(600);
+    expect([site.service.meta.version, readProblem(site)]).toEqual([version, expect.any(String)]);
+  });
+
+  test("names the first bad deployment, also after another one and an election", async () => {
+    const site = await start();
+    site.fails = (release) => release >= 3;
+    for (const release of [2, 3, 4]) {
+      site.deploy(release);
+      await site.run(60);
+    }
+    site.elect();
+    await site.run(60);
+    expect(readProblem(site)).toContain(
+      "after revision 3 of service shop_web was deployed; run `shoal service rollback --to 2 shop_web` to go back",
+    );
+    site.deploy(2);
+    await site.run(15);
+    expect(readProblem(site)).not.toContain("rollback");
+    await site.run(45);
+    expect(readProblem(site)).toBeUndefined();
+  });
+
+  test("names a deployment whose first request comes much later", async () => {
+    const site = await start();
+    [site.requestsPerSecond, site.fails] = [0, (release) => release === 2];
+    await site.run(4);
+    site.deploy(2);
+    await site.run(600);
+    site.requestsPerSecond = 1;
+    await site.run(40);
+    expect(readProblem(site)).toContain("after revision 2 of");
+  });
+
+  test("names no deployment that has worked", async () => {
+    const site = await start();
+    site.deploy(2);
+    await site.run(120);
+    site.fails = () => true;
+    await site.run(45);
+    expect(readProblem(site)).toMatch(/UTC; run `shoal http logs/);
+  });
+
+  test("is forgotten when its label is removed", async () => {
+    const site = await start();
+    site.fails = () => true;
+    await site.run(45);
+    site.deploy(1, { labels: routedSpec("shop_web", "b.test:80").labels });
+    await site.run(12);
+    expect(site.service.failingRoutes).toEqual([]);
+  });
+});
+
+describe("an update", () => {
+  const numbers = /\d+ of \d+ requests got a 5xx status \([\d.]+%\), compared with 0% before/
+    .source;
+  const outcome = ({ service }: SiteFixture) => service.updateStatus?.message;
+
+  const shapes = [1, 2, 5].flatMap((replicas) =>
+    (["stop-first", "start-first"] as const).flatMap((order) =>
+      [2, 50].flatMap((rate) =>
+        [0, 0.75, 1.5].map((offset) => ({ replicas, order, rate, offset })),
+      ),
+    ),
+  );
+  test.each(shapes)(
+    "of %j pauses only for a bad version",
+    async ({ replicas, order, rate, offset }) => {
+      const site = await new SiteFixture(replicas, { order }).start();
+      [site.requestsPerSecond, site.fails] = [rate, (release) => release === 3];
+      site.deploy(2);
+      await site.run(40 + offset);
+      expect(outcome(site)).toBe("update completed");
+      site.deploy(3);
+      await site.run(40);
+      expect(outcome(site)).toMatch(RegExp(`^update paused due to HTTP errors: ${numbers}`));
+      if (replicas === 5) expect(site.listReleases()).toContain(2);
+    },
+  );
+
+  test("is rolled back, also at its second attempt", async () => {
+    const site = await new SiteFixture(2, { failureAction: "rollback" }).start();
+    site.fails = (release) => release > 1;
+    for (const release of [2, 3]) {
+      site.deploy(release);
+      await site.run(30);
+      expect(site.service.updateStatus).toMatchObject({
+        state: "rollback_completed",
+        failure: expect.stringMatching(numbers),
+      });
+      expect(site.listReleases()).toEqual([1, 1]);
+    }
+  });
+
+  test("with the action continue completes, and reports the numbers", async () => {
+    const site = await new SiteFixture(2, { failureAction: "continue" }).start();
+    site.fails = (release) => release === 2;
+    site.deploy(2);
+    await site.run(30);
+    expect(outcome(site)).toMatch(RegExp(`^update completed, although ${numbers}`));
+  });
+
+  test("that was paused completes if it is resumed", async () => {
+    const site = await new SiteFixture(5).start();
+    site.fails = (release) => release === 2;
+    site.deploy(2);
+    await site.run(30);
+    const { swarm } = site;
+    swarm.commit(controlRollout(swarm.view, "shop_web", "resume", swarm.cluster.clock.now()).group);
+    site.fails = () => false;
+    await site.run(30);
+    expect(outcome(site)).toBe("update completed");
+  });
+
+  test("is still judged if the leader changes while it is held", async () => {
+    const site = await new SiteFixture(1).start();
+    site.fails = (release) => release === 2;
+    site.deploy(2);
+    await site.run(5);
+    site.elect();
+    await site.run(30);
+    expect(outcome(site)).toMatch(/^update paused due to HTTP errors/);
+  });
+
+  test.each([
+    ["for a minute", 60, 1],
+    ["for 2 seconds", 2, 1],
+    ["in every third request", 60, 3],
+  ])("is not failed by errors that the site had %s before", async (_, seconds, nth) => {
+    const site = await new SiteFixture().start();
+    site.fails = (_, request) => request % nth === 0;
+    await site.run(seconds);
+    site.deploy(2);
+    await site.run(60);
+    expect(outcome(site)).toBe("update completed");
+  });
+
+  test.each([0, 1, 2.5, 4, 6, 9])(
+    "is not failed by an outage of all tasks after %d s",
+    async (seconds) => {
+      const site = await new SiteFixture(6, { delayNs: 2e9 }).start();
+      site.deploy(2);
+      await site.run(seconds);
+      site.fails = () => true;
+      await site.run(120);
+      expect(outcome(site)).toBe("update completed");
+    },
+  );
+
+  test("is not failed while the stack's database is down", async () => {
+    const site = await new SiteFixture(1).start();
+    const stopDatabase = await site.addDatabase();
+    site.deploy(2);
+    await site.run(2);
+    site.fails = () => true;
+    await stopDatabase();
+    await site.run(60);
+    expect(outcome(site)).toBe("update completed");
+  });
+
+  test("is not failed by requests that reach no task while the only one starts", async () => {
+    const site = await new SiteFixture(1, { monitorNs: 30e9 }).start();
+    site.deploy(2);
+    site.requestsPerSecond = 0;
+    for (let count = 0; count < 20; count++) {
+      await site.run(2);
+      site.report(site.service.id, 0, 40, count === 0 ? 0 : 40);
+    }
+    expect(outcome(site)).toBe("update completed");
+  });
+
+  test("tolerates the share of errors in max_failure_ratio", async () => {
+    const site = await new SiteFixture(1, { maxFailureRatio: 0.5 }).start();
+    site.fails = (release, request) => release === 2 && request % 3 === 0;
+    site.deploy(2);
+    await site.run(60);
+    expect(outcome(site)).toBe("update completed");
+  });
+
+  test("that is a rollback is not judged", async () => {
+    const site = await new SiteFixture(2, { failureAction: "rollback" }).start();
+    site.deploy(2);
+    await site.run(60);
+    site.fails = (release) => release === 1;
+    const { swarm, service } = site;
+    const now = swarm.cluster.clock.now();
+    swarm.commit(rollBackService(swarm.view, service.id, service.meta.version, now).group);
+    await site.run(60);
+    expect([outcome(site), site.listReleases()]).toEqual(["rollback completed", [1, 1]]);
+  });
+
+  test.each([0, 20])("without errors does not wait, at %d requests a second", async (rate) => {
+    const site = await new SiteFixture().start();
+    site.requestsPerSecond = rate;
+    site.deploy(2);
+    await site.run(9);
+    expect(site.service.updateStatus).toMatchObject({ state: "completed" });
+    expect(site.service.updateStatus).not.toHaveProperty("traffic");
+  });
+});

@@ -1,0 +1,261 @@
+/**
+ * Watches the error rates that the proxies report. It stores which routes keep failing, and the
+ * verdict on updates without canaries. A row is written only when one of these changes.
+ */
+import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
+import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
+import { trafficHoldMs } from "../../../manager/common/limits.ts";
+import type { SessionContext, SessionPart } from "../../../manager/dispatcher/session-part.ts";
+import { featureLevels } from "../../../model/feature-level.ts";
+import {
+  type FailingRoute,
+  readUpdateTraffic,
+  type Service,
+  type UpdateTraffic,
+} from "../../../model/service.ts";
+import { updateRow } from "../../../store/actions.ts";
+import type { Action, Change, View } from "../../../store/types.ts";
+import { countErrors, countResponses, type RouteTraffic } from "../model/traffic.ts";
+import { findSuspectedDeployment, hasRoute } from "./failing-routes.ts";
+import {
+  beginSpell,
+  type ErrorSpell,
+  extendSpell,
+  findFailure,
+  hasEnded,
+  isCalm,
+  wasStray,
+} from "./route-errors.ts";
+import { findDownService, hasServed, measureNewShare } from "./serving-tasks.ts";
+import { addTallies, noTally, type Tally } from "./tally.ts";
+import {
+  advanceTrial,
+  type History,
+  noHistory,
+  remember,
+  selectBaseline,
+  type Trial,
+} from "./update-traffic.ts";
+
+/** Routes without requests are checked for their recovery at this interval. */
+const sweepMs = 10_000;
+/** One update is held this often at most. */
+const holdsMax = 3;
+
+interface RouteWatch {
+  workedAt: InstantMs | null;
+  trouble: {
+    spell: ErrorSpell;
+    origin: Pick<FailingRoute, "since" | "deployment" | "downServiceId">;
+    /** Null until the route is known to keep failing. */
+    failure: Tally | null;
+  } | null;
+}
+
+interface UpdateWatch {
+  readonly startedVersion: number;
+  /** Null if the update cannot be judged. */
+  trial: Trial | null;
+  holdCount: number;
+  /** What the service's row should have. */
+  verdict: UpdateTraffic | undefined;
+}
+
+interface ServiceWatch {
+  readonly routes: Map<string, RouteWatch>;
+  history: History;
+  update: UpdateWatch | null;
+}
+
+export class HttpErrorWatch implements SessionPart {
+  readonly #context: SessionContext;
+  readonly #elapsed: Clock;
+  readonly #startedAt: InstantMs;
+  readonly #services = new Map<string, ServiceWatch>();
+  /** The IDs of the services that have failing routes. */
+  readonly #failingIds = new Set<string>();
+  #cancelSweep: (() => void) | null = null;
+
+  constructor(context: SessionContext) {
+    this.#context = context;
+    this.#elapsed = monotonic(context.clock);
+    this.#startedAt = context.clock.now();
+  }
+
+  /** A route that failed under the previous leader fails until this one has seen it recover. */
+  start(view: View): void {
+    for (const { id, failingRoutes = [] } of view.table("services").all()) {
+      for (const { route, requests, errors, ...origin } of failingRoutes) {
+        const spell = beginSpell(this.#elapsed.now());
+        const trouble = { spell, origin, failure: { requests, errors } };
+        this.#getWatch(id).routes.set(route, { workedAt: null, trouble });
+        this.#sweepLater(id);
+      }
+    }
+  }
+
+  stop(): void {
+    this.#cancelSweep?.();
+  }
+
+  observe(change: Change): void {
+    if (change.table !== "services" || change.before === null) return;
+    const { before, after: service } = change;
+    if (service === null) this.#services.delete(before.id);
+    if (service === null || service.specVersion === before.specVersion) return;
+    const routes = this.#services.get(service.id)?.routes;
+    for (const route of routes?.keys() ?? []) if (!hasRoute(service, route)) routes?.delete(route);
+  }
+
+  /** Takes the validated samples of one report. The proxy's own refusals have no service. */
+  record(view: View, samples: readonly RouteTraffic[]): void {
+    if (!managersHaveLevel(view, featureLevels.frontDoor)) return;
+    const byService = new Map<Service, RouteTraffic[]>();
+    for (const sample of samples) {
+      const service = view.table("services").get(sample.serviceId);
+      if (service === undefined || countResponses(sample.counts) === 0) continue;
+      if (!byService.has(service)) byService.set(service, []);
+      byService.get(service)?.push(sample);
+    }
+    for (const [service, own] of byService) {
+      const now = this.#context.clock.now();
+      const hasErrors = own.some(({ counts }) => countErrors(counts) > 0);
+      const isServing = !hasErrors || hasServed(view, service, now);
+      const downServiceId = (hasErrors && findDownService(view, service, now)?.id) || null;
+      let [all, answered] = [noTally, noTally];
+      for (const { route, counts } of own) {
+        const added = { requests: countResponses(counts), errors: countErrors(counts) };
+        const unreached = Math.min(counts.unreached ?? 0, added.errors);
+        all = addTallies(all, added);
+        answered = addTallies(answered, {
+          requests: added.requests - unreached,
+          errors: added.errors - unreached,
+        });
+        // A service without a ready task has its own status and alert.
+        if (isServing) this.#watchRoute(view, service, route, added, downServiceId);
+      }
+      const watch = this.#getWatch(service.id);
+      const state = service.updateStatus?.state;
+      if (state === "updating" && service.canary == null) {
+        this.#watchUpdate(view, service, answered, !isServing || downServiceId !== null);
+      } else watch.history = remember(watch.history, all, state !== "rollback_started");
+      this.#store(service);
+    }
+  }
+
+  #getWatch(id: string): ServiceWatch {
+    const watch = this.#services.get(id) ?? { routes: new Map(), history: noHistory, update: null };
+    this.#services.set(id, watch);
+    return watch;
+  }
+
+  #watchRoute(
+    view: View,
+    service: Service,
+    route: string,
+    added: Tally,
+    downServiceId: string | null,
+  ): void {
+    const { routes } = this.#getWatch(service.id);
+    if (!routes.has(route) && !hasRoute(service, route)) return;
+    const watch = routes.get(route) ?? { workedAt: null, trouble: null };
+    routes.set(route, watch);
+    const [now, at] = [this.#context.clock.now(), this.#elapsed.now()];
+    if (watch.trouble === null && !isCalm(added)) {
+      const onset = { now, workedAt: watch.workedAt, watchedSince: this.#startedAt };
+      const deployment = findSuspectedDeployment(view, service, onset);
+      const origin = { since: now, deployment, downServiceId };
+      watch.trouble = { spell: beginSpell(at), origin, failure: null };
+    }
+    if (isCalm(added)) watch.workedAt = now;
+    const { trouble } = watch;
+    if (trouble === null) return;
+    trouble.spell = extendSpell(trouble.spell, added, at);
+    if (!isCalm(added)) {
+      trouble.origin = { ...trouble.origin, downServiceId };
+      trouble.failure ??= findFailure(trouble.spell, at);
+    }
+    const isOver = hasEnded(trouble.spell, at) || (!trouble.failure && wasStray(trouble.spell));
+    if (isOver) watch.trouble = null;
+    else if (trouble.failure !== null) this.#sweepLater(service.id);
+  }
+
+  #watchUpdate(view: View, service: Service, added: Tally, isExcused: boolean): void {
+    const watch = this.#getWatch(service.id);
+    const startedVersion = service.updateStatus?.startedVersion;
+    if (startedVersion === undefined || added.requests === 0) return;
+    const newShare = measureNewShare(view, service);
+    if (newShare > 0 && watch.update?.startedVersion !== startedVersion) {
+      const verdict = readUpdateTraffic(service);
+      const baseline = verdict?.baseline ?? selectBaseline(watch.history);
+      const trial = baseline && { baseline, suspicion: null, failure: verdict?.failure ?? null };
+      watch.update = { startedVersion, trial, holdCount: 0, verdict };
+    }
+    const { update } = watch;
+    const before = newShare > 0 ? (update?.trial ?? null) : null;
+    const seen = { ...added, at: this.#elapsed.now(), newShare, isExcused };
+    const trial = before && advanceTrial(before, seen, service.spec.update?.maxFailureRatio ?? 0);
+    if (!isExcused) watch.history = remember(watch.history, added, trial?.suspicion == null);
+    if (update === null || trial === null) return;
+    update.trial = trial;
+    const { baseline, suspicion, failure } = trial;
+    const isNew = suspicion !== null && before?.suspicion === null;
+    if (isNew && update.holdCount++ < holdsMax) {
+      const heldUntil = after(this.#context.clock.now(), trafficHoldMs);
+      update.verdict = { startedVersion, baseline, heldUntil, failure };
+    } else if (
+      failure !== null ||
+      (suspicion === null && before?.suspicion && update.verdict?.heldUntil)
+    ) {
+      update.verdict = { startedVersion, baseline, heldUntil: null, failure };
+    }
+  }
+
+  #sweepLater(id: string): void {
+    this.#failingIds.add(id);
+    this.#cancelSweep ??= this.#elapsed.wakeAt(after(this.#elapsed.now(), sweepMs), () => {
+      this.#cancelSweep = null;
+      this.#sweep();
+    });
+  }
+
+  #sweep(): void {
+    const ids = [...this.#failingIds];
+    this.#failingIds.clear();
+    for (const id of ids) {
+      const service = this.#context.store.view().table("services").get(id);
+      if (service === undefined) continue;
+      for (const watch of this.#getWatch(id).routes.values()) {
+        if (watch.trouble && hasEnded(watch.trouble.spell, this.#elapsed.now()))
+          watch.trouble = null;
+        if (watch.trouble?.failure) this.#sweepLater(id);
+      }
+      this.#store(service);
+    }
+  }
+
+  #store(service: Service): void {
+    if (this.#decideWrite(service) === null) return;
+    const write = (view: View) => this.#decideWrite(view.table("services").get(service.id));
+    this.#context.writer.write(`http-errors/${service.id}`, write, () => {});
+  }
+
+  #decideWrite(service: Service | undefined): Action | null {
+    if (service === undefined) return null;
+    const { routes, update } = this.#getWatch(service.id);
+    const failingRoutes = [...routes].flatMap(([route, { trouble }]) =>
+      trouble?.failure ? { route, ...trouble.origin, ...trouble.failure } : [],
+    );
+    const [status, traffic] = [service.updateStatus, update?.verdict];
+    const isCurrent =
+      status?.state === "updating" && status.startedVersion === traffic?.startedVersion;
+    const changes = {
+      ...(!isDeepEqual(failingRoutes, service.failingRoutes ?? []) && { failingRoutes }),
+      ...(isCurrent &&
+        traffic &&
+        !isDeepEqual(traffic, status.traffic) && { updateStatus: { ...status, traffic } }),
+    };
+    return Object.keys(changes).length === 0 ? null : updateRow("services", service, changes);
+  }
+}

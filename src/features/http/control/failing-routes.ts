@@ -1,0 +1,134 @@
+/** Finds the deployment after which a route began to fail, and describes the failure. */
+import type { InstantMs } from "../../../lib/clock.ts";
+import { formatRoute, readRouting } from "../../../model/http-routes.ts";
+import type { FailingRoute, Service, SuspectedDeployment } from "../../../model/service.ts";
+import { findHoldReason } from "../../../model/update-reason.ts";
+import type { View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
+import { listServiceRevisions, matchesRevision } from "../../stacks/control/service-revisions.ts";
+import { hasDrifted, listStackRevisions } from "../../stacks/control/stack-revisions.ts";
+import type { ServiceRevision } from "../../stacks/model/revision.ts";
+
+/** A deployment is not to blame if the route still worked this long after its update had ended. */
+const provenMs = 60_000;
+
+export function hasRoute({ spec }: Service, route: string): boolean {
+  return readRouting(spec.labels).routes.some((one) => formatRoute(one) === route);
+}
+
+export interface Onset {
+  readonly now: InstantMs;
+  /** When the route last answered without errors, or null if this leader has not seen that. */
+  readonly workedAt: InstantMs | null;
+  readonly watchedSince: InstantMs;
+}
+
+/** Returns the deployment that is to blame for errors that begin now, or null. */
+export function findSuspectedDeployment(
+  view: View,
+  service: Service,
+  onset: Onset,
+): SuspectedDeployment | null {
+  const own = findSuspectedChange(view, service, onset);
+  const stack = getStack(service.spec.labels);
+  if (own !== null || stack === undefined) return own;
+  // A deployment of the stack can break a site by changing only its database or its API.
+  const [first = null] = [...view.table("services").by("stack", stack)]
+    .flatMap((other) => findSuspectedChange(view, other, onset) ?? [])
+    .filter((deployment) => deployment.stack !== null)
+    .sort((a, b) => a.revision - b.revision);
+  return first;
+}
+
+function findSuspectedChange(
+  view: View,
+  service: Service,
+  { now, workedAt, watchedSince }: Onset,
+): SuspectedDeployment | null {
+  const status = service.updateStatus;
+  const all = listServiceRevisions(view, service.id);
+  // The leader's own rollback records no revision.
+  const revisions = all.filter((_, index) => {
+    const next = all[index + 1];
+    return next ? next.previousOutcome !== "rolled back" : status?.failure === undefined;
+  });
+  const latest = revisions.at(-1);
+  if (latest === undefined) return null;
+  const isUnfinished = status?.state === "updating" && findHoldReason(status) === null;
+  const { createdAt } = latest.meta;
+  const endedAt = isUnfinished ? now : (status?.completedAt ?? createdAt);
+  const isUnproven = latest === all.at(-1) && (workedAt ?? now) - endedAt < provenMs;
+  // Without a response to go by, only the latest revision is known to have the errors.
+  const untried = (workedAt === null ? [latest] : revisions).find(
+    ({ meta }) => meta.createdAt > (workedAt ?? watchedSince),
+  );
+  const bad = untried ?? (isUnproven ? latest : undefined);
+  if (bad === undefined) return null;
+  const good = revisions[revisions.indexOf(bad) - 1];
+  // A new service that has worked has no deployment to blame.
+  if (good === undefined && untried === undefined) return null;
+  const own = { stack: null, revision: bad.number, goodRevision: good?.number ?? null };
+  return findStackDeployment(view, service, bad, good) ?? own;
+}
+
+/** Returns null if a deployment of the stack has not written `bad`, or cannot restore `good`. */
+function findStackDeployment(
+  view: View,
+  { spec }: Service,
+  bad: ServiceRevision,
+  good: ServiceRevision | undefined,
+): SuspectedDeployment | null {
+  const stack = getStack(spec.labels);
+  if (stack === undefined) return null;
+  const revisions = listStackRevisions(view, stack);
+  const index = revisions.findLastIndex(
+    ({ meta }) => (meta.createdVersion ?? 0) < bad.meta.version,
+  );
+  const [before, own] = [revisions[index - 1], revisions[index]];
+  if (own === undefined || own.meta.version < bad.meta.version) return null;
+  if (before === undefined && good === undefined) {
+    return { stack, revision: own.number, goodRevision: null };
+  }
+  const isRestorable =
+    before?.services != null &&
+    before.meta.version > (good?.meta.version ?? 0) &&
+    own.previousOutcome === "deployed";
+  return isRestorable ? { stack, revision: own.number, goodRevision: before.number } : null;
+}
+
+/** `remedy` completes a sentence that begins with "run". `quote` encloses each command. */
+export function describeFailingRoute(
+  view: View,
+  service: Service,
+  { since, requests, errors, deployment, downServiceId }: FailingRoute,
+  quote: string,
+): { readonly cause: string; readonly remedy: string } {
+  const { name } = service.spec;
+  const command = (words: string) => `${quote}shoal ${words}${quote}`;
+  const time = `${new Date(since).toISOString().slice(0, 16).replace("T", " ")} UTC`;
+  const numbers = `${errors} of ${requests} requests got a 5xx status; the errors began at ${time}`;
+  const down = view.table("services").get(downServiceId ?? "")?.spec.name;
+  if (down !== undefined) {
+    const cause = `${numbers}, and service ${down} had no ready task`;
+    return { cause, remedy: command(`service explain ${down}`) };
+  }
+  const look = `${command(`http logs --filter status=5xx --tail 20 ${name}`)} and ${command(`service logs --tail 50 ${name}`)} to see the errors`;
+  if (deployment === null) return { cause: numbers, remedy: look };
+  const { stack, revision, goodRevision } = deployment;
+  const [kind, owner] = stack === null ? ["service", name] : ["stack", stack];
+  const cause = `${numbers}, after revision ${revision} of ${kind} ${owner} was deployed`;
+  if (!canGoBack(view, service, deployment)) return { cause, remedy: look };
+  const rollback = command(`${kind} rollback --to ${goodRevision} ${owner}`);
+  return { cause, remedy: `${rollback} to go back, or ${look}` };
+}
+
+/** Returns false if the good revision was removed, or has been restored without success. */
+function canGoBack(view: View, service: Service, { stack, goodRevision }: SuspectedDeployment) {
+  const isGood = ({ number }: { readonly number: number }) => number === goodRevision;
+  if (stack !== null) {
+    return listStackRevisions(view, stack).some((row) => isGood(row) && hasDrifted(view, row));
+  }
+  return listServiceRevisions(view, service.id).some(
+    (row) => isGood(row) && !matchesRevision(view, service, row.spec),
+  );
+}
