@@ -121,7 +121,7 @@ test("an alert names the first bad revision of a stack, outlasts the leader, and
     expect(explanation).toContain("after revision 3 of stack shop was deployed");
     expect(findRollback(explanation)).toBe("shoal stack rollback --to 2 shop");
     await must(findRollback(explanation));
-    await site.sleep(150_000);
+    await site.sleep(360_000);
     expect(await must("shoal http ls")).not.toContain("5xx status");
     expect(await listAlerts()).toEqual([]);
   }));

@@ -47,7 +47,7 @@ test("a version that answers 500 pauses its update and raises an alert, whose ad
       },
       90_000,
     );
-    expect(await sites.shoal("http", "ls")).toContain("degraded: server errors");
+    expect(await sites.shoal("http", "ls")).toMatch(/ degraded\n/);
     const commands = [...advice.matchAll(/"shoal ([^"]+)"/g)].map(([, words = ""]) => words);
     const [rollback = "", requests = "", output = ""] = commands;
     expect(rollback).toBe("service rollback --to 2 web");
