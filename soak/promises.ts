@@ -16,6 +16,7 @@ export const promises = {
   "entry-nodes":
     "Once the swarm has settled, every entry node serves every route, with the same valid certificate.",
   canaries: "A canary gets its share of a route's requests, and is aborted if it fails them.",
+  "failing-updates": "An update whose new tasks fail a route's requests gets its failure action.",
   "at-most-once":
     "A request that is not idempotent reaches tasks at most once, and the client is never told that it did not.",
   counted: "Every request is logged and counted once, however it ends.",

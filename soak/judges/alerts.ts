@@ -30,6 +30,7 @@ const justifications: Readonly<Record<string, readonly string[]>> = {
   SwarmServiceUnreachable: ["policy"],
   SwarmServiceCrashLoop: ["flaw"],
   SwarmServiceGivenUp: ["flaw", "interrupted"],
+  HttpRouteFailing: ["flaw"],
   SwarmUpdatePaused: ["flaw"],
   SwarmUpdateRolledBack: ["flaw"],
   SwarmNodeCondition: ["condition"],

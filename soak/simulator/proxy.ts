@@ -63,7 +63,7 @@ export class SimProxy implements AgentProxy {
     const peer = group[turn % group.length] ?? all[turn % all.length];
     if (peer === undefined) return toPage(503);
     const [status, body] = forward(peer);
-    if (all.some(({ isCanary }) => isCanary)) this.#report(host + route.path, peer, status);
+    this.#report(host + route.path, peer, status);
     return toPage(status, body);
   }
 

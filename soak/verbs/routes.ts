@@ -231,6 +231,41 @@ const failCanary: Verb = {
   },
 };
 
+const failUpdate: Verb = {
+  name: "release-failing-version",
+  theme: "routes",
+  weight: (situation) => atRest(situation, 1.5),
+  async run(first) {
+    const turn = await settled(first);
+    const { operator, random } = turn;
+    await withSite(turn, [], async () => {
+      const browseAny = () => browse(operator, random.pick(operator.nodes), 12);
+      // The update is compared with the responses that the leader has counted before it.
+      const findUncounted = async () => {
+        await browseAny();
+        const rate = await outputOf(operator, "root", "shoal http ls --format {{.Errors}} site");
+        return rate.trim() === "0%" ? null : `the error rate is ${rate}`;
+      };
+      await operator.expect("counted", "requests are not counted", findUncounted, 90_000);
+      const flags = "--update-failure-action rollback --update-monitor 15s";
+      await updateSite(operator, `${flags} --env-add RELEASE=2 --env-add STATUS=500`);
+      const findProblem = async (state: SwarmState) => {
+        await browseAny();
+        const service = state.service("site");
+        if (service === undefined) return "the service does not exist";
+        return releaseOf(service.Spec.TaskTemplate) === "1" ? null : state.describe(service);
+      };
+      await operator.expect(
+        "failing-updates",
+        "a failing update is not rolled back",
+        findProblem,
+        60_000,
+      );
+      await expectRelease(operator, "1");
+    });
+  },
+};
+
 /** A deployer lacks the grant for a name, or an admin gives another stack a name that is in use. */
 const claimName: Verb = {
   name: "claim-other-name",
@@ -263,4 +298,10 @@ const claimName: Verb = {
   },
 };
 
-export const routeVerbs: readonly Verb[] = [protectRoute, shareRequests, failCanary, claimName];
+export const routeVerbs: readonly Verb[] = [
+  protectRoute,
+  shareRequests,
+  failCanary,
+  failUpdate,
+  claimName,
+];
