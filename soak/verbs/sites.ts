@@ -104,6 +104,7 @@ const ruleChecks: readonly Check[] = [
       await expectPage(operator, "a path is not redirected", { path: "/old/a" }, "307 /new/a");
       await expectPage(operator, "a path is not refused", { path: "/hidden" }, "410");
     });
+    await updateSite(operator, "--label-add shoal.http=site.test:80");
   },
   async ({ operator }) => {
     await withLabels(operator, ["shoal.http.rate-limit=2/h"], () =>
