@@ -1,5 +1,6 @@
 /** The grammar of the labels that change the requests and responses of a service's routes. */
 import { boolean, durationMs, type LabelParser } from "../../../model/label-parsers.ts";
+import { findOriginViolation, originHeader } from "./cors.ts";
 import { objectName, readPath, readPort } from "./label-parsers.ts";
 import {
   explained,
@@ -38,7 +39,8 @@ function readHeader(line: string): Header | Violation {
   if (name instanceof Violation) return name;
   const value = line.slice(at + 1).trim();
   if (name === "host" && !/^[\w.:-]+$/.test(value)) return new Violation("Host needs a host name");
-  return findCharacter("a header's value", value, /[^ -~]/u) ?? { name, value };
+  const violation = name === originHeader ? findOriginViolation(value) : null;
+  return findCharacter("a header's value", value, /[^ -~]/u) ?? violation ?? { name, value };
 }
 
 function readHeaderName(text: string): string | Violation {

@@ -82,6 +82,7 @@ test.each<[Record<string, string>, string]>([
   [{ "response-headers": "A b: c" }, 'name cannot have the character " "'],
   [{ "response-headers": "Content-Length: 0" }, "only the proxy can set Content-Length"],
   [{ "request-headers": "X-Shoal-Hop: a" }, "only the proxy can set"],
+  [{ "response-headers": "Access-Control-Allow-Origin: https://a.test/" }, "is no origin"],
   [{ "request-headers": "Host:" }, "Host needs a host name"],
   [{ hsts: "1h, preload" }, "preload needs includeSubDomains and at least 365d"],
   [{ hsts: "true", tls: "off" }, "browsers ignore it without HTTPS"],

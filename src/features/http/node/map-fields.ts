@@ -47,6 +47,7 @@ export const routeFields = [
   "compress",
   "page",
   "scheme",
+  "preflight",
 ] as const;
 export type RouteField = (typeof routeFields)[number];
 

@@ -2,6 +2,7 @@
 import { parseCidr } from "../../../lib/ipv4.ts";
 import { parseCidr6 } from "../../../lib/ipv6.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
+import { answersPreflights } from "../model/cors.ts";
 import { isWildcard, toWildcard } from "../model/label-parsers.ts";
 import { preflightEntry } from "../model/site-parsers.ts";
 import { findStrippedPrefix } from "../model/site-rules.ts";
@@ -154,6 +155,7 @@ function planServiceRoute(
     rate: rules.rateLimit?.requests,
     period: rules.rateLimit?.period,
     moves: rules.redirects !== undefined,
+    preflight: answersPreflights(rules.responseHeaders),
     strip: stripped || null,
     request: Boolean(editsRequest),
     response: Boolean(rules.responseHeaders ?? rules.forwardAuth),

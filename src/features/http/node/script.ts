@@ -4,6 +4,7 @@
  * Only the routes that have such a label run the script. It reads a label's text as data from texts.map.
  */
 import { createHash } from "node:crypto";
+import { originHeader } from "../model/cors.ts";
 import { sortRedirects } from "../model/redirects.ts";
 import type { Header } from "../model/site-parsers.ts";
 import type { SiteRules } from "../model/site-rules.ts";
@@ -71,6 +72,7 @@ export function loadScript(hopSocket: string): string[] {
 
 type Action =
   | "redirect"
+  | "answer_preflight"
   | "authenticate"
   | "respond"
   | "edit_request"
@@ -180,6 +182,36 @@ core.register_action("redirect", { "http-req" }, function(txn)
       return prepare(txn, status, { { "location", base .. fragment } }, "")
     end
   end
+end)
+
+local function matches_origin(entry, origin)
+  local scheme, suffix = entry:match("^(.-)%*(.*)$")
+  if scheme == nil then return entry == origin end
+  return starts_with(origin, scheme) and origin:sub(-#suffix) == suffix
+    and origin:sub(#scheme + 1, -#suffix - 1):match("^[%w.-]+$") ~= nil
+end
+
+-- Returns the site's response headers, and true if they depend on the request's origin.
+local function read_response_headers(txn)
+  local headers, origin, varies = read_rows(txn, "response"), txn:get_var("txn.origin") or "", false
+  for _, header in ipairs(headers) do
+    if header[1] == "${originHeader}" and header[2] ~= "*" and header[2]:find("[,*]") then
+      local list = header[2]
+      header[2], varies = "", true
+      for entry in list:gmatch("[^, ]+") do
+        if matches_origin(entry, origin) then header[2] = origin end
+      end
+    end
+  end
+  return headers, varies
+end
+
+core.register_action("answer_preflight", { "http-req" }, function(txn)
+  local headers = { { "vary", "Origin" } }
+  for _, header in ipairs((read_response_headers(txn))) do
+    if starts_with(header[1], "access-control-") and header[2] ~= "" then headers[#headers + 1] = header end
+  end
+  prepare(txn, 200, headers, "")
 end)
 
 local function write_question(txn, gate, identity)
@@ -320,9 +352,11 @@ core.register_action("edit_request", { "http-req" }, function(txn)
 end)
 
 core.register_action("edit_response", { "http-res" }, function(txn)
-  if not add_headers(txn, "res", read_rows(txn, "response")) then
+  local headers, varies = read_response_headers(txn)
+  if not add_headers(txn, "res", headers) then
     return respond(txn, 502, {}, "The response's headers leave no room for those of this site.\n")
   end
+  if varies then txn.http:res_add_header("vary", "Origin") end
   -- An authentication service renews its session with these.
   for _, cookie in ipairs((txn:get_priv() or {}).cookies or {}) do
     txn.http:res_add_header("set-cookie", cookie)

@@ -7,6 +7,7 @@ import { field, has, is, reply, routeHas, set, when } from "../syntax.ts";
 /** An IPv6 client has a whole /64. */
 const clientKey = "var(txn.client),ipmask(32,64)";
 const isOpen = `!${has("answer")}`;
+const isPreflight = "{ method OPTIONS } { req.hdr(Access-Control-Request-Method) -m found }";
 const isPrivate = `!${has("public")}`;
 
 export const accessTables: Readonly<Record<string, string>> = {
@@ -42,6 +43,15 @@ export function admitClient(
       routeHas("moves"),
       `!${has("challenge")}`,
     ),
+    set("origin", "req.fhdr(origin)", has("rules")),
+    ...runScript(
+      "request",
+      "answer_preflight",
+      has("origin"),
+      isOpen,
+      routeHas("preflight"),
+      isPreflight,
+    ),
     ...checkPassword(userLists),
     set("gate", "bool(1)", has("rules"), isOpen, isPrivate, routeHas("gate")),
     // Only the script's success removes this answer.
@@ -61,12 +71,7 @@ function findPublicPath(): string[] {
       isListed("/public,txn.path,/"),
       String.raw`!{ var(txn.path) -m reg '[;%\\]|[.][.]' }`,
     ),
-    set(
-      "public",
-      "bool(1)",
-      isListed("/preflight"),
-      "{ method OPTIONS } { req.hdr(Access-Control-Request-Method) -m found }",
-    ),
+    set("public", "bool(1)", isListed("/preflight"), isPreflight),
   ];
 }
 

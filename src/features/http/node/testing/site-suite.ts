@@ -72,6 +72,47 @@ export function testSiteRules(program: string): void {
     expect(await status("wide.test")).toBe(502);
   });
 
+  test("CORS names only a listed origin, and a preflight needs no password", async () => {
+    const lines =
+      "Access-Control-Allow-Origin: https://a.test, https://*.b.test\nAccess-Control-Allow-Methods: PUT";
+    await serve(
+      "cors",
+      "cors.test",
+      { "response-headers": lines },
+      createEchoServer({ vary: "Accept" }),
+    );
+    const origins = [
+      "https://a.test",
+      "https://x.y.b.test",
+      "https://b.test",
+      "http://x.b.test",
+      "https://x.b.test.c.test",
+      "https://c.test/.b.test",
+    ];
+    const allowed = [];
+    for (const origin of origins) {
+      const { headers } = await proxy.get("cors.test", { headers: { origin } });
+      expect(headers.vary).toBe("Accept, Origin");
+      allowed.push(headers["access-control-allow-origin"] ?? []);
+    }
+    expect(allowed.flat()).toEqual(origins.slice(0, 2));
+    proxy.route("cors", "cors.test", {
+      ...withRules({ "response-headers": lines }),
+      passwords: [],
+    });
+    await proxy.apply();
+    const headers = { origin: "https://a.test", "access-control-request-method": "PUT" };
+    expect(await proxy.get("cors.test", { method: "OPTIONS", headers })).toMatchObject({
+      status: 200,
+      body: "",
+      headers: {
+        "access-control-allow-origin": "https://a.test",
+        "access-control-allow-methods": "PUT",
+      },
+    });
+    expect(await status("cors.test", { method: "PUT", headers })).toBe(401);
+  });
+
   test("HSTS is sent only by HTTPS, also with the proxy's own responses", async () => {
     await serve("strict", "strict.test", { hsts: "730d, includeSubDomains", redirect: "/a -> /b" });
     const value = async (target: string) =>
