@@ -30,6 +30,7 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
   Pebble: ["/acme/acme.test.ts"],
   "other versions of HAProxy": ["/haproxy-versions.test.ts"],
   "oauth2-proxy": ["/oauth2-proxy.test.ts"],
+  "nginx and Traefik": ["/http-proxy/seeds.test.ts"],
   Chromium: ["/dashboard/page.test.ts"],
   Prometheus: ["/api/prometheus.test.ts"],
   "a registry": ["/registry-client/debian.test.ts", "/transfer/push.test.ts"],
