@@ -173,9 +173,6 @@ const openHttp2: Opener = (authority, dial) => {
   const session = http2.connect("https://127.0.0.1", { createConnection: () => dial("h2") });
   let lastStreamId = Number.POSITIVE_INFINITY;
   session.on("error", () => {});
-  // Node.js ends a stream that is shorter than its length only when it next writes to the session.
-  const timer = setInterval(() => session.destroyed || session.ping(() => {}), 200);
-  session.once("close", () => clearInterval(timer));
   session.on("goaway", (_, id) => {
     lastStreamId = id;
   });
@@ -192,6 +189,7 @@ const openHttp2: Opener = (authority, dial) => {
         progress.status = reply[":status"] ?? null;
         progress.location = reply.location;
         length = method === "HEAD" ? undefined : reply["content-length"];
+        watchSession(session, progress);
       });
       const finish = () => {
         const { NGHTTP2_REFUSED_STREAM } = http2.constants;
@@ -210,6 +208,19 @@ const openHttp2: Opener = (authority, dial) => {
     close: () => session.destroy(),
   };
 };
+
+/**
+ * If a stream ends before its `content-length`, nghttp2 gives up the session, and Node.js emits no
+ * event. The only sign is that frames stay in the queue although the socket has nothing to write.
+ */
+function watchSession(session: http2.ClientHttp2Session, progress: Progress): void {
+  const timer = setInterval(() => {
+    if (session.destroyed || session.socket.writableLength > 0) return;
+    if ((session.state.outboundQueueSize ?? 0) >= 3) progress.finish("broken");
+    else session.ping(() => {});
+  }, 50);
+  void progress.reply.then(() => clearInterval(timer));
+}
 
 const openWebSocket: Opener = (host, dial) => ({
   send(request, progress) {

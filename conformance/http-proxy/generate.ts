@@ -1,5 +1,5 @@
 /** Turns a seed into one case: a visitor, the proxies in front, a request, and what the task does. */
-import { Draw } from "../differential/draw.ts";
+import { Draw } from "./draw.ts";
 import { laneCount, networks, type Setup, type Site, setups, user } from "./layout.ts";
 
 export type Header = readonly [name: string, value: string];
