@@ -23,7 +23,9 @@ export class Draw {
   }
 
   #below(limit: number): number {
-    const hash = createHash("sha256").update(`${this.#seed}/${this.#count++}`).digest();
+    const hash = createHash("sha256")
+      .update(`${this.#seed}/${this.#count++}`)
+      .digest();
     return hash.readUInt32BE() % limit;
   }
 }

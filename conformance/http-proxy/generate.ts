@@ -91,7 +91,9 @@ export function generate(seed: number): Case {
   const hasPort = visitor.port !== defaultPorts[visitor.scheme] || draw.chance(15);
   const method = drawMethod(draw, client, behavior);
   const hasBody = ["POST", "PUT", "PATCH"].includes(method);
-  const bytes = hasBody ? draw.one(0, 9, 9, 9, 3_000, 20_000, 70_000, 600_000) : 0;
+  // Only a body that exceeds the sockets' buffers is still on its way when a task breaks it off.
+  const large = behavior.endsWith("-early") ? [4_000_000, 4_000_000, 4_000_000] : [];
+  const bytes = hasBody ? draw.one(0, 9, 9, 9, 3_000, 20_000, 70_000, 600_000, ...large) : 0;
   const status = isPlain
     ? draw.one(200, 200, 200, 200, 201, 204, 304, 404, 425, 500, 502, 503)
     : 200;

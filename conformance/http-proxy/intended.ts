@@ -1,17 +1,13 @@
 /** The intended differences from nginx and Traefik, and the limits that docs/reference/http.md states. */
 import type { Difference } from "./compare.ts";
 import type { Case } from "./generate.ts";
-import { isUndecodable, type Observation, type Violation } from "./judge.ts";
+import { getLastReply, isUndecodable, type Observation, type Violation } from "./judge.ts";
 
 const differences: Record<string, (difference: Difference, plan: Case) => boolean> = {
-  "A GET, HEAD or OPTIONS whose response is lost is repeated once, also for a single task.": (
-    { aspect, theirs },
+  "A GET, HEAD or OPTIONS whose response is lost is repeated once, also with a single task.": (
+    { theirs },
     { behavior, method },
-  ) =>
-    aspect === "result" &&
-    theirs === "502" &&
-    behavior === "flaky" &&
-    /^(GET|HEAD|OPTIONS)$/.test(method),
+  ) => theirs === "502" && behavior === "flaky" && ["GET", "HEAD", "OPTIONS"].includes(method),
   "On a name with several routes, a path that tasks can read in several ways gets 400.": (
     { aspect, ours },
     { site },
@@ -20,17 +16,56 @@ const differences: Record<string, (difference: Difference, plan: Case) => boolea
     { aspect, theirs },
     { site, path },
   ) => aspect === "result" && theirs === "400" && site !== "guarded" && isUndecodable(path),
-  "On a name with one route, the path is matched as it is written.": (
-    { aspect, ours },
-    { site, path },
+  "On a name with one route, the path is matched as it is written.": ({ aspect }, { site, path }) =>
+    aspect === "result" && site === "partial" && /^[^?]*(%|\/[./])/.test(path),
+  "Shoal takes the client from Forwarded, and from headers after a PROXY header.": (
+    { aspect, ours, theirs },
+    { front },
   ) =>
-    aspect === "result" &&
-    site === "partial" &&
-    ours !== "400" &&
-    /%|\/[./]/.test(path.replace(/\?.*/, "")),
+    (front.form === "forwarded" || (front.preamble !== null && front.stated.length > 0)) &&
+    (aspect === "client" || (aspect === "result" && theirs === "403" && ours !== "redirect")),
+  "Shoal takes the scheme from Forwarded, and from the port 443 in a PROXY header.": (
+    { aspect, ours, theirs },
+    { front },
+  ) =>
+    ["forwarded", "ends-tls"].includes(front.form) &&
+    (aspect === "scheme" || [ours, theirs].includes("redirect")),
 };
 
-const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) => boolean> = {};
+/** The rules that a request breaks by ending without a status. */
+const statusRules = ["reply", "differs-result", "denied"];
+/** The proxy recognizes a repeated upload for this long. */
+const repetitionMsMax = 1_000;
+
+const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) => boolean> = {
+  "A request can end without a status if its task exits just after an interim response.": (
+    rule,
+    seen,
+  ) => seen.plan.behavior === "interim-close" && statusRules.includes(rule) && lacksStatus(seen),
+  "With HAProxy 2.6, an upload that its task breaks off can end without a status.": (
+    rule,
+    seen,
+    isOld,
+  ) => isOld && isBrokenUpload(seen) && statusRules.includes(rule) && lacksStatus(seen),
+  "With HAProxy 2.6, only the prompt repetition of a POST or PATCH with a length is stopped.": (
+    rule,
+    seen,
+    isOld,
+  ) => {
+    const { method, body } = seen.plan;
+    const isStopped = method !== "PUT" && body.hasLength && seen.ms < repetitionMsMax;
+    const isRepeated = rule.startsWith("at-most") && seen.replies.length > 1;
+    return isOld && isBrokenUpload(seen) && isRepeated && !isStopped;
+  },
+};
+
+function lacksStatus(seen: Observation): boolean {
+  return getLastReply(seen).status === null || seen.replies.length > 1;
+}
+
+function isBrokenUpload({ plan }: Observation): boolean {
+  return plan.behavior.endsWith("-early") && plan.body.bytes > 0;
+}
 
 /** Returns the reason, or undefined if the difference is not intended. */
 export function explainDifference(difference: Difference, plan: Case): string | undefined {

@@ -40,7 +40,10 @@ async function main(): Promise<number> {
     print(usage);
     return 0;
   }
+  const abort = new AbortController();
+  for (const name of ["SIGINT", "SIGTERM"]) process.once(name, () => abort.abort());
   const options: Options = {
+    signal: abort.signal,
     seed: parseCount("seed", values.seed),
     seeds: parseCount("seeds", values.seeds),
     haproxy: resolve(values.haproxy),

@@ -26,6 +26,8 @@ export interface Options {
   readonly checkout: string;
   /** If true, nginx and Traefik are left out. */
   readonly isAlone: boolean;
+  /** Ends the run after the cases in progress. */
+  readonly signal: AbortSignal;
 }
 
 export interface Finding extends Violation {
@@ -62,7 +64,7 @@ export async function* runSeeds(options: Options): AsyncIterable<Verdict> {
     for (let done = 0; done < seeds; done += batchSize) {
       const length = Math.min(batchSize, seeds - done);
       const plans = Array.from({ length }, (_, index) => generate(seed + done + index));
-      const outcomes = await runBatch(plans, proxies, peers, tasks);
+      const outcomes = await runBatch(plans, proxies, peers, tasks, options.signal);
       yield* outcomes.map((outcome) => decide(outcome, isOld));
     }
   } finally {
@@ -77,6 +79,7 @@ async function runBatch(
   proxies: readonly ShoalProxy[],
   peers: Peers,
   tasks: Tasks,
+  signal: AbortSignal,
 ): Promise<Outcome[]> {
   tasks.visits.clear();
   for (const proxy of proxies)
@@ -90,6 +93,7 @@ async function runBatch(
   const outcomes: Outcome[] = [];
   const runLane = async (_: unknown, lane: number) => {
     for (const plan of plans.filter(({ seed }) => seed % laneCount === lane)) {
+      signal.throwIfAborted();
       const proxy = proxies[setups.indexOf(plan.setup)] as ShoalProxy;
       const { target } = proxy;
       const [ours, isServed] = await Promise.all([

@@ -10,8 +10,8 @@ for (const name of ["oldest", "newest"]) {
   const hasPrograms = hasPeers && existsSync(haproxy);
   test.skipIf(!hasPrograms)(
     `the proxy keeps its promises with the ${name} HAProxy`,
-    async () => {
-      const options = { seed: 1, seeds: 150, haproxy, checkout: ".", isAlone: false };
+    async ({ signal }) => {
+      const options = { seed: 1, seeds: 150, haproxy, checkout: ".", isAlone: false, signal };
       const failures: (string | null)[] = [];
       for await (const verdict of runSeeds(options))
         failures.push(describeFailures(verdict, options));
