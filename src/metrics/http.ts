@@ -39,6 +39,7 @@ export function* proxyFamilies(proxy: ProxyMetrics): Steps<readonly Family[]> {
         labels: joinLabels(labels, writeLabels({ code })),
         value: counts.statuses[index] ?? 0,
       })),
+      abandoned: { labels, value: counts.abandoned ?? 0 },
       latencies: histograms(latencyName, latencyHelp, [[labels, histogram]]).samples,
     };
   });
@@ -53,6 +54,12 @@ export function* proxyFamilies(proxy: ProxyMetrics): Steps<readonly Family[]> {
       type: "counter",
       help: "Responses of this node's proxy.",
       samples: series.flatMap(({ responses }) => responses),
+    },
+    {
+      name: "shoal_http_abandoned_requests_total",
+      type: "counter",
+      help: "Requests that ended without a response, such as when the client left.",
+      samples: series.map(({ abandoned }) => abandoned),
     },
     {
       name: latencyName,

@@ -15,6 +15,8 @@ export interface TrafficCounts {
   readonly totalMs: number;
   /** The requests that failed because no task accepted the connection. Absent means none. */
   readonly unreached?: number;
+  /** The requests that ended without a response, such as when the client left. Absent means none. */
+  readonly abandoned?: number;
 }
 
 export interface RouteTraffic {
@@ -44,11 +46,13 @@ export function trafficKey({ route, serviceId, isCanary }: Omit<RouteTraffic, "c
 
 export function addCounts(a: TrafficCounts, b: TrafficCounts): TrafficCounts {
   const unreached = (a.unreached ?? 0) + (b.unreached ?? 0);
+  const abandoned = (a.abandoned ?? 0) + (b.abandoned ?? 0);
   return {
     statuses: a.statuses.map((count, index) => count + (b.statuses[index] ?? 0)),
     latencies: a.latencies.map((count, index) => count + (b.latencies[index] ?? 0)),
     totalMs: a.totalMs + b.totalMs,
     ...(unreached > 0 && { unreached }),
+    ...(abandoned > 0 && { abandoned }),
   };
 }
 
@@ -62,6 +66,11 @@ export function accumulate(totals: Map<string, RouteTraffic>, traffic: RouteTraf
 
 export function countResponses({ statuses }: TrafficCounts): number {
   return statuses.reduce((sum, count) => sum + count, 0);
+}
+
+/** Includes the requests that say nothing about the service's health. */
+export function countRequests(counts: TrafficCounts): number {
+  return countResponses(counts) + (counts.abandoned ?? 0);
 }
 
 /** An error is a response with a 5xx status, from a task or from the proxy. */

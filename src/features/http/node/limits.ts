@@ -47,8 +47,10 @@ export const wrongPasswordsMax = 20;
 export const passwordCacheMs = 300_000;
 /** A process that a reload has replaced closes its remaining connections after this time. */
 export const oldProcessMsMax: number = 24 * 3_600_000;
-/** The requests of this many such processes are counted for autoscaling. */
+/** The requests of this many such processes are counted. */
 export const countedOldProcessesMax = 8;
+/** Such a process waits this long for the next reading of its counters before it may exit. */
+export const lastReadingMsMax = 30_000;
 
 /** The proxy accepts one connection for each this many bytes of the node's memory. */
 export const bytesPerConnection: number = 128 * 1024;

@@ -2,7 +2,6 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatIpv4 } from "../../../lib/ipv4.ts";
 import { parseSubnet } from "../model/label-parsers.ts";
-import { diffCounters } from "./counters.ts";
 import { listHexPrefixes } from "./maps.ts";
 import { assignSlots, noSlots } from "./slots.ts";
 
@@ -38,20 +37,4 @@ test("a group keeps its slot, and no change reuses a slot that was in use before
     }),
     { numRuns: 30 },
   );
-});
-
-test.each([
-  ["grown", 5, 8, 3],
-  ["wrapped around", 2 ** 32 - 1, 2, 3],
-  ["expired and started again", 500, 2, 2],
-])("a counter that has %s gives the new responses", (_, before, after, expected) => {
-  const reading = (count: number) => new Map([["cid/a.test/api", [0, 0, count, 0, 0, 0, count]]]);
-  expect(diffCounters(reading(before), reading(after))).toEqual([
-    {
-      route: "a.test/api",
-      serviceId: "id",
-      isCanary: true,
-      counts: { statuses: [0, expected, 0, 0, 0], latencies: [expected], totalMs: 0 },
-    },
-  ]);
 });

@@ -94,6 +94,7 @@ class FakeNode {
           return null;
         },
         countRequests: async () => new Map(),
+        releaseWorkers: () => {},
         readTraffic: async () => {
           answer();
           const { traffic } = this;

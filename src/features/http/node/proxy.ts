@@ -41,7 +41,13 @@ export interface HttpProxyOptions {
   readonly networks: Pick<ProxyNetworks, "adopt" | "connect" | "publish" | "release">;
   readonly haproxy: Pick<
     Haproxy,
-    "isReloading" | "prepareStart" | "waitUntilStarted" | "apply" | "readTraffic" | "countRequests"
+    | "isReloading"
+    | "prepareStart"
+    | "waitUntilStarted"
+    | "apply"
+    | "readTraffic"
+    | "countRequests"
+    | "releaseWorkers"
   >;
   readonly files: Pick<ProxyFiles, "prepare" | "load" | "save" | "removeConfig">;
   readonly findProgram: () => Promise<Program>;
@@ -221,6 +227,7 @@ export class HttpProxy {
   /** The proxy keeps running. */
   close(): void {
     this.#isClosed = true;
+    this.#options.haproxy.releaseWorkers();
     this.#cancelPoll?.();
     this.#cancelReloadPoll?.();
   }
@@ -401,7 +408,8 @@ export class HttpProxy {
   }
 
   async #stopContainer(timeoutMs: number): Promise<void> {
-    const { id, container, networks } = this.#options;
+    const { id, container, networks, haproxy } = this.#options;
+    haproxy.releaseWorkers();
     if (timeoutMs === 0) await networks.release(id);
     await container.remove(timeoutMs);
     await networks.release(id);

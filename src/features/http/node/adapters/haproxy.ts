@@ -21,11 +21,10 @@ import {
 } from "../config.ts";
 import {
   type Counters,
-  diffCounters,
   diffRequestCounters,
-  parseCounters,
   parseRequestCounters,
   type RequestCounters,
+  readCounters,
 } from "../counters.ts";
 import * as limits from "../limits.ts";
 import { mapNames } from "../map-fields.ts";
@@ -34,6 +33,7 @@ import { script, scriptFile } from "../script.ts";
 import { backendName } from "../slots.ts";
 import { masterSocketName } from "./command-socket.ts";
 import { createDefaultCertificate } from "./default-certificate.ts";
+import { RetainedWorkers } from "./retained-workers.ts";
 import { WorkerCertificates } from "./worker-certificates.ts";
 import { hasLoaded, noAnswer, type Worker, Workers } from "./workers.ts";
 
@@ -69,11 +69,12 @@ export class Haproxy {
   readonly #options: HaproxyOptions;
   readonly #clock: Clock;
   readonly #workers: Workers;
+  readonly #retained: RetainedWorkers;
   readonly #certificates: WorkerCertificates;
   /** Null means that the state must be read again. */
   #state: (api.ProcessState & { readonly pid: number }) | null = null;
-  /** The last reading. It is null if an earlier daemon has reported the counts so far. */
-  #counters: { readonly pid: number | null; readonly values: Counters } | null = null;
+  /** The last reading of each process. It is null if an earlier daemon has reported the counts so far. */
+  #counters: ReadonlyMap<number, Counters> | null = null;
   /** The responses that were counted just before a reload. */
   #unreported: readonly RouteTraffic[] = [];
   #requestCounters: RequestCounters = new Map();
@@ -88,6 +89,7 @@ export class Haproxy {
     this.#options = options;
     this.#clock = monotonic(options.clock);
     this.#workers = new Workers(options.socketDirectory);
+    this.#retained = new RetainedWorkers(options.socketDirectory);
     this.#certificates = new WorkerCertificates(this.#workers);
   }
 
@@ -101,7 +103,7 @@ export class Haproxy {
     const { directory, clock } = this.#options;
     this.#state = null;
     this.#certificates.forget();
-    this.#counters = { pid: null, values: new Map() };
+    this.#counters = new Map();
     this.#reload = null;
     this.#behindSince = null;
     this.#failedConfig = null;
@@ -151,12 +153,23 @@ export class Haproxy {
   /** Returns the responses since the last call. */
   async readTraffic(): Promise<readonly RouteTraffic[]> {
     const { pid, output } = await this.#readTable();
-    const [before, unreported] = [this.#counters, this.#unreported];
-    const values = parseCounters(output);
-    this.#counters = { pid, values };
+    if (this.#reload === null) this.#retained.release(pid);
+    const outputs = new Map([[pid, output], ...(await this.#retained.readTraffic())]);
+    const [before, counters] = [this.#counters, new Map<number, Counters>()];
+    let traffic = this.#unreported;
+    for (const [id, text] of outputs) {
+      const reading = readCounters(before && (before.get(id) ?? new Map()), text);
+      counters.set(id, reading.counters);
+      traffic = traffic.concat(reading.traffic);
+    }
+    this.#counters = counters;
     this.#unreported = [];
-    if (before === null) return unreported;
-    return [...unreported, ...diffCounters(before.pid === pid ? before.values : new Map(), values)];
+    return traffic;
+  }
+
+  /** Lets the processes that a reload has replaced exit without a last reading. */
+  releaseWorkers(): void {
+    this.#retained.releaseAll();
   }
 
   /** Returns the requests in flight and those that have begun since the last call, by service ID. */
@@ -229,6 +242,7 @@ export class Haproxy {
     await this.#certificates.apply(worker, plan);
     const socket = await this.#writeFiles(fixedPart, plan, await this.#certificates.list(worker));
     this.#unreported = await this.readTraffic();
+    await this.#retained.retain(worker);
     const requestedAt = this.#clock.now();
     this.#reload = {
       config: fixedPart + plan.slots.count,

@@ -1,9 +1,12 @@
 /** Tests that a real HAProxy keeps serving through reloads, also slow and refused ones. */
 import { once } from "node:events";
 import * as http from "node:http";
+import * as http2 from "node:http2";
 import bcrypt from "bcryptjs";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
+import { addCounts, noTraffic } from "../../model/traffic.ts";
+import { Workers } from "../adapters/workers.ts";
 import { slotsMin, startTimeoutMs } from "../limits.ts";
 import { LoopbackProxy } from "./loopback-proxy.ts";
 
@@ -17,6 +20,40 @@ export function testReloads(program: string): void {
 
   const apply = async () => expect(await proxy.apply()).toBeNull();
   const body = async (...args: Parameters<typeof proxy.get>) => (await proxy.get(...args)).body;
+
+  test("each request is counted once, also if it is abandoned or outlasts a reload", async () => {
+    const server = http.createServer();
+    await proxy.serve("slow", "slow.test", {}, server);
+    const client = http2.connect(`http://127.0.0.1:${proxy.httpPort}`);
+    onTestFinished(() => client.destroy());
+    const begin = async () => {
+      const stream = client.request({ ":authority": "slow.test" }).resume();
+      const [, response] = (await once(server, "request")) as [unknown, http.ServerResponse];
+      return { stream, response };
+    };
+    let counts = noTraffic;
+    const count = async () => {
+      for (const item of await proxy.haproxy.readTraffic()) counts = addCounts(counts, item.counts);
+      // Some versions give such a request the status 400.
+      return [counts.statuses[1], (counts.abandoned ?? 0) + (counts.statuses[3] ?? 0)];
+    };
+    const [first, second] = [await begin(), await begin()];
+    expect(await count()).toEqual([0, 0]);
+    first.stream.close(http2.constants.NGHTTP2_CANCEL);
+    await expect.poll(count).toEqual([0, 1]);
+    proxy.settings = { ...proxy.settings, trustedProxies: ["192.0.2.0/24"] };
+    await apply();
+    expect(await count()).toEqual([0, 1]);
+    second.response.end();
+    await once(second.stream, "close");
+    client.close();
+    const countWorkers = async () => {
+      await count();
+      return (await new Workers(proxy.directory).listProcesses())?.workers.length;
+    };
+    await expect.poll(countWorkers, { timeout: 5_000 }).toBe(1);
+    expect(await count()).toEqual([1, 1]);
+  });
 
   test("a reload keeps connections, which then follow later changes", async () => {
     const server = http.createServer((_request, response) => response.end("old"));
