@@ -68,18 +68,16 @@ function readForwardedHeaders(): string[] {
         set("client", `'var(txn.${entry}),${bare},ipmask(32,128)'`, has(entry)),
       ];
     }),
-    set(
-      "scheme",
-      "str(https)",
-      has("behind"),
-      "{ req.hdr(X-Forwarded-Proto) -m str -i https wss }",
-    ),
-    set(
-      "scheme",
-      "str(https)",
-      lacks("X-Forwarded-Proto"),
-      "{ req.fhdr(Forwarded) -m reg -i 'proto=.?(https|wss)' }",
-    ),
+    // Of several values, one that says HTTPS wins, because a later proxy may have appended its own.
+    ...Object.entries({ http: "ws", https: "wss" }).flatMap(([scheme, webSocket]) => [
+      set("scheme", `str(${scheme})`, has("behind"), `{ req.hdr(X-Forwarded-Proto) -m str -i ${scheme} ${webSocket} }`),
+      set(
+        "scheme",
+        `str(${scheme})`,
+        lacks("X-Forwarded-Proto"),
+        `{ req.fhdr(Forwarded) -m reg -i 'proto=.?(${scheme}|${webSocket})([^s]|$)' }`,
+      ),
+    ]),
   ];
 }
 

@@ -57,6 +57,11 @@ export function testClients(program: string): void {
     expect(await seen("127.0.0.9")).toMatch(/^127\.0\.0\.9 http /);
   });
 
+  test("a trusted proxy that connects by TLS can state that its visitor did not", async () => {
+    const options = { headers: { "x-forwarded-proto": "http" }, localAddress: "127.0.2.1" };
+    expect(describe(readEcho(await proxy.get("https://echo.test", options)).headers)).toBe("127.0.2.1 http 80");
+  });
+
   test.each([
     ["192.0.2.7 192.0.2.8 1 443", "", "192.0.2.7 https 443"],
     [
