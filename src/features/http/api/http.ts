@@ -133,6 +133,7 @@ function readSettingsChange(body: unknown): HttpSettingsChange {
   const change = {
     ...read(["Mode", "Address", "DashboardHost", "RegistryHost"], text),
     ...read(["ACMEDirectory", "ACMEEmail", "ACMECACert", "ACMEDNSJob"], text),
+    ...read(["ACMEEABKeyID", "ACMEEABHMACKey"], text),
     ...read(["HTTPPort", "HTTPSPort"], (name) => fields.number(name)),
     ...read(["ProxyProtocol"], (name) => fields.flag(name)),
     ...read(["AddConstraints", "RemoveConstraints"], strings),

@@ -1,8 +1,9 @@
 /** The flags of `shoal swarm update` that change the HTTP settings. */
 import { type Cli, warn } from "../../../cli/cli.ts";
 import type { FlagSpec, Flags } from "../../../cli/flag.ts";
-import { readUserFile } from "../../../cli/user-file.ts";
+import { readFileOrInput, readUserFile } from "../../../cli/user-file.ts";
 import { failure } from "../../../lib/errors.ts";
+import { decodeText } from "../model/file-text.ts";
 import { type HttpSettingsChange, httpApiPath } from "../model/status.ts";
 
 const portFlag = { kind: "string", shown: "port", check: checkPort } as const;
@@ -21,6 +22,17 @@ const flagsByField: { readonly [F in keyof HttpSettingsChange]-?: FlagSpec } = {
     help: "Directory of the ACME server that issues certificates (default Let's Encrypt)",
   },
   ACMEDNSJob: { name: "acme-dns-job", kind: "string", help: "Job that answers DNS challenges" },
+  ACMEEABHMACKey: {
+    name: "acme-eab-hmac-key-file",
+    kind: "string",
+    shown: "file",
+    help: 'File with the HMAC key of the external account binding, or "-" for standard input',
+  },
+  ACMEEABKeyID: {
+    name: "acme-eab-kid",
+    kind: "string",
+    help: "Key ID of the external account binding (EAB) that the ACME server requires",
+  },
   ACMEEmail: { name: "acme-email", kind: "string", help: "Contact address of the ACME account" },
   Mode: {
     name: "http",
@@ -67,12 +79,30 @@ const flagsByField: { readonly [F in keyof HttpSettingsChange]-?: FlagSpec } = {
 
 export const httpSettingFlags: readonly FlagSpec[] = Object.values(flagsByField);
 
+/** Returns the change. Standard input is read by the first call. */
+export type ChangeReader = (cli: Cli) => Promise<HttpSettingsChange>;
+
 /** Returns null if no flag is set. An empty value restores the default. */
-export function readHttpSettingFlags(flags: Flags): HttpSettingsChange | null {
+export function readHttpSettingFlags(flags: Flags): ChangeReader | null {
   const entries = Object.entries(flagsByField)
     .filter(([, { name }]) => flags.has(name))
     .map(([field, flag]) => [field, readValue(flags, flag)]);
-  return entries.length === 0 ? null : Object.fromEntries(entries);
+  if (entries.length === 0) return null;
+  const change: HttpSettingsChange = Object.fromEntries(entries);
+  const keyPath = flags.text(flagsByField.ACMEEABHMACKey.name);
+  let key: Promise<string> | undefined;
+  return async (cli) => {
+    if (!keyPath) return change;
+    key ??= readHmacKey(cli, keyPath);
+    return { ...change, ACMEEABHMACKey: await key };
+  };
+}
+
+async function readHmacKey(cli: Cli, path: string): Promise<string> {
+  const key = decodeText(await readFileOrInput(path, cli.input)).trim();
+  if (key !== "") return key;
+  const source = path === "-" ? "standard input" : `the file ${path}`;
+  throw failure("invalid", `--${flagsByField.ACMEEABHMACKey.name}: ${source} is empty`);
 }
 
 function readValue(flags: Flags, { name, kind, shown }: FlagSpec): unknown {
@@ -80,8 +110,8 @@ function readValue(flags: Flags, { name, kind, shown }: FlagSpec): unknown {
   if (kind === "list") return flags.list(name);
   const text = flags.text(name) ?? "";
   if (shown === "port") return Number(text);
-  if (shown !== "file" || text === "") return text;
-  const content = readUserFile(text).toString();
+  if (name !== flagsByField.ACMECACert.name || text === "") return text;
+  const content = decodeText(readUserFile(text));
   if (content === "") throw failure("invalid", `--${name}: the file ${text} is empty`);
   return content;
 }
@@ -92,11 +122,13 @@ function checkPort(text: string): void {
 }
 
 /** Throws if the swarm would refuse the change. */
-export async function checkHttpSettings(cli: Cli, body: HttpSettingsChange): Promise<void> {
+export async function checkHttpSettings(cli: Cli, read: ChangeReader): Promise<void> {
+  const body = await read(cli);
   await cli.engine().json("POST", `${httpApiPath}/settings/check`, { body });
 }
 
-export async function updateHttpSettings(cli: Cli, body: HttpSettingsChange): Promise<void> {
+export async function updateHttpSettings(cli: Cli, read: ChangeReader): Promise<void> {
+  const body = await read(cli);
   const { Warnings } = await cli
     .engine()
     .json<{ Warnings: readonly string[] }>("POST", `${httpApiPath}/settings`, { body });

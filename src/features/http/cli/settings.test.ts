@@ -3,12 +3,14 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { rootCertificates } from "node:tls";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, describe, expect, test } from "vitest";
+import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { aDescription, aNode } from "../../../model/testing/rows.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { HttpFixture, privateKey } from "../backend/testing/http-fixture.ts";
 import { getHttpSettings, getHttpState, writeHttpState } from "../control/lookup.ts";
+import { listHttpWarnings } from "../control/warnings.ts";
 import { defaultHttpSettings, letsEncryptDirectory } from "../model/settings.ts";
 
 const swarm = new HttpFixture();
@@ -194,4 +196,70 @@ test("a new ACME directory says how many names keep their certificates, and its 
   await swarm.follow(err.replace("HOST", "--detach shop.example.io"));
   expect(swarm.host("shop.example.io").renewalRequestedAt).not.toBeNull();
   expect((await update("--acme-directory=")).err).toBe("");
+});
+
+describe("external account binding", () => {
+  const hmacKey = "c2VjcmV0LWtleS1vZi10aGUtYWNjb3VudA";
+  const binding = { keyId: "kid-1", hmacKey };
+  const server = "--acme-directory https://ca.test/dir";
+  const keyFlag = (text = `${hmacKey}==\r\n`) => `--acme-eab-hmac-key-file ${writeCaFile(text)}`;
+  const stored = () => getHttpSettings(view()).acme.binding;
+
+  test("takes its key from standard input, and never shows it", async () => {
+    const line = `swarm update ${server} --acme-eab-kid kid-1 --acme-eab-hmac-key-file - --task-history-limit 3`;
+    const env = { DOCKER_HOST: await swarm.access.listenAs("root") };
+    expect(await runCli(line.split(" "), env, `${hmacKey}\n`)).toMatchObject({ code: 0, err: "" });
+    expect(stored()).toEqual(binding);
+    const { text } = await swarm.access.call("root", "GET", "/shoal/v1/http/settings");
+    expect(JSON.parse(text).ACMEEABKeyID).toBe("kid-1");
+    expect(text + JSON.stringify(swarm.access.audit)).not.toContain(hmacKey);
+  });
+
+  test("stays with its directory, until it is removed", async () => {
+    await update(`${server} --acme-eab-kid kid-1 ${keyFlag()}`);
+    await update(`${server} --acme-dns-job dns`);
+    expect(stored()).toEqual(binding);
+    const moved = await update("--acme-directory https://other.test/dir");
+    expect([moved.err, stored()]).toEqual([expect.stringContaining("is removed"), undefined]);
+    await update(`--acme-eab-kid kid-1 ${keyFlag()}`);
+    expect(stored()).toEqual(binding);
+    expect([(await update("--acme-eab-kid=")).err, stored()]).toEqual(["", undefined]);
+  });
+
+  test.for<[string, () => string]>([
+    ["needs both", () => `${server} --acme-eab-kid kid-1`],
+    ["needs both", () => `${server} ${keyFlag()}`],
+    ["add --acme-directory", () => `--acme-eab-kid kid-1 ${keyFlag()}`],
+    ["is empty", () => `${server} --acme-eab-kid kid-1 ${keyFlag("\n")}`],
+    ["base64url", () => `${server} --acme-eab-kid kid-1 ${keyFlag(`key: ${hmacKey}`)}`],
+  ])("is refused: %s", async ([words, flags]) => {
+    const { code, err } = await update(flags());
+    expect([code, err, stored()]).toEqual([1, expect.stringContaining(words), undefined]);
+    expect(err).not.toContain(hmacKey);
+  });
+
+  test("is refused while a manager would ignore it", async () => {
+    const description = aDescription({ featureLevel: featureLevels.frontDoor - 1 });
+    const manager = { raftId: "r", address: "192.0.2.2:2377" };
+    swarm.access.proposer.commit([insertRow("nodes", aNode("old", { description, manager }))]);
+    const { err } = await update(`${server} --acme-eab-kid kid-1 ${keyFlag()}`);
+    expect(err).toContain("does not support external account binding");
+  });
+});
+
+test("an address that the ACME server has refused is reported until it is removed", async () => {
+  await update("--http on --acme-email ops@example.com");
+  const registration = {
+    directory: letsEncryptDirectory,
+    email: "ops@example.com",
+    url: "u",
+    emailRefusal: "it is forbidden",
+  };
+  const account = { keyPem: privateKey, thumbprint: "t", registration };
+  swarm.access.proposer.commit([writeHttpState(view(), { account })]);
+  const list = () => listHttpWarnings(view(), swarm.access.clock.now());
+  const [warning = ""] = list();
+  expect(warning).toContain("without the address ops@example.com, because it is forbidden");
+  await swarm.follow(warning);
+  expect(list()).toEqual([]);
 });

@@ -23,7 +23,7 @@ import {
   isPrivateName,
 } from "../model/host.ts";
 import { isWildcard } from "../model/label-parsers.ts";
-import { type AcmeSettings, letsEncryptDirectory } from "../model/settings.ts";
+import { type AcmeSettings, isLetsEncrypt } from "../model/settings.ts";
 import { findBuiltInTarget, findHost, getHttpSettings } from "./lookup.ts";
 
 /** The controller's keys are host names. */
@@ -115,7 +115,7 @@ export function chooseSource(name: string, labels: Labels, acme: AcmeSettings): 
     }
     case "auto": {
       // A company's own certificate authority does issue certificates for private names.
-      const isPublicCa = new URL(acme.directory).hostname.endsWith(publicCaDomain);
+      const isPublicCa = isLetsEncrypt(acme.directory);
       if (isLoopbackName(name) || (isPublicCa && isPrivateName(name))) return { kind: "internal" };
       return isWildcard(name) ? { kind: "acme-dns", names: swarmJob } : { kind: "acme-http" };
     }
@@ -123,9 +123,6 @@ export function chooseSource(name: string, labels: Labels, acme: AcmeSettings): 
       return { kind: choice.kind };
   }
 }
-
-/** It includes the staging directory. */
-const publicCaDomain = new URL(letsEncryptDirectory).hostname.replace(/^[^.]+/, "");
 
 /**
  * A certificate authority limits the orders for a name, so its certificate and the record of failed

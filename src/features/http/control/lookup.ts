@@ -7,6 +7,7 @@ import type { Secret } from "../../../model/secret.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
+import { decodeText } from "../model/file-text.ts";
 import type { HttpHost } from "../model/host.ts";
 import { type PasswordEntry, parsePasswords } from "../model/passwords.ts";
 import {
@@ -64,7 +65,7 @@ export function findSecret(view: View, names: readonly string[]): Secret | undef
 }
 
 export function decodeSecret({ spec }: Secret): string {
-  return Buffer.from(spec.data, "base64").toString();
+  return decodeText(Buffer.from(spec.data, "base64"));
 }
 
 const passwordCache = new WeakMap<Secret, readonly PasswordEntry[] | string>();

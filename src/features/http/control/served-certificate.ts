@@ -9,10 +9,16 @@ export function describeTls(
   name: string,
   source: CertificateSource,
 ): Pick<ProxyHost, "isHttps" | "answersChallenges" | "sharesChallenges" | "pem"> {
-  const certificate = source.kind === "off" ? null : (findHost(view, name)?.certificate ?? null);
+  const host = source.kind === "off" ? undefined : findHost(view, name);
+  const { certificate = null, issuance = null } = host ?? {};
+  // After a failed validation, the leader keeps checking the name, and needs the proxy's own answer.
+  const isIdle = issuance?.order === undefined && issuance?.failure?.checkProblem == null;
   return {
     isHttps: source.kind !== "off",
     answersChallenges: source.kind === "acme-http",
+    ...(source.kind === "acme-http" &&
+      certificate !== null &&
+      isIdle && { sharesChallenges: true }),
     pem: certificate && `${certificate.keyPem.trim()}\n${certificate.chainPem.trim()}\n`,
   };
 }

@@ -15,10 +15,12 @@ import { defaultUserPort } from "../../access/model/user.ts";
 import { outlastsDirectory } from "../model/host.ts";
 import { isWildcard, parseHostName, parseSubnet, tlsChoice } from "../model/label-parsers.ts";
 import {
+  type AccountBinding,
   type AcmeSettings,
   builtInTargets,
   defaultHttpSettings as defaults,
   type HttpSettings,
+  isLetsEncrypt,
   isStagingDirectory,
 } from "../model/settings.ts";
 import type { HttpSettingsChange, HttpSettingsJson } from "../model/status.ts";
@@ -52,6 +54,7 @@ export function describeSettings(settings: HttpSettings): HttpSettingsJson {
     ACMEEmail: acme.email ?? "",
     ACMECACert: acme.caPem ?? "",
     ACMEDNSJob: acme.dnsJob ?? "",
+    ACMEEABKeyID: acme.binding?.keyId ?? "",
   };
 }
 
@@ -63,6 +66,7 @@ export function updateHttpSettings(
   requireLevel(view, featureLevels.http, tableDefinitions.http.feature);
   const before = getHttpSettings(view);
   const settings = applyChange(before, change);
+  if (change.ACMEEABKeyID) requireLevel(view, featureLevels.frontDoor, "external account binding");
   checkPorts(view, before, settings);
   if (!isDeepEqual(before.constraints, settings.constraints)) checkConstraints(view, settings);
   if (settings.usesProxyProtocol && settings.trustedProxies.length === 0) {
@@ -75,7 +79,10 @@ export function updateHttpSettings(
   checkBuiltInHosts(view, before, settings);
   return {
     group: [writeHttpState(view, { settings, ...(isMoved && { addressHolder: null }) })],
-    warnings: listWarnings(view, before, settings),
+    warnings: [
+      ...listWarnings(view, before, settings),
+      ...(change.ACMEEABKeyID === undefined ? describeLostBinding(before.acme, settings.acme) : []),
+    ],
   };
 }
 
@@ -110,12 +117,53 @@ function applyChange(before: HttpSettings, change: HttpSettingsChange): HttpSett
 }
 
 function applyAcmeChange(acme: AcmeSettings, change: HttpSettingsChange): AcmeSettings {
+  const directory = choose(change.ACMEDirectory, acme.directory, defaults.acme.directory, parseUrl);
+  // The credentials of one server must not reach another.
+  const kept = directory === acme.directory ? acme.binding : undefined;
+  const binding = chooseBinding(change, kept, directory);
   return {
-    directory: choose(change.ACMEDirectory, acme.directory, defaults.acme.directory, parseUrl),
+    directory,
+    ...(binding !== undefined && { binding }),
     email: choose(change.ACMEEmail, acme.email, null, parseEmail),
     caPem: choose(change.ACMECACert, acme.caPem, null, (text) => splitCertificates(text).join("")),
     dnsJob: choose(change.ACMEDNSJob, acme.dnsJob, null, parseJobName),
   };
+}
+
+function chooseBinding(
+  { ACMEEABKeyID: keyId, ACMEEABHMACKey: key }: HttpSettingsChange,
+  current: AccountBinding | undefined,
+  directory: string,
+): AccountBinding | undefined {
+  if (keyId === undefined && key === undefined) return current;
+  if (keyId === "" && !key) return undefined;
+  if (!keyId || !key) {
+    throw refuse(
+      'an external account binding needs both --acme-eab-kid and --acme-eab-hmac-key-file; to remove it, pass --acme-eab-kid ""',
+    );
+  }
+  if (isLetsEncrypt(directory)) {
+    throw refuse(
+      "the ACME server is Let's Encrypt, which has no external account binding; add --acme-directory with the URL of the server that issued the credentials",
+    );
+  }
+  if (keyId.length > textLengthMax || !/^[!-~]+$/.test(keyId)) {
+    throw invalid("EAB key ID", keyId, `expected up to ${textLengthMax} characters without spaces`);
+  }
+  const text = key.trim();
+  if (text.length > textLengthMax || !/^[\w+/-]{16,}={0,2}$/.test(text)) {
+    throw refuse(
+      `invalid EAB HMAC key: expected only the key that the certificate authority has issued, as 16 to ${textLengthMax} characters of base64url`,
+    );
+  }
+  return { keyId, hmacKey: Buffer.from(text, "base64").toString("base64url") };
+}
+
+function describeLostBinding(before: AcmeSettings, after: AcmeSettings): readonly string[] {
+  if (before.binding === undefined || after.binding !== undefined) return [];
+  return [
+    "The external account binding of the earlier ACME server is removed. If the new server requires one, set --acme-eab-kid and --acme-eab-hmac-key-file.",
+  ];
 }
 
 function choose<V, T>(value: V | undefined, current: T, initial: T, parse: (value: V) => T): T {
@@ -199,7 +247,7 @@ function parseUrl(text: string): string {
 function parseEmail(text: string): string {
   const [, domain = ""] = /^[\w.+'=-]{1,64}@([^*]+\.[^.]+)$/.exec(text.slice(0, 400)) ?? [];
   if (parseHostName(domain) !== undefined) return text;
-  throw invalid("email address", text, "expected one address, such as ops@example.com");
+  throw invalid("email address", text, "expected one address of the form NAME@DOMAIN");
 }
 
 function parseJobName(text: string): string {

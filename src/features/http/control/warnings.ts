@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { View } from "../../../store/types.ts";
 import { findCertificateProblem, isNearExpiry } from "./certificate-status.ts";
-import { isProxyNeeded } from "./lookup.ts";
+import { getHttpState, isProxyNeeded } from "./lookup.ts";
 import { describeEntryNodes } from "./status.ts";
 
 /** The maximum number of warnings about nodes, and about certificates. */
@@ -36,7 +36,18 @@ export function listHttpWarnings(view: View, now: InstantMs): readonly string[] 
     ...describeRest(nodes.length, "entry nodes do not serve; see `shoal http nodes`"),
     ...certificates,
     ...describeRest(hosts.length, "certificates have a problem; see `shoal http ls`"),
+    ...describeRefusedEmail(view),
   ].map((text) => `WARNING: ${text}`);
+}
+
+function describeRefusedEmail(view: View): readonly string[] {
+  const { settings, account } = getHttpState(view);
+  const { directory, email, emailRefusal } = account?.registration ?? {};
+  const isCurrent = directory === settings.acme.directory && email === settings.acme.email;
+  if (!isCurrent || emailRefusal === undefined) return [];
+  return [
+    `The ACME account is registered without the address ${email}, because ${emailRefusal}; set another one with --acme-email, or remove it with \`shoal swarm update --acme-email=\``,
+  ];
 }
 
 function describeRest(count: number, text: string): readonly string[] {

@@ -7,6 +7,11 @@ export const httpStateId = "default";
 
 export const letsEncryptDirectory = "https://acme-v02.api.letsencrypt.org/directory";
 
+/** Returns true for its staging directory too. */
+export function isLetsEncrypt(directory: string): boolean {
+  return new URL(directory).hostname.endsWith(".api.letsencrypt.org");
+}
+
 /** Returns true for the test servers of public certificate authorities, whose roots no client trusts. */
 export function isStagingDirectory(directory: string): boolean {
   return /staging|\.test-api\.pki\.goog\/|\.test4\.buypass\.no\//i.test(directory);
@@ -41,6 +46,15 @@ export interface AcmeSettings {
   readonly caPem: string | null;
   /** The job that answers DNS challenges, unless a service names its own. */
   readonly dnsJob: string | null;
+  /** It belongs to `directory`, and contains a key that the API must not show. */
+  readonly binding?: AccountBinding;
+}
+
+/** The credentials of an external account binding (RFC 8555, section 7.3.4). */
+export interface AccountBinding {
+  readonly keyId: string;
+  /** The key in base64url. */
+  readonly hmacKey: string;
 }
 
 export const defaultHttpSettings: HttpSettings = {
@@ -64,6 +78,10 @@ export interface AcmeAccount {
     readonly directory: string;
     readonly email: string | null;
     readonly url: string;
+    /** The key ID of the external account binding that was sent. */
+    readonly keyId?: string;
+    /** Why the server has refused `email`. The account then has no address. */
+    readonly emailRefusal?: string;
   } | null;
 }
 

@@ -110,11 +110,15 @@ export interface HttpSettingsJson {
   readonly ACMEEmail: string;
   readonly ACMECACert: string;
   readonly ACMEDNSJob: string;
+  /** The key ID of the external account binding. Earlier releases do not send it. */
+  readonly ACMEEABKeyID?: string;
 }
 
 /** An absent field keeps its setting. An empty text and the port 0 restore the default. */
 export interface HttpSettingsChange
   extends Partial<Omit<HttpSettingsJson, "Constraints" | "TrustedProxies">> {
+  /** It is never returned. */
+  readonly ACMEEABHMACKey?: string;
   readonly AddConstraints?: readonly string[];
   readonly RemoveConstraints?: readonly string[];
   readonly AddTrustedProxies?: readonly string[];

@@ -4,7 +4,7 @@
  */
 import { monotonic, sleep } from "../../../../lib/clock.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
-import type { AcmeOrder } from "../../model/host.ts";
+import type { AcmeOrder, Certificate } from "../../model/host.ts";
 import { type AcmeResponse, readProblem, readRetryAfter } from "../adapters/acme-connection.ts";
 import { createRequest, getRecordValue, getRenewalId } from "../adapters/acme-crypto.ts";
 import { readBundle } from "../adapters/certificate-bundle.ts";
@@ -13,6 +13,7 @@ import { AttemptError, isFinalAnswer, noProblem } from "../attempt-error.ts";
 import type { IssuerContext } from "../context.ts";
 import { isSameTarget, type OrderStep } from "../decisions/acme.ts";
 import { recordFailure, settle } from "../decisions/attempts.ts";
+import { formatInstant } from "../decisions/renewal.ts";
 import { minuteMs, orderStepMs, pollMsMax, pollMsMin } from "../limits.ts";
 import type { AccountKeeper, Session } from "./account.ts";
 import { type HostRecord, Superseded } from "./host-record.ts";
@@ -20,16 +21,21 @@ import { JobRunner } from "./job-runner.ts";
 import type { NameChecker } from "./name-checker.ts";
 import { findOpenOrder, type OrderResource } from "./order-search.ts";
 
+interface Challenge {
+  readonly type: string;
+  readonly url: string;
+  readonly status: string;
+  readonly token: string;
+  readonly error?: unknown;
+}
+
 interface Authorization {
   readonly status: string;
-  readonly challenges: readonly {
-    readonly type: string;
-    readonly url: string;
-    readonly status: string;
-    readonly token: string;
-    readonly error?: unknown;
-  }[];
+  readonly challenges: readonly Challenge[];
 }
+
+/** Waits for the proxies, and returns why the name may not lead to them. */
+type NameCheck = () => Promise<string | null>;
 
 export interface AttemptParts {
   readonly context: IssuerContext;
@@ -44,13 +50,15 @@ export async function attemptOrder(
 ): Promise<void> {
   let session: Session | null = null;
   let checkProblem: string | null = null;
+  const checkName = async () => {
+    if (step.job !== null) return null;
+    await checker.waitForProxies(host.name);
+    checkProblem = await checker.check(host.name);
+    return checkProblem;
+  };
   try {
     session = await accounts.open();
-    if (step.job === null) {
-      await checker.waitForProxies(host.name);
-      checkProblem = await checker.check(host.name);
-    }
-    await new OrderAttempt(context, session, host, step).run(checkProblem);
+    await new OrderAttempt(context, session, host, step).run(checkName);
   } catch (cause) {
     if (cause instanceof Superseded || context.signal.aborted) return;
     const error =
@@ -84,8 +92,8 @@ class OrderAttempt {
     this.#server = session.connection.host;
   }
 
-  async run(checkProblem: string | null): Promise<void> {
-    const { url, keyPem } = await this.#openOrder(checkProblem);
+  async run(checkName: NameCheck): Promise<void> {
+    const { url, keyPem } = await this.#openOrder(checkName);
     let order = await this.#read<OrderResource>(url);
     if (order.status === "pending") {
       for (const authorization of order.authorizations.slice(0, 1)) {
@@ -100,10 +108,10 @@ class OrderAttempt {
       order = await this.#pollWhile(url, "ready", "processing");
     }
     if (order.status !== "valid" || !order.certificate) throw await this.#explain(order);
-    await this.#store(String(await this.#read(order.certificate)), keyPem);
+    await this.#store(await this.#post(order.certificate, null), keyPem);
   }
 
-  async #openOrder(checkProblem: string | null): Promise<{ url: string; keyPem: string }> {
+  async #openOrder(checkName: NameCheck): Promise<{ url: string; keyPem: string }> {
     const { accountUrl } = this.#session;
     const { target } = this.#step;
     const stored = this.#host.read().issuance?.order;
@@ -111,8 +119,11 @@ class OrderAttempt {
     const order: AcmeOrder = isResumed
       ? stored
       : { ...target, accountUrl, keyPem: createKeyPem(), url: null };
-    const reason = [`ordering a certificate from ${this.#server}`, checkProblem ?? []].flat();
-    await this.#host.patch({ order, reason: reason.join("; "), nextAttemptAt: null });
+    const reason = `ordering a certificate from ${this.#server}`;
+    // The stored order makes the proxies stop offering challenges to the tasks, so it comes first.
+    await this.#host.patch({ order, reason, nextAttemptAt: null });
+    const checkProblem = await checkName();
+    if (checkProblem !== null) await this.#host.patch({ reason: `${reason}; ${checkProblem}` });
     if (order.url !== null) return { ...order, url: order.url };
     const found = isResumed ? await findOpenOrder(this.#session, this.#host.name) : null;
     const url = found ?? (await this.#createOrder());
@@ -163,12 +174,29 @@ class OrderAttempt {
       const value = getRecordValue(challenge.token, this.#session.thumbprint);
       await new JobRunner(this.#context, this.#host, job.id).present(value);
     }
-    try {
-      await this.#post(challenge.url, {});
-    } catch (error) {
+    const response = await this.#post(challenge.url, {}).catch((error) => {
       // The previous leader may have answered it in the meantime.
       if (!(error instanceof AttemptError && error.problem.type === "malformed")) throw error;
-    }
+    });
+    // step-ca validates during the request. After a failure, it waits for the client to ask again.
+    const answer: Partial<Challenge> = Object(response?.data);
+    if (answer.status === "pending" && answer.error) throw this.#toValidationError(answer.error);
+  }
+
+  #toValidationError(problem: unknown): AttemptError {
+    const detail = readProblem(problem).detail || "no reason given";
+    return new AttemptError("validation", `${this.#server} could not validate the name: ${detail}`);
+  }
+
+  /** Returns the error of a validation that has failed, even if the server may still repeat it. */
+  async #findValidationError({
+    authorizations: [url],
+  }: OrderResource): Promise<AttemptError | null> {
+    if (url === undefined) return null;
+    const { status, challenges } = await this.#read<Authorization>(url);
+    const problem = challenges.find((one) => one.error)?.error;
+    const hasFailed = status === "invalid" || (status === "pending" && problem !== undefined);
+    return hasFailed ? this.#toValidationError(problem) : null;
   }
 
   async #pollWhile(url: string, ...statuses: readonly string[]): Promise<OrderResource> {
@@ -182,42 +210,55 @@ class OrderAttempt {
       const waitMs = Math.max(delayMs, retryAfterMs ?? 0);
       if (clock.now() + waitMs > deadline) {
         const message = `${this.#server} needs more than ${orderStepMs / minuteMs} minutes for the order, which is ${order.status}`;
-        throw new AttemptError("outage", message, { ...noProblem, retryAfterMs });
+        const failed = await this.#findValidationError(order);
+        throw failed ?? new AttemptError("outage", message, { ...noProblem, retryAfterMs });
       }
       await sleep(clock, waitMs);
     }
   }
 
-  async #explain({ authorizations: [url], error }: OrderResource): Promise<AttemptError> {
-    const authorization = url === undefined ? null : await this.#read<Authorization>(url);
-    if (authorization?.status === "invalid") {
-      const { detail } = readProblem(authorization.challenges.find((one) => one.error)?.error);
-      const message = `${this.#server} could not validate the name: ${detail || "no reason given"}`;
-      return new AttemptError("validation", message);
-    }
-    const { detail } = readProblem(error);
+  async #explain(order: OrderResource): Promise<AttemptError> {
+    const failed = await this.#findValidationError(order);
+    if (failed !== null) return failed;
+    const { detail } = readProblem(order.error);
     return detail === ""
       ? new AttemptError("lost", `the order at ${this.#server} has expired`)
       : new AttemptError("refusal", `${this.#server} has refused the order: ${detail}`);
   }
 
-  async #store(chainPem: string, keyPem: string): Promise<void> {
+  async #store({ data, headers }: AcmeResponse, keyPem: string): Promise<void> {
     const { clock, log } = this.#context;
     const { target } = this.#step;
     const { name } = this.#host;
     const origin = { kind: "acme", ...target, obtainedAt: clock.now() } as const;
-    const bundle = readBundle(`${keyPem}${chainPem}`, origin);
+    const bundle = readBundle(`${keyPem}${String(data)}`, origin);
     if (typeof bundle === "string" || !bundle.names.includes(name)) {
       const reason = typeof bundle === "string" ? bundle : "it is for another name";
       const message = `${this.#server} has sent an unusable certificate: ${reason}`;
       throw new AttemptError("refusal", message);
     }
     const { certificate } = bundle;
+    this.#checkDates(certificate, Date.parse(headers["date"] ?? ""));
     await this.#host.save((issuance) => {
       this.#host.read();
       return { certificate, issuance: settle(issuance, clock.now()), renewalRequestedAt: null };
     });
     log.info({ host: name, serial: certificate.serial }, "a certificate was issued");
+  }
+
+  /** The dates are compared with the server's own time, because the clocks may differ. */
+  #checkDates({ notBefore, notAfter }: Certificate, serverNow: number): void {
+    const subject = `${this.#server} has sent a certificate that`;
+    if (notAfter <= serverNow) {
+      throw new AttemptError("refusal", `${subject} expired on ${formatInstant(notAfter)}`);
+    }
+    const current = this.#host.read().certificate;
+    // The header is rounded down to a second.
+    if (notBefore > serverNow + 1_000 && current !== null && current.notAfter > serverNow) {
+      const message = `${subject} is not valid before ${formatInstant(notBefore)}`;
+      const retryAfterMs = Math.min(notBefore, current.notAfter) - serverNow;
+      throw new AttemptError("outage", message, { ...noProblem, retryAfterMs });
+    }
   }
 
   async #read<T>(url: string): Promise<T> {

@@ -1,8 +1,9 @@
 /** The values that ACME derives from keys and certificates. */
 import "reflect-metadata";
-import { createHash, createPublicKey, webcrypto } from "node:crypto";
+import { createHash, createHmac, createPublicKey, webcrypto } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import { importSigningKey } from "../../../../io/cluster/authority-keys.ts";
+import type { AccountBinding } from "../../model/settings.ts";
 
 const sha256 = (text: string) => createHash("sha256").update(text).digest("base64url");
 
@@ -10,6 +11,20 @@ const sha256 = (text: string) => createHash("sha256").update(text).digest("base6
 export function getThumbprint(keyPem: string): string {
   const { crv, kty, x, y } = createPublicKey(keyPem).export({ format: "jwk" });
   return sha256(JSON.stringify({ crv, kty, x, y }));
+}
+
+/** Returns the field `externalAccountBinding` of a request to `url` that registers the key. */
+export function signBinding(
+  { keyId, hmacKey }: AccountBinding,
+  keyPem: string,
+  url: string,
+): object {
+  const encode = (value: object) => Buffer.from(JSON.stringify(value)).toString("base64url");
+  const header = encode({ alg: "HS256", kid: keyId, url });
+  const payload = encode(createPublicKey(keyPem).export({ format: "jwk" }));
+  const hmac = createHmac("sha256", Buffer.from(hmacKey, "base64url"));
+  const signature = hmac.update(`${header}.${payload}`).digest("base64url");
+  return { protected: header, payload, signature };
 }
 
 export function getRecordValue(token: string, thumbprint: string): string {

@@ -107,7 +107,9 @@ const settingsSums = new WeakMap<AcmeSettings, number>();
 function sumInputs(acme: AcmeSettings, host: HttpHost, job: Service | null): number {
   const sum = (values: readonly unknown[], seed = 0) =>
     crc32c(new TextEncoder().encode(JSON.stringify(values)), seed);
-  const seed = settingsSums.get(acme) ?? sum([acme.directory, acme.email, acme.caPem]);
+  const { directory, email, caPem, binding } = acme;
+  const seed =
+    settingsSums.get(acme) ?? sum([directory, email, caPem, ...(binding ? [binding] : [])]);
   settingsSums.set(acme, seed);
   return sum([host.source.kind, host.renewalRequestedAt, job?.id, job?.specVersion], seed);
 }

@@ -150,9 +150,9 @@ export class IssuerFixture {
     ]);
   }
 
-  addHost(name: string, source: CertificateSource): void {
+  addHost(name: string, source: CertificateSource, stack = ""): void {
     const empty = { certificate: null, issuance: null, renewalRequestedAt: null };
-    this.proposer.commit([insertRow("httpHosts", { id: name, name, stack: "", source, ...empty })]);
+    this.proposer.commit([insertRow("httpHosts", { id: name, name, stack, source, ...empty })]);
   }
 
   host(name: string): HttpHost {
@@ -204,4 +204,10 @@ export function respond(
     })(),
     discardBody: () => {},
   };
+}
+
+export async function readBody({ body }: HttpResponse): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body) chunks.push(chunk);
+  return Buffer.concat(chunks).toString();
 }

@@ -26,6 +26,8 @@ export interface PebbleOptions {
 export interface PebbleBehavior {
   readonly rejectedNoncePercent?: number;
   readonly lifetimeSeconds?: number;
+  /** The HMAC keys by key ID. With them, Pebble requires external account binding. */
+  readonly bindings?: Readonly<Record<string, string>>;
 }
 
 export async function findFreePort(address: string): Promise<number> {
@@ -77,11 +79,18 @@ export class Pebble {
   }
 
   /** Starts Pebble with a new root, and without accounts. */
-  async start({ rejectedNoncePercent = 0, lifetimeSeconds }: PebbleBehavior = {}): Promise<void> {
+  async start(behavior: PebbleBehavior = {}): Promise<void> {
+    const { rejectedNoncePercent = 0, lifetimeSeconds, bindings } = behavior;
     await this.stop();
     const [pem, path] = [join(this.#folder, "server.pem"), join(this.#folder, "pebble.json")];
     const files = { certificate: pem, privateKey: pem };
-    const pebble = { ...this.#config, ...files, certificateValidityPeriod: lifetimeSeconds };
+    const pebble = {
+      ...this.#config,
+      ...files,
+      certificateValidityPeriod: lifetimeSeconds,
+      externalAccountBindingRequired: bindings !== undefined,
+      externalAccountMACKeys: bindings,
+    };
     await writeFile(path, JSON.stringify({ pebble }));
     const env = {
       PATH: process.env["PATH"],
@@ -114,6 +123,12 @@ export class Pebble {
   /** Returns the root of the certificates that Pebble issues. */
   readRoot(): Promise<string> {
     return this.#read(`https://${this.#config.managementListenAddress}/roots/0`);
+  }
+
+  /** `Status` is `Valid` or `Revoked`. */
+  async readStatus(serial: string): Promise<{ Status: string; Reason?: number }> {
+    const address = this.#config.managementListenAddress;
+    return JSON.parse(await this.#read(`https://${address}/cert-status-by-serial/${serial}`));
   }
 
   /** `action` is `add-a`, `clear-a`, `set-txt` or `clear-txt`. */
