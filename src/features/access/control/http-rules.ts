@@ -125,11 +125,11 @@ function isUsable({ table, name }: Reference, { user, view }: RuleContext): bool
   return name.includes("_") && ownsStack({ stacks }, name.toLowerCase().split("_")[0]);
 }
 
-/** Returns true if an action only requests a new certificate. Throws if the user may not do that. */
+/** Returns true if an action only requests a renewal or a revocation. Throws if the user may not. */
 export function checkRenewalAction(user: UserSpec, view: View, action: Action): boolean {
   if (action.table !== "httpHosts" || action.kind !== "put") return false;
   const before = view.table("httpHosts").get(action.row.id);
-  const ignored = { meta: null, renewalRequestedAt: null };
+  const ignored = { meta: null, renewalRequestedAt: null, revocations: null };
   if (before === undefined) return false;
   if (findChangedPaths({ ...before, ...ignored }, { ...action.row, ...ignored }).length > 0) {
     return false;

@@ -59,8 +59,8 @@ export function httpRoutes(routes: RouteTable, { closing }: ApiContext): void {
     `${httpApiPath}/routes`,
     { action: "list", resource, role: "viewer" },
     async (request, reply) => {
-      const { Routes, Warnings } = await getHttp(request).routes();
-      const start = `{"Warnings":${JSON.stringify(Warnings)},"Routes":[`;
+      const { Routes, Warnings, Revocations = [] } = await getHttp(request).routes();
+      const start = `{"Warnings":${JSON.stringify(Warnings)},"Revocations":${JSON.stringify(Revocations)},"Routes":[`;
       return sendJsonList(reply, Routes, (route) => route, [start, "]}"]);
     },
   );
@@ -79,18 +79,24 @@ export function httpRoutes(routes: RouteTable, { closing }: ApiContext): void {
       await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
     },
   );
-  routes.post(
-    `${httpApiPath}/renew`,
-    { action: "administer", resource, role: "operator" },
-    async (request, reply) => {
-      const query = getQuery(request);
-      const [hosts, isAll] = [query.all("host"), query.flag("all")];
-      if (isAll === hosts.length > 0 || hosts.length > hostsMax) {
-        throw failure("invalid", "renewing certificates: specify either the parameter host or all");
-      }
-      return sendJson(reply, await getHttp(request).renew(isAll ? null : hosts));
-    },
+  const administer = { action: "administer", resource, role: "operator" } as const;
+  routes.post(`${httpApiPath}/renew`, administer, async (request, reply) =>
+    sendJson(reply, await getHttp(request).renew(readHosts(request, "renewing"), false)),
   );
+  // An earlier release would ignore a parameter of the renewal, but refuses an unknown path.
+  routes.post(`${httpApiPath}/revoke`, administer, async (request, reply) =>
+    sendJson(reply, await getHttp(request).renew(readHosts(request, "revoking"), true)),
+  );
+}
+
+/** Returns null for all host names. */
+function readHosts(request: FastifyRequest, activity: string): readonly string[] | null {
+  const query = getQuery(request);
+  const [hosts, isAll] = [query.all("host"), query.flag("all")];
+  if (isAll === hosts.length > 0 || hosts.length > hostsMax) {
+    throw failure("invalid", `${activity} certificates: specify either the parameter host or all`);
+  }
+  return isAll ? null : hosts;
 }
 
 function readLogQuery(query: Query): AccessLogQuery {

@@ -14,6 +14,12 @@ import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { getHttpSettings, getHttpState } from "../control/lookup.ts";
 import { renewalsPerChangeMax, requestRenewals, selectRenewals } from "../control/renewal.ts";
+import {
+  describeRevocations,
+  listRevocationWarnings,
+  requestRevocations,
+  selectRevocations,
+} from "../control/revocation.ts";
 import { describeSettings, splitCertificates, updateHttpSettings } from "../control/settings.ts";
 import { describeEntryNodes, describeRoutes } from "../control/status.ts";
 import { HttpTraffic } from "../control/traffic-reports.ts";
@@ -21,6 +27,13 @@ import { httpApiPath, type RenewalRequest, type RouteList } from "../model/statu
 import type { RecentTraffic } from "../model/traffic.ts";
 import { MergedAccessLogs, type NodeLogReader } from "./access-logs.ts";
 import { selectLogs } from "./log-selection.ts";
+
+declare module "../../../backend/http.ts" {
+  interface HttpBackend {
+    /** With `revokes`, the old certificates are then revoked, and the results are `RevocationRequest`s. */
+    renew(hosts: readonly string[] | null, revokes: boolean): Promise<readonly RenewalRequest[]>;
+  }
+}
 
 /** The lists wait this long for the leader, because they are needed most during an outage. */
 const leaderWaitMs = 2_000;
@@ -77,12 +90,17 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
         }
       })();
     },
-    async renew(hosts) {
-      const names = selectRenewals(await readAll(), hosts, store.restrictedUser);
+    async renew(hosts: readonly string[] | null, revokes = false) {
+      const select = revokes ? selectRevocations : selectRenewals;
+      const names = select(await readAll(), hosts, store.restrictedUser, clock.now());
+      const selected = new Set(names);
       const requests: RenewalRequest[] = [];
       for (let start = 0; start < names.length; start += renewalsPerChangeMax) {
         const batch = names.slice(start, start + renewalsPerChangeMax);
-        const decide = (view: View) => requestRenewals(view, batch, clock.now());
+        const decide = (view: View) =>
+          revokes
+            ? requestRevocations(view, batch, selected, clock.now())
+            : requestRenewals(view, batch, clock.now());
         requests.push(...(await store.change(batch[0] ?? "", decide)).requests);
       }
       return requests;
@@ -102,9 +120,12 @@ async function listRoutes({ swarm, store, clock }: HttpBackendOptions): Promise<
   try {
     const routes = await runInSlices(describeRoutes(view, { now: clock.now(), traffic, user }));
     const warning = state === null ? staleWarning : "The leader did not report the traffic.";
+    const isIncomplete = state === null || (traffic === null && routes.length > 0);
+    const Revocations = describeRevocations(view, user, clock.now());
     return {
       Routes: routes,
-      Warnings: state === null || (traffic === null && routes.length > 0) ? [warning] : [],
+      Revocations,
+      Warnings: [...(isIncomplete ? [warning] : []), ...listRevocationWarnings(Revocations)],
     };
   } finally {
     release();

@@ -1,11 +1,19 @@
 /** `shoal http renew` requests new certificates, and waits for the outcome. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
-import { httpApiPath, type RenewalRequest, type RouteStatus } from "../model/status.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
+import {
+  httpApiPath,
+  type RenewalRequest,
+  type RevocationRequest,
+  type RouteStatus,
+} from "../model/status.ts";
 import { fetchRoutes } from "./list.ts";
+import { reportObstacles, waitForRevocations } from "./revoke.ts";
 
 /** The pause between two polls doubles from the first value to the second. */
 const [pollMsMin, pollMsMax] = [50, 1_000];
@@ -30,11 +38,17 @@ export const renew: CommandSpec = {
       help: "Renew every certificate that the swarm issues or orders",
     },
     { name: "detach", short: "d", kind: "bool", help: "Exit without waiting for the certificates" },
+    {
+      name: "revoke",
+      kind: "bool",
+      help: "Revoke the old certificates afterward, because their keys may be stolen",
+    },
   ],
   run: async ({ cli, args, flags }) => {
     const isAll = flags.isEnabled("all");
     if (isAll === args.length > 0) throw failure("invalid", "specify either host names or --all");
     const search = new URLSearchParams(isAll ? { all: "1" } : args.map((host) => ["host", host]));
+    if (flags.isEnabled("revoke")) return await revoke(cli, search, flags.isEnabled("detach"));
     const path = `${httpApiPath}/renew?${search}`;
     const requests = await cli.engine().json<readonly RenewalRequest[]>("POST", path);
     if (requests.length === 0) warn(cli, "No name has a certificate that can be renewed.");
@@ -43,6 +57,31 @@ export const renew: CommandSpec = {
     return 0;
   },
 };
+
+/** Returns 0 only if every certificate is revoked, or with `isDetached`, if every one will be. */
+async function revoke(cli: Cli, search: URLSearchParams, isDetached: boolean): Promise<number> {
+  const requests = await cli
+    .engine()
+    .json<readonly RevocationRequest[]>("POST", `${httpApiPath}/revoke?${search}`)
+    .catch((error) => {
+      if (!(error instanceof DaemonError && classifyApiError(error) === "unknown-route"))
+        throw error;
+      throw failure("not-implemented", "this daemon does not support --revoke; upgrade it first");
+    });
+  if (requests.length === 0) warn(cli, "No name has a valid certificate.");
+  if (isDetached) {
+    for (const { Host, Renews, Revocations } of requests) {
+      if (Renews || Revocations.length > 0) printLine(cli, Host);
+    }
+    return reportObstacles(cli, requests);
+  }
+  const renewals = requests.filter(({ Renews }) => Renews);
+  return Math.max(
+    await waitForRenewals(cli, renewals),
+    await waitForRevocations(cli, requests),
+    reportObstacles(cli, requests),
+  );
+}
 
 async function waitForRenewals(cli: Cli, requests: readonly RenewalRequest[]): Promise<number> {
   /** The requests without an outcome, and the last reason that was printed for each. */

@@ -4,6 +4,7 @@ import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Secret, SecretSpec } from "../../../model/secret.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
+import { findBlockProblem, listBlocks } from "../model/pem-file.ts";
 import { decodeSecret, findSecret } from "./lookup.ts";
 import { refuse } from "./refusal.ts";
 
@@ -18,20 +19,23 @@ export function checkCertificate(view: View, spec: ServiceSpec): void {
       `label shoal.http.tls: secret ${choice.name} does not exist; create it first, or use auto, off, internal or dns`,
     );
   }
-  if (isCertificateFile(decodeSecret(secret))) return;
-  throw refuse(spec, `label shoal.http.tls: secret ${secret.spec.name} ${certificateAdvice}`);
+  const problem = findFileProblem(decodeSecret(secret));
+  if (problem === null) return;
+  throw refuse(spec, `label shoal.http.tls: secret ${secret.spec.name} ${problem}`);
 }
 
 const certificateAdvice =
   "must contain both a certificate and its private key in PEM format, such as the output of `cat fullchain.pem privkey.pem`";
 
-function isCertificateFile(text: string): boolean {
-  return text.includes("-----BEGIN CERTIFICATE-----") && text.includes("PRIVATE KEY-----");
+function findFileProblem(text: string): string | null {
+  const problem = listBlocks(text).length === 0 ? null : findBlockProblem(text);
+  if (problem !== null) return `is unusable: ${problem}`;
+  const hasCertificate = /-----BEGIN (\w+ )?CERTIFICATE-----/.test(text);
+  return hasCertificate && text.includes("PRIVATE KEY-----") ? null : certificateAdvice;
 }
 
 /** Returns why a secret that routes use as their certificate cannot get this content, or null. */
 export function findReplacementProblem(secret: Secret, spec: SecretSpec): string | null {
-  return isCertificateFile(decodeSecret({ ...secret, spec }))
-    ? null
-    : `the new content ${certificateAdvice}`;
+  const problem = findFileProblem(decodeSecret({ ...secret, spec }));
+  return problem === null ? null : `the new content ${problem}`;
 }

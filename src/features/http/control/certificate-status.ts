@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { View } from "../../../store/types.ts";
 import { ownsStack, type UserSpec } from "../../access/model/user.ts";
-import type { Certificate, HttpHost } from "../model/host.ts";
+import { type Certificate, describeUnknownIssuer, type HttpHost } from "../model/host.ts";
 import type { RouteStatus } from "../model/status.ts";
 import { getOwner } from "./hosts.ts";
 import { findHost } from "./lookup.ts";
@@ -34,7 +34,10 @@ export function isNearExpiry({ notBefore, notAfter }: Certificate, now: InstantM
   return notAfter - now < (notAfter - notBefore) / 6;
 }
 
-export function findCertificateProblem(host: HttpHost | undefined, now: InstantMs): Problem | null {
+export function findCertificateProblem(
+  host: Pick<HttpHost, "source" | "certificate" | "issuance"> | undefined,
+  now: InstantMs,
+): Problem | null {
   const { certificate = null, issuance = null } = host ?? {};
   const nextAttemptAt = issuance?.nextAttemptAt ?? now;
   const retry = nextAttemptAt > now ? `; the next attempt is at ${formatTime(nextAttemptAt)}` : "";
@@ -53,6 +56,11 @@ export function findCertificateProblem(host: HttpHost | undefined, now: InstantM
   if (isNearExpiry(certificate, now)) {
     const Message = `the certificate expires at ${expiry}${cause}`;
     return { isFatal: false, Summary: "certificate expiring", Message };
+  }
+  const { origin } = certificate;
+  if (reason === "" && origin.kind === "secret" && origin.unknownIssuer !== undefined) {
+    const Message = `clients may refuse the certificate, because ${describeUnknownIssuer(origin.unknownIssuer)}`;
+    return { isFatal: false, Summary: "incomplete chain", Message };
   }
   // A renewal that is under way is no problem until it fails.
   if (reason === "" || (!isFailing && issuance?.order !== undefined)) return null;
@@ -74,6 +82,7 @@ export function describeCertificate(
       Serial: certificate.serial,
       NotBefore: formatTime(certificate.notBefore),
       NotAfter: formatTime(certificate.notAfter),
+      ...(certificate.wildcard !== undefined && { Wildcard: certificate.wildcard }),
     },
     Issuance: isDue
       ? {
@@ -86,6 +95,6 @@ export function describeCertificate(
   };
 }
 
-function formatTime(at: InstantMs): string {
+export function formatTime(at: InstantMs): string {
   return new Date(at).toISOString().replace(/\.\d+Z$/, "Z");
 }

@@ -126,17 +126,19 @@ export function chooseSource(name: string, labels: Labels, acme: AcmeSettings): 
 
 /**
  * A certificate authority limits the orders for a name, so its certificate and the record of failed
- * attempts are kept for the next deployment.
+ * attempts are kept for the next deployment. The row also stays until its revocations have ended.
  */
 function release(row: HttpHost, now: InstantMs): Decision {
-  const { certificate, issuance } = row;
+  const { certificate, issuance, revocations = [] } = row;
+  // A certificate from a secret must not outlive the route, because the secret can be removed.
+  const isKept = certificate?.origin.kind === "acme" && certificate.wildcard === undefined;
   const keptUntil = Math.max(
-    certificate?.origin.kind === "acme" ? certificate.notAfter : 0,
-    issuance === null ? 0 : row.meta.updatedAt + unusedIssuanceMs,
+    isKept ? certificate.notAfter : 0,
+    issuance === null && revocations.length === 0 ? 0 : row.meta.updatedAt + unusedIssuanceMs,
+    ...revocations.map(({ credentials, notAfter }) => (credentials === null ? 0 : notAfter)),
   ) as InstantMs;
   if (row.stack !== null && (issuance !== null || keptUntil > now)) {
-    // A certificate from a secret must not outlive the route, because the secret can be removed.
-    const kept = certificate?.origin.kind === "acme" ? certificate : null;
+    const kept = isKept ? certificate : null;
     return write(updateRow("httpHosts", row, { stack: null, certificate: kept }));
   }
   return keptUntil > now

@@ -9,6 +9,7 @@ import type { HttpHost } from "../model/host.ts";
 import { parseHostName } from "../model/label-parsers.ts";
 import type { RenewalRequest } from "../model/status.ts";
 import { findHost } from "./lookup.ts";
+import { findWildcardOffer } from "./wildcards.ts";
 
 /** A row has a certificate and a key, so a larger request could exceed the size of a Raft entry. */
 export const renewalsPerChangeMax = 50;
@@ -18,32 +19,48 @@ export function selectRenewals(
   view: View,
   names: readonly string[] | null,
   user: UserSpec | null,
+  now: InstantMs,
 ): readonly string[] {
   const isOwn = ({ stack }: HttpHost) =>
     stack !== null && (user === null || ownsStack(user, stack));
   if (names === null) {
-    const hosts = [...view.table("httpHosts").all()];
-    return hosts.filter((host) => isOwn(host) && findObstacle(host) === null).map((h) => h.name);
+    return [...view.table("httpHosts").all()]
+      .filter((host) => isOwn(host) && findRenewalObstacle(view, host, now) === null)
+      .map(({ name }) => name);
   }
   const selected = names.map((text) => {
-    const host = findHost(view, parseHostName(text) ?? "");
-    if (host === undefined || !isOwn(host)) {
-      const message = `no route has the host name ${JSON.stringify(text.slice(0, 260))}`;
-      if (user === null) throw failure("not-found", `${message}; see \`shoal http ls\``);
-      throw notFoundError(user, message, host?.stack != null);
-    }
-    const obstacle = findObstacle(host);
+    const host = requireHost(view, text, user, isOwn);
+    const obstacle = findRenewalObstacle(view, host, now);
     if (obstacle === null) return host.name;
     throw failure("invalid", `renewing the certificate of ${host.name}: ${obstacle}`);
   });
   return [...new Set(selected)];
 }
 
-function findObstacle({ source }: HttpHost): string | null {
+/** The error is the same for a name that does not exist and for one of another stack. */
+export function requireHost(
+  view: View,
+  text: string,
+  user: UserSpec | null,
+  isOwn: (host: HttpHost) => boolean,
+): HttpHost {
+  const host = findHost(view, parseHostName(text) ?? "");
+  if (host !== undefined && isOwn(host)) return host;
+  const message = `no route has the host name ${JSON.stringify(text.slice(0, 260))}`;
+  if (user === null) throw failure("not-found", `${message}; see \`shoal http ls\``);
+  throw notFoundError(user, message, host?.stack != null);
+}
+
+export function findRenewalObstacle(view: View, host: HttpHost, now: InstantMs): string | null {
+  const { source, certificate } = host;
   if (source.kind === "off") return "it has none, because shoal.http.tls is off";
-  return source.kind === "secret"
-    ? "it comes from a secret; replace its content with `shoal secret update`, or name a new secret in shoal.http.tls"
-    : null;
+  if (source.kind === "secret") {
+    return "it comes from a secret; replace its content with `shoal secret update`, or name a new secret in shoal.http.tls";
+  }
+  const offered = findWildcardOffer(view, host, now)?.certificate;
+  if (certificate?.wildcard === undefined || certificate.chainPem !== offered?.chainPem)
+    return null;
+  return `it is the certificate of ${offered.wildcard}, whose stack can renew it with \`shoal http renew '${offered.wildcard}'\``;
 }
 
 export function requestRenewals(
@@ -54,10 +71,10 @@ export function requestRenewals(
   const hosts = names.flatMap((name) => findHost(view, name) ?? []);
   return {
     group: hosts.map((host) => updateRow("httpHosts", host, { renewalRequestedAt: now })),
-    requests: hosts.map(({ name, certificate, issuance }) => ({
-      Host: name,
-      Serial: certificate?.serial ?? "",
-      Failures: issuance?.failureCount ?? 0,
-    })),
+    requests: hosts.map(describeRequest),
   };
+}
+
+export function describeRequest({ name, certificate, issuance }: HttpHost): RenewalRequest {
+  return { Host: name, Serial: certificate?.serial ?? "", Failures: issuance?.failureCount ?? 0 };
 }

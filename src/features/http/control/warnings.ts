@@ -3,13 +3,19 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import type { View } from "../../../store/types.ts";
 import { findCertificateProblem, isNearExpiry } from "./certificate-status.ts";
 import { getHttpState, isProxyNeeded } from "./lookup.ts";
+import { describeRevocations, listRevocationWarnings } from "./revocation.ts";
 import { describeEntryNodes } from "./status.ts";
 
 /** The maximum number of warnings about nodes, and about certificates. */
 const warningsMax = 10;
 
 export function listHttpWarnings(view: View, now: InstantMs): readonly string[] {
-  if (!isProxyNeeded(view)) return [];
+  const revocations = listRevocationWarnings(describeRevocations(view, null, now));
+  const routes = isProxyNeeded(view) ? listRouteWarnings(view, now) : [];
+  return [...routes, ...revocations].map((text) => `WARNING: ${text}`);
+}
+
+function listRouteWarnings(view: View, now: InstantMs): readonly string[] {
   const entries = describeEntryNodes(view);
   const nodes = entries
     .filter(({ State, Problem }) => State !== "serving" && Problem !== "")
@@ -37,7 +43,7 @@ export function listHttpWarnings(view: View, now: InstantMs): readonly string[] 
     ...certificates,
     ...describeRest(hosts.length, "certificates have a problem; see `shoal http ls`"),
     ...describeRefusedEmail(view),
-  ].map((text) => `WARNING: ${text}`);
+  ];
 }
 
 function describeRefusedEmail(view: View): readonly string[] {

@@ -27,7 +27,7 @@ export const writeRetryMs = 1_000;
  * more. Renewals come before new names.
  */
 export const ordersMax = 8;
-/** The number of checks of names and requests for renewal information that are under way. */
+/** The number of checks of names and requests for renewal information under way, and of revocations. */
 export const inquiriesMax = 4;
 /**
  * @limit Certificates of sites: Request to an ACME server, in milliseconds. The next attempt

@@ -4,10 +4,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test, vi } from "vitest";
 import { testService } from "../../../manager/testing/rows.ts";
+import type { Secret } from "../../../model/secret.ts";
+import { instant } from "../../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { findSecret, getHttpState } from "../control/lookup.ts";
 import { aCertificate, routedSpec } from "../control/testing/route-fixture.ts";
-import { readBundle } from "./adapters/certificate-bundle.ts";
+import type { Certificate } from "../model/host.ts";
+import { readBundle, readSecretBundle } from "./adapters/certificate-bundle.ts";
+import { judgeSecret, type SecretContent } from "./decisions/secret.ts";
 import { dayMs } from "./limits.ts";
 import { IssuerFixture } from "./testing/issuer-fixture.ts";
 import { createPem, openssl } from "./testing/openssl.ts";
@@ -152,6 +156,81 @@ describe("a secret", () => {
     expect(read(signedBy(keyType, flags))).toMatchObject({ names: ["a.test"] });
   });
 
+  const toPkcs7 = () => openssl("crl2pkcs7 -nocrl -certfile middle.pem", folder);
+  test("may have a trusted certificate, parameters, and what the advice makes of PKCS#7", () => {
+    writeFileSync(join(folder, "chain.p7b"), toPkcs7());
+    for (const intermediate of [
+      openssl("x509 -in middle.pem -addtrust serverAuth", folder),
+      openssl("pkcs7 -print_certs -in chain.p7b", folder),
+    ]) {
+      const text = openssl("ecparam -name prime256v1") + key + leaf + intermediate;
+      expect(read(text)).toMatchObject({ certificate: { chainPem: leaf + split(middle)[1] } });
+    }
+  });
+
+  /** The root of `root.test` counts as public if `isPublic`. */
+  const readSecret = (content: string | Buffer, isPublic = false, name = "tls") => {
+    const spec = {
+      name,
+      labels: {},
+      data: Buffer.from(content).toString("base64"),
+      templating: null,
+    };
+    const roots = isPublic ? [new X509Certificate(root)] : [];
+    return { secretName: name, bundle: readSecretBundle({ id: "s", spec } as Secret, roots) };
+  };
+  const full = key + leaf + split(middle)[1];
+
+  test("may be in UTF-16", () => {
+    const bytes = Buffer.from(`\uFEFF${full}`, "utf16le");
+    for (const content of [bytes, Buffer.from(bytes).swap16()]) {
+      expect(readSecret(content)).toEqual(readSecret(full));
+    }
+  });
+
+  const selfSigned = createPem("a.test");
+  const impostor = split(createPem("middle.test", "-CA ca.pem", folder))[1];
+  test.for<[string, string, string, boolean, string, string | null]>([
+    ["a shorter chain", full, key + leaf, false, "tls", 'unknown issuer "middle.test"'],
+    ["a wrong intermediate", full, key + leaf + impostor, true, "tls", "unknown issuer"],
+    ["another secret's incomplete chain", full, key + leaf, true, "new", "unknown issuer"],
+    ["a self-signed certificate", full, selfSigned, true, "tls", "a secret with another name"],
+    ["another secret's self-signed certificate", full, selfSigned, true, "new", null],
+    ["a private CA's certificate after a self-signed one", selfSigned, full, false, "tls", null],
+    ["a complete chain", key + leaf, full, true, "tls", null],
+  ])("with %s", ([, before, next, isPublic, name, refusal]) => {
+    const judge = (certificate: Certificate | null, content: SecretContent, at = Date.now()) =>
+      judgeSecret({ name: "a.test", certificate }, [], content, instant(at));
+    const { certificate } = judge(null, readSecret(before, isPublic)).changes;
+    const { changes, until } = judge(certificate, readSecret(next, isPublic, name));
+    expect(changes.issuance?.reason ?? null).toEqual(refusal && expect.stringContaining(refusal));
+    expect(changes.certificate === certificate).toBe(refusal !== null);
+    expect(until === certificate?.notAfter).toBe(refusal !== null);
+  });
+
+  test("does not replace a working certificate if it is early or its intermediate has expired", () => {
+    const now = instant(Date.now());
+    const { bundle } = readSecret(full);
+    if (typeof bundle === "string") throw new Error(bundle);
+    // Private CAs repeat serial numbers.
+    const certificate = { ...bundle.certificate, chainPem: "CURRENT" };
+    const judge = (changes: object) =>
+      judgeSecret(
+        { name: "a.test", certificate },
+        [],
+        { secretName: "tls", bundle: { ...bundle, ...changes } },
+        now,
+      ).changes;
+    const early = { ...bundle.certificate, notBefore: now + dayMs };
+    expect([judge({ certificate: early }), judge({ issuerNotAfter: now - 1 })]).toMatchObject([
+      { certificate, issuance: { reason: expect.stringContaining("is not valid before") } },
+      {
+        certificate,
+        issuance: { reason: expect.stringContaining("intermediate certificate has") },
+      },
+    ]);
+  });
+
   const manyNames = Array.from({ length: 400 }, (_, i) => `URI:http://${"x".repeat(50)}${i}.test`);
   test.each<[string, () => string]>([
     ["no certificate", () => key],
@@ -161,6 +240,13 @@ describe("a secret", () => {
     ["is encrypted", () => leaf + openssl("pkey -in key.pem -aes128 -passout pass:abcd", folder)],
     ["is encrypted", () => leaf + openssl("ec -in key.pem -aes128 -passout pass:abcd", folder)],
     ["certificates is damaged", () => key + leaf.replace("MII", "AAA")],
+    ["block at line", () => leaf + split(middle)[1].slice(0, -30) + key],
+    ["block at line", () => key + leaf + split(middle)[1].slice(28)],
+    ["openssl pkcs7 -print_certs", () => key + leaf + toPkcs7()],
+    [
+      "type OPENSSH KEY",
+      () => `${key}${leaf}-----BEGIN OPENSSH KEY-----\nAA\n-----END OPENSSH KEY-----`,
+    ],
     ["no valid dates", () => key + withDamagedDate(leaf)],
     ["has 1024 bits", () => signed(" -newkey rsa:1024")],
     ["key type ed25519", () => signed(" -newkey ed25519")],

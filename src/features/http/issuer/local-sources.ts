@@ -4,9 +4,9 @@ import { SerialQueue } from "../../../lib/serial-queue.ts";
 import { nextTurn } from "../../../lib/time-slices.ts";
 import type { Secret } from "../../../model/secret.ts";
 import { updateRow } from "../../../store/actions.ts";
-import { decodeSecret, findSecret, getHttpState, writeHttpState } from "../control/lookup.ts";
+import { findSecret, getHttpState, writeHttpState } from "../control/lookup.ts";
 import type { HttpHost } from "../model/host.ts";
-import { readBundle } from "./adapters/certificate-bundle.ts";
+import { readSecretBundle } from "./adapters/certificate-bundle.ts";
 import { createAuthority, signSite } from "./adapters/site-authority.ts";
 import { type IssuerContext, localLane, type Plan, planChanges } from "./context.ts";
 import { getSigningTime } from "./decisions/renewal.ts";
@@ -45,7 +45,7 @@ export class LocalSources {
   #read(secret: Secret): SecretContent {
     const content = this.#contents.get(secret) ?? {
       secretName: secret.spec.name,
-      bundle: readBundle(decodeSecret(secret), { kind: "secret", secretId: secret.id }),
+      bundle: readSecretBundle(secret),
     };
     this.#contents.set(secret, content);
     return content;

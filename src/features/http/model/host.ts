@@ -1,6 +1,7 @@
 /** A host name that routes use, with its owner and its certificate. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Stored } from "../../../model/stored.ts";
+import type { Revocation } from "./revocation.ts";
 import { isStagingDirectory } from "./settings.ts";
 
 /** @limit HTTP routes: Routed host names. One label has at most 8,192 characters. */
@@ -25,6 +26,17 @@ export interface AcmeOrigin {
   readonly renewAt?: InstantMs;
 }
 
+export interface SecretOrigin {
+  readonly kind: "secret";
+  readonly secretId: string;
+  /** Unlike the ID, it stays when the secret gets new content. */
+  readonly secretName?: string;
+  /** True if the chain leads to a root that browsers trust. */
+  readonly isPublic?: true;
+  /** The issuer at which the chain ends, if it is neither such a root nor in the secret. */
+  readonly unknownIssuer?: string;
+}
+
 export interface Certificate {
   /** The certificate, followed by its intermediates. */
   readonly chainPem: string;
@@ -35,10 +47,9 @@ export interface Certificate {
   readonly issuer: string;
   readonly notBefore: InstantMs;
   readonly notAfter: InstantMs;
-  readonly origin:
-    | { readonly kind: "internal" }
-    | AcmeOrigin
-    | { readonly kind: "secret"; readonly secretId: string };
+  readonly origin: { readonly kind: "internal" } | AcmeOrigin | SecretOrigin;
+  /** Set if this is a copy of the certificate of that wildcard name. */
+  readonly wildcard?: string;
 }
 
 /** The leader's progress toward the next certificate. */
@@ -116,6 +127,23 @@ export interface HttpHost extends Stored {
   readonly issuance: Issuance | null;
   /** Set while a user's request for a new certificate is unanswered. */
   readonly renewalRequestedAt: InstantMs | null;
+  /** Those of the last request, and earlier ones that it found open. They contain private keys. */
+  readonly revocations?: readonly Revocation[];
+}
+
+/** Returns true if the proxies present the host's certificate. */
+export function isServed({ stack, source }: HttpHost): boolean {
+  return stack !== null && source.kind !== "off";
+}
+
+/** Any ACME server but a staging one counts, because an admin has chosen it for the swarm's clients. */
+export function isPubliclyTrusted({ origin }: Certificate): boolean {
+  if (origin.kind === "acme") return !isStagingDirectory(origin.directory);
+  return origin.kind === "secret" && origin.isPublic === true;
+}
+
+export function describeUnknownIssuer(issuer: string): string {
+  return `its chain ends at the unknown issuer ${JSON.stringify(issuer)}; add the intermediate certificates to the secret, as in fullchain.pem, and the root of a private CA too`;
 }
 
 /** Returns true if the certificate stays in service although the swarm now has another ACME directory. */

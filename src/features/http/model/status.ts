@@ -46,6 +46,8 @@ export interface CertificateStatus {
   readonly Serial: string;
   readonly NotBefore: string;
   readonly NotAfter: string;
+  /** The wildcard name whose certificate this is, if it is not the name's own. */
+  readonly Wildcard?: string;
 }
 
 export interface IssuanceStatus {
@@ -68,7 +70,9 @@ export interface TrafficStatus {
 
 export interface RouteList {
   readonly Routes: readonly RouteStatus[];
-  /** Why the list may be outdated or incomplete. */
+  /** Earlier releases do not send it. */
+  readonly Revocations?: readonly RevocationStatus[];
+  /** Why the list may be outdated or incomplete, and which revocations are not finished. */
   readonly Warnings: readonly string[];
 }
 
@@ -130,4 +134,22 @@ export interface RenewalRequest {
   /** The serial number and the failed attempts at the time of the request. */
   readonly Serial: string;
   readonly Failures: number;
+}
+
+export interface RevocationRequest extends RenewalRequest {
+  /** True if a new certificate is requested. */
+  readonly Renews: boolean;
+  /** The serial numbers of the certificates that the leader will revoke. */
+  readonly Revocations: readonly string[];
+  /** Why the current certificate cannot be revoked and what to do, or empty. */
+  readonly Obstacle: string;
+}
+
+export interface RevocationStatus {
+  readonly Host: string;
+  readonly Serial: string;
+  /** A `waiting` certificate is still served. */
+  readonly State: "waiting" | "pending" | "failing" | "revoked" | "expired";
+  /** Why the certificate is still valid, or empty. */
+  readonly Reason: string;
 }

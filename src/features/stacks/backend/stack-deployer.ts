@@ -17,6 +17,11 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import type { View } from "../../../store/types.ts";
 import { AccessDenied } from "../../access/model/user.ts";
 import {
+  type CertificateUse,
+  listCertificateUses,
+  listCertificateWarnings,
+} from "../../http/backend/certificate-renewal.ts";
+import {
   type DeploymentStep,
   decideStep,
   findStackService,
@@ -64,6 +69,8 @@ interface PreparedDeployment extends Selection {
   readonly stack: string;
   readonly message: string;
   readonly rehearsed: readonly RehearsedStep[];
+  /** The secrets that the routes will use as certificates. */
+  readonly certificates: readonly CertificateUse[];
   /** The spec version that each service must still have when it is written. */
   readonly specVersions: ReadonlyMap<string, number | undefined>;
   readonly latestRevision: number | null;
@@ -118,7 +125,12 @@ export class StackDeployer {
       store.readAll((view) => this.#prepare(view, stack, select(view), options)),
     );
     const { message, rollbackTo, latestRevision, file, isAbort } = prepared;
-    const result = { RollbackTo: rollbackTo, Warnings: prepared.warnings };
+    const now = this.#options.clock.now();
+    const warnings = [
+      ...prepared.warnings,
+      ...(await listCertificateWarnings(prepared.certificates, now)),
+    ];
+    const result = { RollbackTo: rollbackTo, Warnings: warnings };
     if (!prepared.recordsRevision) {
       return { ...result, Revision: latestRevision, Steps: await this.#execute(prepared) };
     }
@@ -136,7 +148,7 @@ export class StackDeployer {
     });
     const { isRestorable } = await record({ names: listServiceNames(prepared.steps), file });
     const tooLarge = `revision ${number} cannot be restored, because its services are too large to store`;
-    const Warnings = [...prepared.warnings, ...(isRestorable ? [] : [tooLarge])];
+    const Warnings = [...warnings, ...(isRestorable ? [] : [tooLarge])];
     return { ...result, Revision: number, Steps, Warnings };
   }
 
@@ -178,6 +190,11 @@ export class StackDeployer {
       stack,
       message,
       rehearsed,
+      certificates: listCertificateUses(
+        scratch.view(),
+        view,
+        steps.flatMap((step) => (step.kind === "service" ? step.spec : [])),
+      ),
       specVersions: ifUnchanged === null ? new Map() : listSpecVersions(view, stack, rehearsed),
       latestRevision: latest?.number ?? null,
       recordsRevision:

@@ -52,11 +52,12 @@ export async function planStack(
   }
 }
 
+/** Returns the warnings that the manager has sent. */
 export async function deployStack(
   cli: Cli,
   stack: DesiredStack,
   options: StackOptions & RevisionOptions,
-): Promise<void> {
+): Promise<readonly string[]> {
   const { ifUnchanged, message, file } = options;
   const { deployment, state, body } = await prepare(cli, stack, options);
   const usesRevisions = ifUnchanged !== null || message !== null;
@@ -70,20 +71,23 @@ export async function deployStack(
     if (usesRevisions) throw unsupportedError("--if-unchanged and --message");
     // An earlier release, or dockerd, receives the objects one by one.
     for (const warning of stack.warnings) warn(cli, warning);
-    return await deployment.execute(state);
+    await deployment.execute(state);
+    return [];
   }
   printDeployment(cli, result);
   if (usesRevisions && result.Revision !== null) {
     printLine(cli, `Stack ${stack.name} is at revision ${result.Revision}`);
   }
+  return result.Warnings;
 }
 
 export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): void {
   for (const { Kind, Name, ID, Action, RunsAgain } of Steps) {
     if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
     else if (Action === "remove") printLine(cli, `Removing ${Kind} ${Name}`);
-    else if (Kind !== "service") continue;
-    else if (Action === "update") printLine(cli, `Updating service ${Name} (id: ${ID})`);
+    else if (Kind !== "service") {
+      if (Action === "update") printLine(cli, `Updating ${Kind} ${Name}`);
+    } else if (Action === "update") printLine(cli, `Updating service ${Name} (id: ${ID})`);
     else printLine(cli, `Service ${Name} is unchanged${RunsAgain ? ", and runs again" : ""}`);
   }
   for (const warning of Warnings) warn(cli, escapeLine(warning));

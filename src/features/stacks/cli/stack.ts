@@ -47,10 +47,15 @@ const deploy: CommandSpec = {
       throw failure("invalid", "--if-unchanged needs the token that `shoal stack plan` prints");
     }
     const { stack, file, locate } = await loadStack(cli, args[0] ?? null, flags);
-    await deployStack(cli, stack, { ...options, ifUnchanged, message, file }).catch((error) => {
+    const warnings = await deployStack(cli, stack, {
+      ...options,
+      ifUnchanged,
+      message,
+      file,
+    }).catch((error) => {
       throw locate(error);
     });
-    await printRoutes(cli, stack);
+    await printRoutes(cli, stack, warnings);
     await wait(cli, stack.name, { kind: "deploy" });
     return 0;
   },

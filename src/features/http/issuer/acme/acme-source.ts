@@ -2,6 +2,7 @@
 import { after, type InstantMs, monotonic } from "../../../../lib/clock.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
 import type { Certificate, DnsRecord, HttpHost } from "../../model/host.ts";
+import type { Revocation } from "../../model/revocation.ts";
 import { type ConnectionOptions, readRetryAfter } from "../adapters/acme-connection.ts";
 import { getRenewalId } from "../adapters/acme-crypto.ts";
 import type { NameProbe } from "../adapters/name-probe.ts";
@@ -15,9 +16,11 @@ import { HostRecord, Superseded } from "./host-record.ts";
 import { JobRunner } from "./job-runner.ts";
 import { NameChecker } from "./name-checker.ts";
 import { type AttemptParts, attemptOrder } from "./order-attempt.ts";
+import { attemptRevocation } from "./revocation-attempt.ts";
 
 const orderLane: Lane = { name: "orders", size: limits.ordersMax };
 const inquiryLane: Lane = { name: "inquiries", size: limits.inquiriesMax };
+const revocationLane: Lane = { name: "revocations", size: limits.inquiriesMax };
 const getJobLane = (jobId: string): Lane => ({ name: `job/${jobId}`, size: 1 });
 
 export class AcmeSource {
@@ -45,6 +48,12 @@ export class AcmeSource {
     const run = () =>
       new JobRunner(this.#context, row, record.jobId).cleanUp(record).catch(ignoreSuperseded);
     return { lane: getJobLane(record.jobId), rank: 0, run };
+  }
+
+  planRevocation(host: HttpHost, revocation: Revocation): Plan {
+    const row = new HostRecord(this.#context, host, () => true);
+    const run = () => attemptRevocation(this.#parts, row, revocation).catch(ignoreSuperseded);
+    return { lane: revocationLane, rank: 0, run };
   }
 
   plan(host: HttpHost, target: Target, hasServingEntry: boolean): Plan {

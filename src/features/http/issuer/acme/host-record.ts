@@ -2,6 +2,7 @@
 import { updateRow } from "../../../../store/actions.ts";
 import type { Action } from "../../../../store/types.ts";
 import type { HttpHost, Issuance } from "../../model/host.ts";
+import type { Revocation } from "../../model/revocation.ts";
 import type { IssuerContext } from "../context.ts";
 import { noIssuance } from "../decisions/attempts.ts";
 import type { HostChanges } from "../decisions/renewal.ts";
@@ -31,6 +32,10 @@ export class HostRecord {
 
   get issuance(): Issuance {
     return this.#find().issuance ?? noIssuance;
+  }
+
+  get revocations(): readonly Revocation[] {
+    return this.#find().revocations ?? [];
   }
 
   /** Records what has happened, even if the host no longer needs it, because limits still count it. */

@@ -138,6 +138,7 @@ class OrderAttempt {
     const { certificate } = this.#host.read();
     const isRenewal =
       certificate?.origin.kind === "acme" &&
+      certificate.wildcard === undefined &&
       certificate.origin.directory === this.#step.target.directory;
     const replaces = hasAri && isRenewal ? getRenewalId(certificate.chainPem) : null;
     const identifiers = [{ type: "dns", value: this.#host.name }];

@@ -3,15 +3,27 @@ import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import "reflect-metadata";
 import * as x509 from "@peculiar/x509";
+import type { InstantMs } from "../../../../lib/clock.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
-import type { Certificate } from "../../model/host.ts";
+import type { Secret } from "../../../../model/secret.ts";
+import { decodeSecret } from "../../control/lookup.ts";
+import type { Certificate, SecretOrigin } from "../../model/host.ts";
+import {
+  findBlockProblem,
+  isCertificateBlock,
+  isKeyBlock,
+  listBlocks,
+} from "../../model/pem-file.ts";
 import { pemBytesMax } from "../limits.ts";
-import { exportKey, toCertificate } from "./pem.ts";
+import { exportKey, formatIssuer, toCertificate } from "./pem.ts";
+import { listPublicRoots } from "./public-roots.ts";
 
 export interface Bundle {
   readonly certificate: Certificate;
   /** The DNS names of the certificate, in lower case. */
   readonly names: readonly string[];
+  /** When the first intermediate expires. Clients can do without later ones, which cross-sign a root. */
+  readonly issuerNotAfter?: InstantMs | undefined;
 }
 
 const rsaBitsMin = 2048;
@@ -19,19 +31,27 @@ const rsaBitsMin = 2048;
 const curves = ["prime256v1", "secp384r1"];
 const md5WithRsa = "1.2.840.113549.1.1.4";
 const certificatesMax = 16;
-const blockPattern = /-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----/g;
+
+/** Returns the content of a secret, with what is known about the end of its chain. */
+export function readSecretBundle(
+  secret: Secret,
+  roots: readonly X509Certificate[] = listPublicRoots(),
+): Bundle | string {
+  const origin = { kind: "secret", secretId: secret.id, secretName: secret.spec.name } as const;
+  return readBundle(decodeSecret(secret), origin, roots);
+}
 
 /** Returns the bundle, or the reason why it is unusable. The reason quotes nothing of the key. */
-export function readBundle(text: string, origin: Certificate["origin"]): Bundle | string {
-  if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: *4,ENCRYPTED/.test(text)) {
-    return "its key is encrypted; remove the passphrase with `openssl pkey`";
-  }
-  const blocks = [...text.matchAll(blockPattern)].map(([, label = "", body = ""]) => ({
-    label,
-    pem: `-----BEGIN ${label}-----\n${body.trim().split(/\s+/).join("\n")}\n-----END ${label}-----\n`,
-  }));
-  const keys = blocks.filter(({ label }) => label.endsWith("PRIVATE KEY"));
-  const links = blocks.filter(({ label }) => label === "CERTIFICATE");
+export function readBundle(
+  text: string,
+  origin: Certificate["origin"],
+  roots: readonly X509Certificate[] = [],
+): Bundle | string {
+  const problem = findBlockProblem(text);
+  if (problem !== null) return problem;
+  const blocks = listBlocks(text);
+  const keys = blocks.filter(isKeyBlock);
+  const links = blocks.filter(isCertificateBlock);
   const advice = "it must contain the certificate, its intermediates and its key in PEM format";
   if (links.length === 0) return `it has no certificate; ${advice}`;
   if (keys[0] === undefined) return `it has no private key; ${advice}`;
@@ -42,7 +62,7 @@ export function readBundle(text: string, origin: Certificate["origin"]): Bundle 
     const key = createPrivateKey(keys[0].pem);
     part = "one of its certificates";
     const certificates = links.map(({ pem }) => new X509Certificate(pem));
-    return assemble(key, certificates, origin);
+    return assemble(key, certificates, origin, roots);
   } catch {
     return `${part} is damaged; ${advice}`;
   }
@@ -52,6 +72,7 @@ function assemble(
   key: KeyObject,
   certificates: readonly X509Certificate[],
   origin: Certificate["origin"],
+  roots: readonly X509Certificate[],
 ): Bundle | string {
   // A file to which a renewed certificate was appended has several for one key.
   const [leaf] = certificates
@@ -59,7 +80,12 @@ function assemble(
     .sort((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo));
   if (leaf === undefined) return "its private key does not belong to its certificate";
   const intermediates = listIssuers(leaf, certificates);
-  const certificate = toCertificate(leaf, intermediates, exportKey(key), origin);
+  const judged =
+    origin.kind === "secret"
+      ? { ...origin, ...judgeChain([leaf, ...intermediates], certificates, roots) }
+      : origin;
+  const certificate = toCertificate(leaf, intermediates, exportKey(key), judged);
+  const issuerNotAfter = intermediates[0] && (Date.parse(intermediates[0].validTo) as InstantMs);
   if (!(certificate.notBefore < certificate.notAfter)) {
     return "its certificate has no valid dates";
   }
@@ -74,16 +100,36 @@ function assemble(
   return (
     findKeyProblem(key) ??
     findChainProblem([leaf, ...intermediates]) ??
-    findServingProblem(certificate) ?? { certificate, names }
+    findServingProblem(certificate) ?? { certificate, names, issuerNotAfter }
   );
+}
+
+function isSignedBy(link: X509Certificate, issuer: X509Certificate): boolean {
+  return link.checkIssued(issuer) && link.verify(issuer.publicKey);
+}
+
+/** `all` has the certificates of the file, among which may be a private root. */
+function judgeChain(
+  chain: readonly X509Certificate[],
+  all: readonly X509Certificate[],
+  roots: readonly X509Certificate[],
+): Pick<SecretOrigin, "isPublic" | "unknownIssuer"> {
+  if (chain.some((link) => roots.some((root) => isSignedBy(link, root)))) return { isPublic: true };
+  const last = chain.at(-1);
+  // A self-signed certificate whose key usage forbids signing does not count as its own issuer.
+  const isComplete =
+    last === undefined || last.verify(last.publicKey) || all.some((link) => isSignedBy(last, link));
+  return isComplete ? {} : { unknownIssuer: formatIssuer(last) };
 }
 
 /** Returns the chain above `leaf` in order. Clients have the root already, so it is left out. */
 function listIssuers(leaf: X509Certificate, all: readonly X509Certificate[]): X509Certificate[] {
   const chain: X509Certificate[] = [];
-  const candidates = all.filter((link) => link !== leaf && !link.checkIssued(link));
+  const candidates = all
+    .filter((link) => link !== leaf && !link.checkIssued(link))
+    .sort((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo));
   for (let last = leaf; ; ) {
-    const index = candidates.findIndex((link) => last.checkIssued(link));
+    const index = candidates.findIndex((link) => isSignedBy(last, link));
     const [next] = index < 0 ? [] : candidates.splice(index, 1);
     if (next === undefined) return chain;
     chain.push(next);

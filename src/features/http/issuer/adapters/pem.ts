@@ -29,7 +29,7 @@ export function toCertificate(
 }
 
 /** Returns a name such as `Let's Encrypt E7`. */
-function formatIssuer({ issuer = "" }: X509Certificate): string {
+export function formatIssuer({ issuer = "" }: X509Certificate): string {
   const read = (field: string) => new RegExp(`^${field}=(.*)$`, "m").exec(issuer)?.[1] ?? "";
   const [organization, name] = [read("O"), read("CN")];
   const text = name.includes(organization) ? name : `${organization} ${name}`;

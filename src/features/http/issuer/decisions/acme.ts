@@ -70,7 +70,8 @@ export function decideAcme(
   const { certificate, source } = host;
   const issuance = followClock(host.issuance ?? noIssuance, now);
   const isUnderWay = isSameTarget(issuance.order, target);
-  if (certificate?.origin.kind === "acme" && isSameTarget(certificate.origin, target)) {
+  const origin = certificate?.wildcard === undefined ? certificate?.origin : undefined;
+  if (certificate !== null && origin?.kind === "acme" && isSameTarget(origin, target)) {
     const until = getRenewalTime(certificate, now);
     if (until > now && host.renewalRequestedAt === null && !isUnderWay) {
       return { kind: "current", issuance: settle(issuance, now), until };

@@ -4,7 +4,7 @@
  */
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { type HttpHost, outlastsDirectory } from "../../model/host.ts";
-import { isStagingDirectory } from "../../model/settings.ts";
+import { isStagingDirectory, letsEncryptDirectory } from "../../model/settings.ts";
 import { settle } from "./attempts.ts";
 import { getRenewalTime, type HostChanges } from "./renewal.ts";
 
@@ -16,14 +16,17 @@ export interface Hold {
 /** Returns how long the host keeps a certificate that `directory` did not issue, or null to replace it. */
 export function decideHold(host: HttpHost, directory: string, now: InstantMs): Hold | null {
   const { certificate, name } = host;
-  if (certificate?.origin.kind !== "acme" || !outlastsDirectory(certificate, directory))
-    return null;
-  if (isRequested(host, directory)) return null;
+  if (certificate === null || isRequested(host, directory)) return null;
+  const { origin } = certificate;
+  const isStaged = host.source.kind !== "internal" && isStagingDirectory(directory);
+  const outlastsSecret = origin.kind === "secret" && origin.isPublic === true && isStaged;
+  if (!outlastsSecret && !outlastsDirectory(certificate, directory)) return null;
   const settled = { issuance: settle(host.issuance, now), renewalRequestedAt: null };
-  const dueAt = getRenewalTime(certificate, now);
+  const dueAt = outlastsSecret ? now : getRenewalTime(certificate, now);
   if (dueAt > now) return { changes: settled, until: dueAt };
   if (!isStagingDirectory(directory) || certificate.notAfter <= now) return null;
-  const reason = `the ACME directory is a staging server, whose certificates no client trusts; change it back with \`shoal swarm update --acme-directory ${certificate.origin.directory}\`, or accept one with \`shoal http renew ${name}\``;
+  const trusted = origin.kind === "acme" ? origin.directory : letsEncryptDirectory;
+  const reason = `the ACME directory is a staging server, whose certificates no client trusts; change it back with \`shoal swarm update --acme-directory ${trusted}\`, or accept one with \`shoal http renew ${name}\``;
   // The count makes `docker info` and the alerts report it.
   const issuance = { ...settled.issuance, reason, failureCount: 1, nextAttemptAt: null };
   return { changes: { ...settled, issuance }, until: certificate.notAfter };

@@ -5,7 +5,7 @@ import { clockToleranceMs, hourMs } from "../limits.ts";
 
 /** The fields of a host that the issuer writes. */
 export type HostChanges = Partial<
-  Pick<HttpHost, "certificate" | "issuance" | "renewalRequestedAt">
+  Pick<HttpHost, "certificate" | "issuance" | "renewalRequestedAt" | "revocations">
 >;
 
 /** Returns the time that the certificate authority suggests, or else two thirds of the lifetime. */
@@ -34,6 +34,7 @@ export function pickInWindow({ serial }: Certificate, start: number, end: number
 export function getSigningTime(host: HttpHost, now: InstantMs): InstantMs {
   const { certificate, renewalRequestedAt } = host;
   if (certificate?.origin.kind !== "internal" || renewalRequestedAt !== null) return now;
+  if (certificate.wildcard !== undefined) return now;
   // The certificate was signed while the clock was ahead.
   return certificate.notBefore > now + clockToleranceMs ? now : getRenewalTime(certificate, now);
 }

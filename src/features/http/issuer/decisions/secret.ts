@@ -1,26 +1,38 @@
 /** Decides whether a host serves the certificate of a secret, and what its user is told. */
 import { after, type InstantMs } from "../../../../lib/clock.ts";
-import type { Certificate, HttpHost } from "../../model/host.ts";
+import { toWildcardName } from "../../control/wildcards.ts";
+import {
+  type Certificate,
+  describeUnknownIssuer,
+  type HttpHost,
+  isPubliclyTrusted,
+} from "../../model/host.ts";
 import { clockToleranceMs, expiryWarningMsMax } from "../limits.ts";
-import { formatInstant, type HostChanges } from "./renewal.ts";
+import { formatInstant } from "./renewal.ts";
 
 export interface SecretContent {
   readonly secretName: string;
   /** A text is the reason why the secret is unusable. */
   readonly bundle:
-    | { readonly certificate: Certificate; readonly names: readonly string[] }
+    | {
+        readonly certificate: Certificate;
+        readonly names: readonly string[];
+        readonly issuerNotAfter?: InstantMs | undefined;
+      }
     | string;
 }
 
 export interface SecretVerdict {
-  readonly changes: Required<HostChanges>;
+  readonly changes: Pick<HttpHost, "certificate" | "issuance" | "renewalRequestedAt">;
   /** When the verdict changes although no row does. */
   readonly until: InstantMs | null;
+  /** True if the only obstacle is that the certificate is not valid before `until`. */
+  readonly isEarly?: true;
 }
 
 /** `content` is null if none of the secrets in `names` exists. */
 export function judgeSecret(
-  host: HttpHost,
+  host: Pick<HttpHost, "name" | "certificate">,
   names: readonly string[],
   content: SecretContent | null,
   now: InstantMs,
@@ -42,10 +54,22 @@ export function judgeSecret(
   }
   const advice = "replace the secret";
   if (notAfter <= now) return refuse(`${subject} expired on ${formatInstant(notAfter)}; ${advice}`);
+  const current = host.certificate;
+  const isNew = current?.chainPem !== certificate.chainPem;
+  const working = current !== null && current.notAfter > now ? current : null;
+  if (isNew && working !== null) {
+    const defect =
+      (bundle.issuerNotAfter ?? notAfter) <= now
+        ? "its intermediate certificate has expired; replace that in the secret"
+        : findLoss(working, certificate);
+    if (defect !== null)
+      return refuse(`${subject} is worse than the current one: ${defect}`, working.notAfter);
+  }
   // A certificate that still works is kept until clients accept the new one.
-  const usableAt = after(notBefore, host.certificate === null ? -clockToleranceMs : 0);
-  if (usableAt > now && host.certificate?.serial !== certificate.serial) {
-    return refuse(`${subject} is not valid before ${formatInstant(notBefore)}`, usableAt);
+  const usableAt = after(notBefore, working === null ? -clockToleranceMs : 0);
+  if (isNew && usableAt > now) {
+    const reason = `${subject} is not valid before ${formatInstant(notBefore)}`;
+    return { ...refuse(reason, usableAt), isEarly: true };
   }
   const warnAt = after(
     notAfter,
@@ -61,6 +85,23 @@ export function judgeSecret(
       );
 }
 
+/** Returns why clients that accept `current` may refuse `next`, or null. */
+function findLoss(current: Certificate, next: Certificate): string | null {
+  const { origin } = next;
+  if (origin.kind !== "secret" || origin.isPublic) return null;
+  const countLinks = ({ chainPem }: Certificate) => chainPem.split("-----BEGIN").length;
+  const isShorter = current.origin.kind === "secret" && countLinks(next) < countLinks(current);
+  if (origin.unknownIssuer !== undefined && (isShorter || isPubliclyTrusted(current))) {
+    return describeUnknownIssuer(origin.unknownIssuer);
+  }
+  // A label that names another secret asks for its certificate.
+  const isSameSecret =
+    current.origin.kind === "secret" && current.origin.secretName === origin.secretName;
+  return isSameSecret && isPubliclyTrusted(current)
+    ? "it is self-signed or from a private CA, which browsers do not trust; to serve it anyway, put it in a secret with another name"
+    : null;
+}
+
 function toVerdict(
   certificate: Certificate | null,
   reason: string | null,
@@ -73,7 +114,7 @@ function toVerdict(
 
 /** A wildcard covers one label. A wildcard host needs the same wildcard. */
 export function coversName(pattern: string, name: string): boolean {
-  return pattern === name || pattern === name.replace(/^[^.]+(?=\.)/, "*");
+  return pattern === name || pattern === toWildcardName(name);
 }
 
 function describeNames(names: readonly string[]): string {
