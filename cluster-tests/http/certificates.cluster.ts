@@ -127,6 +127,13 @@ test("one order gives every node the same certificate", async () => {
   await sites.served("shop.test");
 });
 
+test("a certificate is revoked after every node has a new one", async () => {
+  const previous = await served("shop.test");
+  expect(await sites.shoal("http", "renew", "--revoke", "shop.test")).toMatch(/is revoked/);
+  expect(await pebble.readStatus(previous)).toMatchObject({ Status: "Revoked", Reason: 1 });
+  await served("shop.test", { previous });
+});
+
 describe.skipIf(!isLong)("in the long form", () => {
   test.each([
     ["before newOrder", "/order-plz", false],
@@ -167,7 +174,8 @@ describe.skipIf(!isLong)("in the long form", () => {
   });
 
   test("a job gets a wildcard certificate", async () => {
-    await addRoute("wild", "*.wild.test");
+    await pointTo("wild.test", addresses.get(services.manager) ?? "");
+    await addRoute("wild", "wild.test", "shoal.http.redirect=*.wild.test");
     await listed(/--acme-dns-job JOB/);
     const post = `wget -qO- --post-data "{\\"host\\":\\"$ACME_RECORD.\\",\\"value\\":\\"$ACME_VALUE\\"}"`;
     const script = `echo "action $ACME_ACTION"; case "$ACME_ACTION" in
@@ -181,6 +189,16 @@ describe.skipIf(!isLong)("in the long form", () => {
     });
     expect(logs.match(/action present/g)).toHaveLength(1);
     expect(await services.docker("service", "inspect", "hook")).not.toContain("ACME_ACTION=");
+  });
+
+  test("a name of another stack uses the wildcard's certificate, until that is removed", async () => {
+    const [previous, before] = [await served("any.wild.test"), pebble.orderCount];
+    await pointTo("pr.wild.test", addresses.get(services.manager) ?? "");
+    await addRoute("pr_web", "pr.wild.test", "com.docker.stack.namespace=pr");
+    await listed(RegExp(`pr.wild.test.*${previous}|${previous}.*pr.wild.test`, "i"));
+    expect([await served("pr.wild.test"), pebble.orderCount]).toEqual([previous, before]);
+    await services.docker("service", "rm", "wild");
+    await served("pr.wild.test", { previous });
   });
 
   test("the certificate of a secret is served, and so is its renewal", async () => {

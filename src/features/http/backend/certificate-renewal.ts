@@ -77,10 +77,10 @@ export async function listCertificateWarnings(
   if (uses.length === 0) return [];
   const { readSecretBundle } = await import("../issuer/adapters/certificate-bundle.ts");
   const warnings = new Set<string>();
-  for (const [secret, group] of Map.groupBy(uses, (use) => use.secret)) {
+  for (const secret of new Set(uses.map((use) => use.secret))) {
     await nextTurn();
     const content = { secretName: secret.spec.name, bundle: readSecretBundle(secret) };
-    for (const { host } of group) {
+    for (const { host } of uses.filter((use) => use.secret === secret)) {
       const { changes } = judgeSecret(host, [], content, now);
       const problem = findCertificateProblem({ ...host, ...changes }, now);
       if (problem !== null) warnings.add(`${host.name}: ${problem.Message}`);

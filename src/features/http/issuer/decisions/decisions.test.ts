@@ -58,7 +58,13 @@ describe("a certificate for days 0 to 90, after the ACME directory has changed",
   ])("%s", (_, issuer, directory, today, fields, keptUntil) => {
     const origin = { kind: "acme", directory: issuer };
     const certificate = { notBefore: day(0), notAfter: day(90), origin };
-    const host = { certificate, issuance: null, renewalRequestedAt: null, ...fields } as HttpHost;
+    const host = {
+      certificate,
+      source: { kind: "acme-http" },
+      issuance: null,
+      renewalRequestedAt: null,
+      ...fields,
+    } as HttpHost;
     expect(decideHold(host, directory, day(today))?.until ?? null).toBe(
       keptUntil && day(keptUntil),
     );
