@@ -1,4 +1,5 @@
 /** The intended differences from nginx and Traefik, and the limits that docs/reference/http.md states. */
+import { headerBufferBytes } from "../../src/features/http/node/limits.ts";
 import type { Difference } from "./compare.ts";
 import type { Case } from "./generate.ts";
 import { getLastReply, isUndecodable, type Observation, type Violation } from "./judge.ts";
@@ -32,8 +33,9 @@ const differences: Record<string, (difference: Difference, plan: Case) => boolea
     (aspect === "scheme" || [ours, theirs].includes("redirect")),
 };
 
+const replyRules = ["reply", "differs-result"];
 /** The rules that a request breaks by ending without a status. */
-const statusRules = ["reply", "differs-result", "denied"];
+const statusRules = [...replyRules, "denied"];
 /** The proxy recognizes a repeated upload for this long. */
 const repetitionMsMax = 1_000;
 
@@ -47,6 +49,21 @@ const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) =
     seen,
     isOld,
   ) => isOld && isBrokenUpload(seen) && statusRules.includes(rule) && lacksStatus(seen),
+  "With HAProxy 2.6, a chunked response that breaks off looks complete to an HTTP/2 client.": (
+    rule,
+    { plan },
+    isOld,
+  ) =>
+    isOld && plan.client === "http2" && plan.behavior === "half-chunk" && replyRules.includes(rule),
+  "With HAProxy 2.6, a large response can stall if it follows an interim response at once.": (
+    rule,
+    { plan },
+    isOld,
+  ) =>
+    isOld &&
+    plan.behavior === "interim" &&
+    plan.response.bytes > headerBufferBytes &&
+    ["hung", ...replyRules].includes(rule),
   "With HAProxy 2.6, only the prompt repetition of a POST or PATCH with a length is stopped.": (
     rule,
     seen,

@@ -28,6 +28,9 @@ export interface HttpBackend {
     signal: AbortSignal,
     audit?: AuditNotes,
   ): Promise<AsyncIterable<AccessLogRecord>>;
-  /** Requests new certificates. Null means all names of the caller that can be renewed. */
-  renew(hosts: readonly string[] | null): Promise<readonly RenewalRequest[]>;
+  /**
+   * Requests new certificates. Null means all names of the caller that can be renewed.
+   * With `revokes`, the old ones are then revoked, and the results are `RevocationRequest`s.
+   */
+  renew(hosts: readonly string[] | null, revokes: boolean): Promise<readonly RenewalRequest[]>;
 }

@@ -28,13 +28,6 @@ import type { RecentTraffic } from "../model/traffic.ts";
 import { MergedAccessLogs, type NodeLogReader } from "./access-logs.ts";
 import { selectLogs } from "./log-selection.ts";
 
-declare module "../../../backend/http.ts" {
-  interface HttpBackend {
-    /** With `revokes`, the old certificates are then revoked, and the results are `RevocationRequest`s. */
-    renew(hosts: readonly string[] | null, revokes: boolean): Promise<readonly RenewalRequest[]>;
-  }
-}
-
 /** The lists wait this long for the leader, because they are needed most during an outage. */
 const leaderWaitMs = 2_000;
 const staleWarning = "This manager cannot reach a leader, so the list may be outdated.";
@@ -90,7 +83,7 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
         }
       })();
     },
-    async renew(hosts: readonly string[] | null, revokes = false) {
+    async renew(hosts, revokes) {
       const select = revokes ? selectRevocations : selectRenewals;
       const names = select(await readAll(), hosts, store.restrictedUser, clock.now());
       const selected = new Set(names);

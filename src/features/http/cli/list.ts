@@ -204,6 +204,7 @@ function listSettings(settings: HttpSettingsJson, entries: readonly EntryNodeSta
     "ACME email": settings.ACMEEmail,
     "ACME CA": caCount === 0 ? "" : `${caCount} certificate${caCount === 1 ? "" : "s"}`,
     "ACME DNS job": settings.ACMEDNSJob,
+    "ACME EAB key ID": settings.ACMEEABKeyID ?? "",
   }).flatMap(([name, value]) => (value === "" ? [] : `${`${name}:`.padEnd(17)}${value}`));
 }
 

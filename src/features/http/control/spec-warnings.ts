@@ -3,7 +3,7 @@ import { readRouting } from "../../../model/http-routes.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
-import { isWildcard, parseSubnet, toWildcard } from "../model/label-parsers.ts";
+import { parseSubnet, toWildcard } from "../model/label-parsers.ts";
 import { splitList } from "../model/list-parser.ts";
 import { getOwner, listClaimants } from "./hosts.ts";
 
@@ -33,8 +33,8 @@ function listHiddenWildcards(spec: ServiceSpec, view: View): readonly string[] {
   const isWhole = (host: string, { labels }: ServiceSpec) =>
     readRouting(labels).routes.some((route) => route.host === host && route.path === "");
   return [...new Set(routes.map(({ host }) => host))].flatMap((host) => {
-    if (isWildcard(host) || isWhole(host, spec)) return [];
     const wildcard = toWildcard(host);
+    if (wildcard === host || isWhole(host, spec)) return [];
     const [other] = listClaimants(view, wildcard);
     if (other === undefined || getOwner(other) === getOwner({ spec })) return [];
     return listClaimants(view, host).some((service) => isWhole(host, service.spec))

@@ -7,7 +7,7 @@ import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { View } from "../../../store/types.ts";
 import { type Certificate, type HttpHost, isPubliclyTrusted, isServed } from "../model/host.ts";
-import { isWildcard } from "../model/label-parsers.ts";
+import { isWildcard, toWildcard } from "../model/label-parsers.ts";
 import { followsDirectory } from "./hosts.ts";
 import { findHost, getHttpSettings } from "./lookup.ts";
 
@@ -21,16 +21,11 @@ export interface WildcardOffer {
   readonly until: InstantMs;
 }
 
-/** A wildcard covers one label. */
-export function toWildcardName(name: string): string {
-  return name.replace(/^[^.]+(?=\.)/, "*");
-}
-
 /** Returns the routed wildcard above a name that has no choice of its own in `shoal.http.tls`. */
 export function findWildcard(view: View, host: HttpHost): HttpHost | undefined {
   const { name, source } = host;
   if (isWildcard(name) || !name.includes(".") || source.kind === "acme-dns") return undefined;
-  const wildcard = findHost(view, toWildcardName(name));
+  const wildcard = findHost(view, toWildcard(name));
   if (wildcard === undefined || !isServed(wildcard) || !followsDirectory(view, host))
     return undefined;
   // An earlier release would order a certificate for each copy.

@@ -11,9 +11,8 @@ import type { ActionGroup, Change, Proposer, Store } from "../../../store/types.
 import { isServingEntry } from "../control/entry-nodes.ts";
 import { followsDirectory } from "../control/hosts.ts";
 import { getHttpSettings } from "../control/lookup.ts";
-import { toWildcardName } from "../control/wildcards.ts";
 import type { HttpHost } from "../model/host.ts";
-import { isWildcard } from "../model/label-parsers.ts";
+import { isWildcard, toWildcard } from "../model/label-parsers.ts";
 import type { AcmeSource } from "./acme/acme-source.ts";
 import type { AcmeTransport } from "./adapters/acme-connection.ts";
 import { type NameProbe, systemProbe } from "./adapters/name-probe.ts";
@@ -112,7 +111,7 @@ class Issuer {
     if (hasCopyChanged || wildcards.size > 0) for (const id of this.#revoking) this.#queue.add(id);
     if (wildcards.size === 0) return;
     for (const { id, name } of this.#context.store.view().table("httpHosts").all()) {
-      if (wildcards.has(toWildcardName(name))) this.#queue.add(id);
+      if (wildcards.has(toWildcard(name))) this.#queue.add(id);
     }
   }
 

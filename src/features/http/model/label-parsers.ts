@@ -91,9 +91,9 @@ export function isWildcard(host: string): boolean {
   return host.startsWith("*.");
 }
 
-/** Returns the wildcard that matches a name. */
+/** Returns the wildcard that matches a name. A wildcard covers one label. */
 export function toWildcard(host: string): string {
-  return host.replace(/^[^.]+/, "*");
+  return host.replace(/^[^.]+(?=\.)/, "*");
 }
 
 /** Returns an IPv4 or IPv6 subnet in its canonical form. An address means only itself. */

@@ -3,7 +3,7 @@ import { parseCidr } from "../../../lib/ipv4.ts";
 import { parseCidr6 } from "../../../lib/ipv6.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
 import { answersPreflights } from "../model/cors.ts";
-import { isWildcard, toWildcard } from "../model/label-parsers.ts";
+import { toWildcard } from "../model/label-parsers.ts";
 import { preflightEntry } from "../model/site-parsers.ts";
 import { findStrippedPrefix } from "../model/site-rules.ts";
 import { formatHopValue } from "./hop.ts";
@@ -85,7 +85,7 @@ function findAuthRoute(
 function planSite(host: ProxyHost, { hosts, services }: RouteTable): string {
   const { name, stack, routes } = host;
   const isWhole = routes.some(({ path }) => path === "");
-  const wildcard = isWhole || isWildcard(name) ? undefined : hosts.get(toWildcard(name));
+  const wildcard = isWhole || toWildcard(name) === name ? undefined : hosts.get(toWildcard(name));
   const fallback = stack !== undefined && wildcard?.stack === stack ? wildcard.name : null;
   const readsPaths = ({ target }: ProxyHost["routes"][number]) => {
     const rules = target.kind === "service" ? services.get(target.serviceId)?.rules : undefined;

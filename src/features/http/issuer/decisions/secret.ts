@@ -1,12 +1,12 @@
 /** Decides whether a host serves the certificate of a secret, and what its user is told. */
 import { after, type InstantMs } from "../../../../lib/clock.ts";
-import { toWildcardName } from "../../control/wildcards.ts";
 import {
   type Certificate,
   describeUnknownIssuer,
   type HttpHost,
   isPubliclyTrusted,
 } from "../../model/host.ts";
+import { toWildcard } from "../../model/label-parsers.ts";
 import { clockToleranceMs, expiryWarningMsMax } from "../limits.ts";
 import { formatInstant } from "./renewal.ts";
 
@@ -114,7 +114,7 @@ function toVerdict(
 
 /** A wildcard covers one label. A wildcard host needs the same wildcard. */
 export function coversName(pattern: string, name: string): boolean {
-  return pattern === name || pattern === toWildcardName(name);
+  return pattern === name || pattern === toWildcard(name);
 }
 
 function describeNames(names: readonly string[]): string {
