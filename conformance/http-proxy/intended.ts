@@ -64,6 +64,15 @@ const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) =
     plan.behavior === "interim" &&
     plan.response.bytes > headerBufferBytes &&
     ["hung", ...replyRules].includes(rule),
+  "With HAProxy 2.6, such a request is counted, but can be missing from the log.": (
+    rule,
+    seen,
+    isOld,
+  ) =>
+    isOld &&
+    rule === "logged" &&
+    lacksStatus(seen) &&
+    (seen.plan.behavior === "interim-close" || isBrokenUpload(seen)),
   "With HAProxy 2.6, only the prompt repetition of a POST or PATCH with a length is stopped.": (
     rule,
     seen,
