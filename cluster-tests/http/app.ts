@@ -16,7 +16,7 @@ const http1 = http.createServer({ requestTimeout: 0 }, (request, response) => {
   let bytes = 0;
   const reply = () => {
     response.writeHead(Number(status), { "content-type": "text/plain" });
-    response.end(JSON.stringify({ version, task: hostname(), client, bytes }));
+    response.end(JSON.stringify({ version, task: hostname(), client, bytes, url: request.url }));
   };
   request.on("data", (chunk: Buffer) => {
     bytes += chunk.length;

@@ -16,6 +16,7 @@ export interface Answer {
   readonly version?: string;
   readonly task?: string;
   readonly client?: string;
+  readonly url?: string;
 }
 
 const requestTimeoutMs = 20_000;
