@@ -143,7 +143,12 @@ export function createWorkerOpener(dependencies: {
       const hosts: FeatureHosts = {
         mesh,
         httpProxy,
-        sleepHost: createSleepHost(dependencies.native, engine, dependencies.networks.holdProblem),
+        sleepHost: createSleepHost(
+          dependencies.native,
+          engine,
+          dependencies.networks.holdProblem,
+          httpProxy,
+        ),
         loadSources: { ...createTaskSources(engine, dependencies.corePath), proxy: httpProxy },
         onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
         onReboot: (order) => void dependencies.rebooter.obey(order),

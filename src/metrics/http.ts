@@ -40,6 +40,7 @@ export function* proxyFamilies(proxy: ProxyMetrics): Steps<readonly Family[]> {
         value: counts.statuses[index] ?? 0,
       })),
       abandoned: { labels, value: counts.abandoned ?? 0 },
+      asleep: { labels, value: counts.asleep ?? 0 },
       latencies: histograms(latencyName, latencyHelp, [[labels, histogram]]).samples,
     };
   });
@@ -60,6 +61,12 @@ export function* proxyFamilies(proxy: ProxyMetrics): Steps<readonly Family[]> {
       type: "counter",
       help: "Requests that ended without a response, such as when the client left.",
       samples: series.map(({ abandoned }) => abandoned),
+    },
+    {
+      name: "shoal_http_asleep_requests_total",
+      type: "counter",
+      help: "Ignored requests that the proxy refused because their service sleeps.",
+      samples: series.map(({ asleep }) => asleep),
     },
     {
       name: latencyName,

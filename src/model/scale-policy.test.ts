@@ -39,10 +39,10 @@ test("readScalePolicy converts the targets, and fills in the defaults", () => {
     queue: { host: "shop_stats", port: 9000, path: "/depth?of=mail" },
     downAfterMs: 300_000,
     idleMs: 900_000,
-    ignoredSubnets: [],
+    ignored: { subnets: [], paths: [], agents: [] },
   });
   expect(readScalePolicy(scaled("0-1", { ignore: "10.0.0.1, 2001:db8::/32" }))).toMatchObject({
-    ignoredSubnets: ["10.0.0.1/32", "2001:db8::/32"],
+    ignored: { subnets: ["10.0.0.1/32", "2001:db8::/32"] },
   });
   expect(readScalePolicy(scaled(null, {}))).toBeNull();
   expect(readScalePolicy(scaled("many", {}))).toBeNull();

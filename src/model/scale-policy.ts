@@ -1,6 +1,7 @@
 /** Reads and validates the policy by which the leader decides the replica count of a service. */
 
 import type { QueueAddress, ScaleRange } from "../features/scaling/model/labels.ts";
+import { type IgnoredClients, noIgnoredClients } from "../features/sleep/model/ignored-clients.ts";
 import { isClusterNetwork } from "./endpoint.ts";
 import { isExclusive } from "./exclusive.ts";
 import { isRouted } from "./http-routes.ts";
@@ -33,8 +34,8 @@ export interface ScalePolicy extends ScaleRange {
   readonly downAfterMs: number;
   /** The time without clients after which the service sleeps, if `min` is 0. */
   readonly idleMs: number;
-  /** The clients that neither wake the service nor keep it awake, as canonical subnets. */
-  readonly ignoredSubnets: readonly string[];
+  /** The clients that neither wake the service nor keep it awake. */
+  readonly ignored: IgnoredClients;
 }
 
 type Conflict = readonly [LabelDefinition, reason: string];
@@ -97,7 +98,7 @@ function parsePolicy({ labels, task }: ServiceSpec): ScalePolicy | null {
     queue,
     downAfterMs: readLabel(scaleDownAfter, labels),
     idleMs: readLabel(sleepAfter, labels),
-    ignoredSubnets: readLabel(sleepIgnore, labels) ?? [],
+    ignored: readLabel(sleepIgnore, labels) ?? noIgnoredClients,
   };
 }
 

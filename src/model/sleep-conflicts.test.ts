@@ -37,10 +37,11 @@ test.each<Partial<ServiceSpec>>([
   expect(() => validateServiceSpec(sleeping(fields))).not.toThrow();
 });
 
-test("ignored subnets cause a warning only together with a route", () => {
-  const labels = { "shoal.sleep.ignore": "192.0.2.0/24" };
-  expect(sleepWarnings(sleeping({ labels }))).toEqual([]);
-  expect(
-    sleepWarnings(sleeping({ labels: { ...labels, "shoal.http": "a.test:80" } })),
-  ).toHaveLength(1);
+test.each([
+  ["192.0.2.0/24", {}, 0],
+  ["192.0.2.0/24, /robots.txt", { "shoal.http": "a.test:80" }, 0],
+  ["/robots.txt", {}, 1],
+])("ignoring %s with the labels %j causes %i warnings", (ignored, others, count) => {
+  const labels = { "shoal.sleep.ignore": ignored, ...others };
+  expect(sleepWarnings(sleeping({ labels }))).toHaveLength(count);
 });

@@ -3,7 +3,7 @@
 import { clientAddressMode } from "./client-address.ts";
 import { isClusterNetwork, publishesIngress } from "./endpoint.ts";
 import { isRouted } from "./http-routes.ts";
-import { labelKey, labelText, shoalLabels } from "./labels.ts";
+import { labelKey, readLabel, shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 
 /** Returns why the service must not sleep, with the change that would allow it, or null. */
@@ -35,8 +35,9 @@ export function findSleepConflict(spec: ServiceSpec): string | null {
 
 export function sleepWarnings({ labels }: ServiceSpec): string[] {
   const key = labelKey(shoalLabels.sleepIgnore, labels);
-  if (labelText(shoalLabels.sleepIgnore, labels) === undefined || !isRouted(labels)) return [];
+  const { paths = [], agents = [] } = readLabel(shoalLabels.sleepIgnore, labels) ?? {};
+  if (paths.length + agents.length === 0 || isRouted(labels)) return [];
   return [
-    `${key} does not apply to HTTP routes, so every request wakes the service; use shoal.http.allow to refuse clients`,
+    `the paths and User-Agent words of ${key} apply only to HTTP routes, and the service has none; add the label shoal.http, or list the clients' subnets`,
   ];
 }

@@ -1,5 +1,6 @@
 /** What the leader, the nodes and their cores tell each other about services that can sleep. */
 import type { PolicyLabels } from "../features/policy/model/network-policy.ts";
+import type { IgnoredClients } from "../features/sleep/model/ignored-clients.ts";
 import type { TrafficCount } from "./scaling.ts";
 
 /** A node holds the new connections to such a service unless it is awake and has a serving task. */
@@ -9,6 +10,10 @@ export interface EndpointSleep {
   readonly attemptId?: string;
   /** The subnets whose clients neither wake the service nor keep it awake. */
   readonly ignore: readonly string[];
+  /** The same for the requests of routes. On a node of an earlier release, all requests count. */
+  readonly ignoredRequests?: Omit<IgnoredClients, "subnets">;
+  /** The value of `shoal.http.timeout`, if the service has that label. */
+  readonly routeTimeoutMs?: number;
   /** A client that the service's network policy refuses does not wake it. */
   readonly policy: PolicyLabels;
 }

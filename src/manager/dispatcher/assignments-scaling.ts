@@ -1,6 +1,7 @@
 /** Tells the nodes that route to a service what to hold and what to count. */
 
 import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
+import { labelText, readLabel, shoalLabels } from "../../model/labels.ts";
 import { readScalePolicy } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
 import { readSleep } from "../../model/sleep.ts";
@@ -16,13 +17,18 @@ export function toScalingFields(
     return hasTarget ? { countsConnections: true } : {};
   }
   const { phase = "awake", id = "" } = readSleep(service) ?? {};
+  const { subnets, paths, agents } = policy.ignored;
+  const { labels } = service.spec;
+  const hasTimeout = labelText(shoalLabels.httpTimeout, labels) !== undefined;
   return {
     ...(phase !== "asleep" && { countsConnections: true }),
     sleep: {
       phase,
       ...(phase === "closing" && { attemptId: id }),
-      ignore: policy.ignoredSubnets,
-      policy: readPolicyLabels(service.spec.labels),
+      ignore: subnets,
+      ...(paths.length + agents.length > 0 && { ignoredRequests: { paths, agents } }),
+      ...(hasTimeout && { routeTimeoutMs: readLabel(shoalLabels.httpTimeout, labels) }),
+      policy: readPolicyLabels(labels),
     },
   };
 }

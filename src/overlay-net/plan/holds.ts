@@ -8,6 +8,7 @@ import {
   toPolicyTarget,
 } from "../../features/policy/model/network-policy.ts";
 import { holdMsMax } from "../../features/sleep/model/limits.ts";
+import { computeProxyHoldMs } from "../../features/sleep/model/route-wait.ts";
 import { isHttpNetwork } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
@@ -48,7 +49,7 @@ export function planHolds(
           sandbox: sandboxName(network.vni),
           addresses: isIngress ? [] : listAddresses(network, [{ address }]),
           ports: isIngress ? ingressPorts.map(({ published }) => published) : [],
-          timeoutMs: holdMsMax,
+          timeoutMs: isHttpNetwork(network) ? computeProxyHoldMs(sleep.routeTimeoutMs) : holdMsMax,
           ignore: listIgnored(network, endpoint),
           clients: isIngress ? null : planClients(network, endpoint, localPeers),
         },
@@ -57,18 +58,27 @@ export function planHolds(
   });
 }
 
-export function planCounts(input: SleepPlanInput): readonly CountedSandbox[] {
+/** The HTTP proxy counts its own clients for the services in `countedByProxy`. */
+export function planCounts(
+  input: SleepPlanInput,
+  countedByProxy: ReadonlySet<string>,
+): readonly CountedSandbox[] {
   return groupServices(input, ({ countsConnections }) => countsConnections === true).map(
     ({ network, peers, services }) => {
       const peersByService = groupBy(peers, ({ serviceId }) => serviceId);
       const localPeers = peers.filter(({ nodeId }) => nodeId === input.nodeId);
+      const proxies = isHttpNetwork(network) ? listProxyAddresses(network, localPeers) : [];
+      const proxySubnets = proxies.map((one) => `${one}/${one.includes(":") ? 128 : 32}`);
       return {
         sandbox: sandboxName(network.vni),
         localAddresses: listAddresses(network, localPeers),
         services: services.map(({ endpoint }) => ({
           id: endpoint.key,
           addresses: listAddresses(network, peersByService.get(endpoint.key) ?? []),
-          ignore: listIgnored(network, endpoint),
+          ignore: [
+            ...listIgnored(network, endpoint),
+            ...(countedByProxy.has(endpoint.key) ? proxySubnets : []),
+          ],
         })),
       };
     },
@@ -98,8 +108,7 @@ function planClients(
   localPeers: readonly NetworkPeer[],
 ): NativeHold["clients"] {
   if (isHttpNetwork(network)) {
-    const proxies = localPeers.filter(({ serviceId }) => serviceId === "");
-    return [{ addresses: listAddresses(network, proxies), ports: null }];
+    return [{ addresses: listProxyAddresses(network, localPeers), ports: null }];
   }
   const target = toPolicyTarget(serviceName, sleep?.policy ?? {});
   const isStackNetwork = hasStackPolicy(network);
@@ -119,6 +128,11 @@ function planClients(
 /** On the network of the HTTP proxies, a connection's source is the proxy and not the client. */
 function listIgnored(network: Network, { sleep }: ServiceEndpoint): readonly string[] {
   return isHttpNetwork(network) ? [] : (sleep?.ignore ?? []);
+}
+
+function listProxyAddresses(network: Network, peers: readonly NetworkPeer[]): string[] {
+  const proxies = peers.filter(({ serviceId }) => serviceId === "");
+  return listAddresses(network, proxies);
 }
 
 function listAddresses(network: Network, items: readonly { readonly address: string }[]): string[] {

@@ -17,6 +17,8 @@ export interface TrafficCounts {
   readonly unreached?: number;
   /** The requests that ended without a response, such as when the client left. Absent means none. */
   readonly abandoned?: number;
+  /** The ignored requests that the proxy refused for a sleeping service. They are in no other count. */
+  readonly asleep?: number;
 }
 
 export interface RouteTraffic {
@@ -47,12 +49,14 @@ export function trafficKey({ route, serviceId, isCanary }: Omit<RouteTraffic, "c
 export function addCounts(a: TrafficCounts, b: TrafficCounts): TrafficCounts {
   const unreached = (a.unreached ?? 0) + (b.unreached ?? 0);
   const abandoned = (a.abandoned ?? 0) + (b.abandoned ?? 0);
+  const asleep = (a.asleep ?? 0) + (b.asleep ?? 0);
   return {
     statuses: a.statuses.map((count, index) => count + (b.statuses[index] ?? 0)),
     latencies: a.latencies.map((count, index) => count + (b.latencies[index] ?? 0)),
     totalMs: a.totalMs + b.totalMs,
     ...(unreached > 0 && { unreached }),
     ...(abandoned > 0 && { abandoned }),
+    ...(asleep > 0 && { asleep }),
   };
 }
 
@@ -70,7 +74,7 @@ export function countResponses({ statuses }: TrafficCounts): number {
 
 /** Includes the requests that say nothing about the service's health. */
 export function countRequests(counts: TrafficCounts): number {
-  return countResponses(counts) + (counts.abandoned ?? 0);
+  return countResponses(counts) + (counts.abandoned ?? 0) + (counts.asleep ?? 0);
 }
 
 /** An error is a response with a 5xx status, from a task or from the proxy. */

@@ -1,16 +1,16 @@
 /** Writes HAProxy's configuration. It is valid for HAProxy 2.6 and later. */
 
 import type { ProxySettings } from "../../../wire/http.ts";
-import { holdMsMax } from "../../sleep/model/limits.ts";
 import { builtInTargets } from "../model/settings.ts";
 import { labelHeadersMax } from "../model/site-parsers.ts";
 import { uploadTable } from "./aborted-uploads.ts";
-import { unreachedIndex } from "./counters.ts";
+import { asleepIndex } from "./counters.ts";
 import { renderHop } from "./hop.ts";
 import * as limits from "./limits.ts";
 import type { ProxyPlan } from "./plan.ts";
 import { accessTables } from "./rules/access.ts";
 import { buildRules } from "./rules/index.ts";
+import { sleepTables, waitForTask } from "./rules/sleep.ts";
 import { loadScript } from "./script.ts";
 import {
   backendName,
@@ -127,11 +127,13 @@ export function renderFixedPart(
     renderHop(relaySocket("hop"), connectionsMax),
     table(
       "traffic",
-      `string len 416 size 20k expire 1m store gpc(${unreachedIndex + 1}),gpt(1),conn_cur,conn_cnt`,
+      `string len 416 size 20k expire 1m store gpc(${asleepIndex + 1}),gpt(1),conn_cur,conn_cnt`,
     ),
     table("uploads", uploadTable),
     table("turns", "ip size 20k expire 1d store gpc0"),
-    ...Object.entries(accessTables).map(([name, definition]) => table(name, definition)),
+    ...Object.entries({ ...accessTables, ...sleepTables }).map(([name, definition]) =>
+      table(name, definition),
+    ),
     ...schemes.map((scheme) =>
       section(`backend ${scheme}-successor from common`, [
         // The successor applies the route's timeout.
@@ -154,9 +156,7 @@ export function renderFixedPart(
         section(
           `backend ${wakingBackend}${scheme === "http" ? "" : `-${scheme}`}${suffix} from tasks`,
           [
-            // The node resets the connection before this time.
-            `timeout connect ${holdMsMax + limits.connectTimeoutMs}`,
-            "retries 0",
+            ...waitForTask,
             "http-request set-dst var(txn.wake),field(1,:)",
             "http-request set-dst-port var(txn.wake),field(2,:)",
             // A connection that is kept would let a request pass the hold.

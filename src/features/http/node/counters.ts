@@ -1,4 +1,6 @@
 /** Turns the counters in HAProxy's table `traffic` into the responses since the last reading. */
+import { parseIpv4 } from "../../../lib/ipv4.ts";
+import { parseIpv6 } from "../../../lib/ipv6.ts";
 import type { TrafficCount } from "../../../wire/scaling.ts";
 import { noTraffic, type RouteTraffic } from "../model/traffic.ts";
 
@@ -21,6 +23,8 @@ export type Counters = ReadonlyMap<string, Entry>;
 
 /** The counters are the status classes, the latency buckets, and the requests that reached no task. */
 export const unreachedIndex: number = noTraffic.statuses.length + noTraffic.latencies.length;
+/** The last counter has the requests that were refused for a sleeping service. */
+export const asleepIndex: number = unreachedIndex + 1;
 
 /**
  * Compares the output of `show table` with the last reading of the same process. If `before` is null,
@@ -39,7 +43,9 @@ export function readCounters(
       (value, index) => (value - (earlier?.values[index] ?? 0)) >>> 0,
     );
     const { length } = noTraffic.statuses;
-    const answered = entry.values.slice(1, 1 + length).reduce((sum, count) => sum + count, 0);
+    const answered = entry.values
+      .slice(1, 1 + length)
+      .reduce((sum, count) => sum + count, entry.values[1 + asleepIndex] ?? 0);
     // An open request may or may not have its response, so these are the bounds of the number.
     const most = (entry.total - answered) | 0;
     const reported = before === null ? most : Math.min(earlier?.abandoned ?? 0, most);
@@ -48,7 +54,7 @@ export function readCounters(
     const [, group, serviceId = "", route = ""] = /^([sc])(\w*)\/(.+?)\/?$/.exec(key) ?? [];
     if (before === null || group === undefined) continue;
     if (abandoned === 0 && counts.every((count) => count === 0)) continue;
-    const unreached = counts[unreachedIndex] ?? 0;
+    const [unreached = 0, asleep = 0] = [counts[unreachedIndex], counts[asleepIndex]];
     traffic.push({
       route,
       serviceId,
@@ -60,6 +66,7 @@ export function readCounters(
         totalMs: totalMs < 2 ** 31 ? totalMs : 0,
         ...(unreached > 0 && { unreached }),
         ...(abandoned > 0 && { abandoned }),
+        ...(asleep > 0 && { asleep }),
       },
     });
   }
@@ -123,4 +130,14 @@ export function diffRequestCounters(
     counts.set(serviceId, { open: sum.open + open, opened: sum.opened + opened });
   }
   return counts;
+}
+
+/** Returns the client that has waited longest for a service, from the output of `show table visitors`. */
+export function findFirstVisitor(output: string, serviceId: string): string | null {
+  const [first] = [...parseTable(output)]
+    .filter(([key, { open }]) => open > 0 && key.startsWith(`${serviceId}/`))
+    .sort(([, a], [, b]) => a.expiresInMs - b.expiresInMs);
+  const address = first?.[0].slice(serviceId.length + 1) ?? "";
+  // The leader ignores a request to wake a service for anything but an address.
+  return (parseIpv4(address) ?? parseIpv6(address)) === null ? null : address;
 }

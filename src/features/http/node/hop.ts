@@ -11,12 +11,13 @@
  */
 import type { AccessLogEntry } from "../model/proxy.ts";
 import { oldProcessMsMax } from "./limits.ts";
+import { asleepStatus, chooseWake, mustStayAsleep, trackVisit } from "./rules/sleep.ts";
 import { grpcSuffix, wakingBackend } from "./slots.ts";
 import { escapeWord, field, has, is, routeHas, section, set, when } from "./syntax.ts";
 
 /** Carries `hopVariables` with the request, and `SERVER|FAILURE|STATUS` with the response. */
 export const hopHeader = "x-shoal-hop";
-const hopVariables = ["domain", "prefix", "service", "group", "task", "grpc"];
+const hopVariables = ["domain", "prefix", "service", "group", "task", "grpc", "ignored"];
 /** Stands for a lost response between the frontends, because a task's own 502 must not be repeated. */
 const lostStatus = 425;
 /** The termination states that the access log shows for the responses of `hop` itself. */
@@ -51,7 +52,7 @@ export function enterHop(): string {
 
 /** Returns the header's value for a request to the stable tasks of a route that has not passed `web`. */
 export function formatHopValue(domain: string, prefix: string, serviceId: string): string {
-  return [domain, prefix, serviceId, "s", "-", "-"].join("|");
+  return [domain, prefix, serviceId, "s", "-", "-", "-"].join("|");
 }
 
 export function chooseHopBackend(): string[] {
@@ -136,12 +137,15 @@ function chooseBackend(): string[] {
   return [
     ...hopVariables.map((name, index) => set(name, `req.fhdr(${hopHeader}),field(${index + 1},|)`)),
     `http-request del-header ${hopHeader}`,
+    trackVisit("http-request", "service"),
     set("route", "var(txn.domain),concat(,txn.prefix,/),map_beg(routes.map)"),
     `http-request allow unless { ${field("service")},strcmp(txn.service) eq 0 }`,
+    set("status", `str(${asleepStatus})`, mustStayAsleep),
+    when("http-request allow", has("status")),
     set("timeout", field("timeout")),
     set("backend", field("stable")),
     set("backend", field("canary"), isCanary),
-    set("wake", field("wake"), routeHas("wake")),
+    ...chooseWake("http-request", "req.hdr_ip(X-Forwarded-For)"),
     set("backend", `str(${wakingBackend})`, has("wake")),
     set("scheme", field("scheme"), has("wake"), routeHas("scheme")),
     set("backend", "var(txn.backend),concat(-,txn.scheme)", has("scheme")),

@@ -109,3 +109,5 @@ export const forwardAuthMsMax = 30_000;
 export const forwardAuthBytesMax: number = 28 * 1024;
 /** @limit HTTP routes: Clients that a node's rate limits remember, for each period. The oldest are forgotten. */
 export const ratedClientsMax = 200_000;
+/** Only this much of a User-Agent is searched for the words of `shoal.sleep.ignore`. */
+export const ignoredAgentBytesMax = 512;

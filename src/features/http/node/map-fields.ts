@@ -48,6 +48,10 @@ export const routeFields = [
   "page",
   "scheme",
   "preflight",
+  // These apply to a service that can sleep.
+  "sleep",
+  "ignores",
+  "agents",
 ] as const;
 export type RouteField = (typeof routeFields)[number];
 

@@ -9,11 +9,14 @@ import { findStrippedPrefix } from "../model/site-rules.ts";
 import { formatHopValue } from "./hop.ts";
 import { formatRoute, formatSite, type MapName, type RouteValue } from "./map-fields.ts";
 import { type AuthRoute, listScriptInputs } from "./script.ts";
+import type { Sleeper } from "./sleepers.ts";
 
 export interface RouteTable {
   readonly settings: ProxySettings;
   readonly hosts: ReadonlyMap<string, ProxyHost>;
   readonly services: ReadonlyMap<string, ProxyService>;
+  /** The services that can sleep, by ID. */
+  readonly sleepers?: ReadonlyMap<string, Sleeper> | undefined;
 }
 
 /** Returns the fields of a route that depend on its tasks. */
@@ -49,7 +52,7 @@ export function planMaps(
   }
   return {
     "flags.map": planFlags(settings),
-    "clients.map": planClients(services.values()),
+    "clients.map": planClients(table),
     "texts.map": texts,
     "routes.map": routes,
     "hosts.map": hosts,
@@ -178,10 +181,15 @@ function planFlags({ thumbprint, isDraining }: ProxySettings): ReadonlyMap<strin
   return flags;
 }
 
-/** A map has one type of key, so the allowed subnets and the public paths of all services become text prefixes. */
-function planClients(services: Iterable<ProxyService>): ReadonlyMap<string, string> {
+/** A map has one type of key, so the subnets and the paths of all services become text prefixes. */
+function planClients({ services, sleepers }: RouteTable): ReadonlyMap<string, string> {
   const clients = new Map<string, string>();
-  for (const { id, allowedSubnets, rules } of services) {
+  for (const { id, allowedSubnets, rules } of services.values()) {
+    const { ignore = [], ignoredRequests } = sleepers?.get(id) ?? {};
+    for (const prefix of ignore.flatMap(listHexPrefixes))
+      clients.set(`${id}/ignore/${prefix}`, "yes");
+    for (const path of ignoredRequests?.paths ?? [])
+      clients.set(`${id}/ignore-path${path}/`, "yes");
     for (const prefix of (allowedSubnets ?? []).flatMap(listHexPrefixes)) {
       clients.set(`${id}/${prefix}`, "yes");
     }

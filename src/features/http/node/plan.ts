@@ -8,8 +8,9 @@ import {
 } from "../../../overlay-net/plan/backends.ts";
 import type { ProxyHost, ProxyService } from "../../../wire/http.ts";
 import type { NetworkPeer } from "../../../wire/session.ts";
-import type { MapName } from "./map-fields.ts";
+import type { MapName, RouteValue } from "./map-fields.ts";
 import { planMaps, type RouteTable } from "./maps.ts";
+import { planSleep } from "./sleepers.ts";
 import {
   assignSlots,
   backendName,
@@ -40,10 +41,6 @@ export interface PlanInput extends RouteTable {
   readonly nodeId: string;
   /** The endpoints on the proxies' network. */
   readonly peers: readonly NetworkPeer[];
-  /** The services that can sleep, by ID, each with its virtual IP on that network. */
-  readonly sleepers?:
-    | ReadonlyMap<string, { readonly address: string; readonly isAwake: boolean }>
-    | undefined;
   readonly slots: Slots;
   /** Returns true if the requests for a service without tasks should wait for one. */
   readonly awaitsTask: (serviceId: string) => boolean;
@@ -63,8 +60,8 @@ interface Group {
   readonly service: ProxyService;
   readonly stable: readonly Server[];
   readonly canaries: readonly Server[];
-  /** The `ADDRESS:PORT` at which the node holds new connections, while requests must wait there. */
-  readonly wakeAddress: string | null;
+  /** The fields of its routes, if the service can sleep. */
+  readonly sleep: RouteValue | undefined;
 }
 
 export function planProxy(input: PlanInput): ProxyPlan {
@@ -105,7 +102,7 @@ export function planProxy(input: PlanInput): ProxyPlan {
         stable: backendName(slots.assigned[key] ?? 0),
         canary: canarySlot === undefined ? null : backendName(canarySlot),
         share: chooseShare(group),
-        wake: group.wakeAddress,
+        ...group.sleep,
       }
     );
   });
@@ -148,8 +145,7 @@ function planGroups({ services, peers, nodeId, sleepers, awaitsTask }: PlanInput
         service,
         stable: waits ? [waitingServer] : stable,
         canaries,
-        wakeAddress:
-          sleeper && !(sleeper.isAwake && isServed) ? `${sleeper.address}:${port}` : null,
+        sleep: sleeper && planSleep(sleeper, port, isServed),
       });
     }
   }

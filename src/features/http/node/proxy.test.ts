@@ -94,6 +94,8 @@ class FakeNode {
           return null;
         },
         countRequests: async () => new Map(),
+        countVisits: async () => null,
+        findVisitor: async () => null,
         releaseWorkers: () => {},
         readTraffic: async () => {
           answer();

@@ -14,6 +14,7 @@ import type { ProxyConnection, ProxyNetworks } from "../../../overlay-net/node/p
 import type { HttpAssignment, ProxySettings, TrafficSample } from "../../../wire/http.ts";
 import type { TrafficCount } from "../../../wire/scaling.ts";
 import type { NetworkPeer } from "../../../wire/session.ts";
+import type { HeldClient } from "../../../wire/sleep.ts";
 import type { BuiltInTarget } from "../model/settings.ts";
 import { accumulate, type RouteTraffic } from "../model/traffic.ts";
 import type { Haproxy } from "./adapters/haproxy.ts";
@@ -47,6 +48,8 @@ export interface HttpProxyOptions {
     | "apply"
     | "readTraffic"
     | "countRequests"
+    | "countVisits"
+    | "findVisitor"
     | "releaseWorkers"
   >;
   readonly files: Pick<ProxyFiles, "prepare" | "load" | "save" | "removeConfig">;
@@ -145,6 +148,17 @@ export class HttpProxy {
   async countRequests(): Promise<ReadonlyMap<string, TrafficCount>> {
     const counts = this.#run === null ? [] : await this.#options.haproxy.countRequests();
     return new Map([...counts].filter(([id]) => this.#routes.table?.services.get(id)?.isMeasured));
+  }
+
+  /** Returns what keeps each service awake, or null if that is unknown. */
+  async countVisits(): Promise<ReadonlyMap<string, TrafficCount> | null> {
+    return this.#run === null ? null : await this.#options.haproxy.countVisits();
+  }
+
+  /** Returns the client for which the proxy waits, or null if the held connection is not the proxy's. */
+  async findVisitor({ id, client }: HeldClient): Promise<string | null> {
+    const isOwn = this.#run !== null && client === this.#place?.attachment.address;
+    return isOwn ? await this.#options.haproxy.findVisitor(id) : null;
   }
 
   /** Returns the parts of Shoal that have a route. */

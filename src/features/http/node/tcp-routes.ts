@@ -3,12 +3,19 @@
  * `by-name` has the HTTPS port, and passes all other connections on to `web`.
  */
 import type { ProxySettings } from "../../../wire/http.ts";
-import { holdMsMax } from "../../sleep/model/limits.ts";
 import { statusClasses } from "../model/traffic.ts";
+import { asleepIndex } from "./counters.ts";
 import * as limits from "./limits.ts";
 import { isAllowed } from "./rules/access.ts";
 import { listTrustRules } from "./rules/client.ts";
 import { trafficKey } from "./rules/counting.ts";
+import {
+  chooseWake,
+  findIgnoredConnection,
+  mustStayAsleep,
+  trackVisit,
+  waitForTask,
+} from "./rules/sleep.ts";
 import { taskConnections, tcpSuffix, wakingBackend } from "./slots.ts";
 import { field, has, is, routeHas, section, siteField, when } from "./syntax.ts";
 
@@ -34,6 +41,7 @@ const rule = (action: string, ...conditions: string[]) =>
   when(`tcp-request content ${action}`, ...conditions);
 const set = (name: string, expression: string, ...conditions: string[]) =>
   rule(`set-var(txn.${name}) ${expression}`, ...conditions);
+const readRoute = set("route", "var(txn.domain),concat(/),map_beg(routes.map)");
 
 export function renderTcpRoutes(settings: ProxySettings, options: TcpOptions): string {
   const frontend = (name: string, lines: readonly string[]) =>
@@ -82,8 +90,7 @@ export function renderTcpRoutes(settings: ProxySettings, options: TcpOptions): s
     ]),
     section("defaults tcp-tasks from tcp", taskConnections),
     section(`backend ${wakingBackend}${tcpSuffix} from tcp-tasks`, [
-      `timeout connect ${holdMsMax + limits.connectTimeoutMs}`,
-      "retries 0",
+      ...waitForTask,
       rule("set-dst var(txn.wake),field(1,:)"),
       rule("set-dst-port var(txn.wake),field(2,:)"),
       `server ${wakingBackend} 0.0.0.0:0`,
@@ -97,7 +104,7 @@ function findRoute(serverName: string): string[] {
     set("site", "var(txn.host),map_str(hosts.map)"),
     set("site", "var(txn.host),regsub(^[^.]+,*),map_str(hosts.map)", `!${has("site")}`),
     set("domain", siteField("name")),
-    set("route", "var(txn.domain),concat(/),map_beg(routes.map)"),
+    readRoute,
     set("kind", field("kind")),
   ];
 }
@@ -114,14 +121,20 @@ function chooseTasks(): string[] {
     rule("reject", routeHas("allow"), `!${isAllowed("counted")}`),
     // A password, which an earlier release may have stored with this scheme, cannot be asked for.
     rule("reject", `!{ ${field("auth")},strcmp(txn.kind) eq 0 }`),
+    findIgnoredConnection(),
+    trackVisit("tcp-request content", "counted"),
+    readRoute,
+    rule("reject", `!{ ${field("service")},strcmp(txn.counted) eq 0 }`),
     set("share", field("share")),
     set("group", "str(s)"),
     set("group", "str(c)", routeHas("canary"), "{ rand(100),sub(txn.share) lt 0 }"),
     rule(`track-sc0 ${trafficKey} table traffic`),
+    set("count", `sc_inc_gpc(${asleepIndex},0)`, mustStayAsleep),
+    rule("reject", mustStayAsleep),
     set("count", `sc_inc_gpc(${statusClasses.indexOf("2xx")},0)`),
     set("backend", field("stable")),
     set("backend", field("canary"), is("group", "c")),
-    set("wake", field("wake"), routeHas("wake")),
+    ...chooseWake("tcp-request content", "var(txn.client)"),
     set("backend", `str(${wakingBackend})`, has("wake")),
     when(`use_backend %[var(txn.backend),concat(${tcpSuffix})]`, has("backend")),
   ];

@@ -37,7 +37,7 @@ export function withProxy(
       const sleepers = new Map(
         assignment.endpoints.flatMap(({ key, sleep, virtualAddresses }) => {
           const { address } = virtualAddresses.find(isNeighbor) ?? {};
-          return sleep && address ? [[key, { address, isAwake: sleep.phase === "awake" }]] : [];
+          return sleep && address ? [[key, { ...sleep, address }]] : [];
         }),
       );
       proxy.setPlace(attachment ? { attachment, peers, sleepers } : null);

@@ -33,9 +33,15 @@ test("the load is the average of each node's last two reports, in which no sampl
   }
   expect(samples.getOpen("web", "requests", at(3))).toBe(25 + 2);
   expect(samples.getCpu(task, at(3))).toBe(2.5);
-  expect(samples.getLastTrafficAt("web")).toBe(at(3));
   expect(samples.getOpen("web", "requests", at(6))).toBe(0);
   expect(samples.getCpu(task, at(6))).toBeNull();
+});
+
+test("only connections keep a service awake, because requests include the ignored ones", () => {
+  const { samples, report } = setUp();
+  report("n1", 1, [{ serviceId: "web", connections: { open: 0, opened: 1 } }]);
+  report("n1", 2, [requests(1)]);
+  expect(samples.getLastTrafficAt("web")).toBe(at(1));
 });
 
 test("a lost report, a failed count and silence each interrupt a node's counting", () => {

@@ -34,8 +34,8 @@ interface NodeReports {
 
 export class ScaleSamples {
   readonly #nodes = new Map<string, NodeReports>();
-  /** The nodes that have recently reported traffic, and the time of the last, by service ID. */
-  readonly #services = new Map<string, { nodeIds: Set<string>; lastTrafficAt: InstantMs }>();
+  /** The nodes that have recently reported traffic, and the time of the last connection, by service ID. */
+  readonly #services = new Map<string, { nodeIds: Set<string>; lastTrafficAt: InstantMs | null }>();
 
   /** Drops what is malformed, and what concerns other nodes' tasks or services without a range. */
   receive(nodeId: string, message: unknown, view: View, now: InstantMs): void {
@@ -54,7 +54,8 @@ export class ScaleSamples {
     for (const { serviceId, connections, requests } of samples.values()) {
       if (connections === undefined && requests === undefined) continue;
       const nodeIds = this.#services.get(serviceId)?.nodeIds ?? new Set();
-      this.#services.set(serviceId, { nodeIds: nodeIds.add(nodeId), lastTrafficAt: now });
+      const lastTrafficAt = connections === undefined ? this.getLastTrafficAt(serviceId) : now;
+      this.#services.set(serviceId, { nodeIds: nodeIds.add(nodeId), lastTrafficAt });
     }
   }
 
@@ -85,7 +86,10 @@ export class ScaleSamples {
     return total;
   }
 
-  /** Returns when a node last reported an open or new connection or request, or null if none has. */
+  /**
+   * Returns when a node last reported an open or new connection, or null if none has. For a service
+   * that can sleep, connections include the requests that it does not ignore.
+   */
   getLastTrafficAt(serviceId: string): InstantMs | null {
     return this.#services.get(serviceId)?.lastTrafficAt ?? null;
   }

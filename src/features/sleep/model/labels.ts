@@ -2,7 +2,7 @@
 import { featureLevels } from "../../../model/feature-level.ts";
 import { type LabelDefinition, label } from "../../../model/label-definition.ts";
 import * as parse from "../../../model/label-parsers.ts";
-import { allowedSubnets } from "../../http/model/label-parsers.ts";
+import { type IgnoredClients, ignoredClients } from "./ignored-clients.ts";
 
 export const sleepAfter: LabelDefinition<number> = label({
   key: "shoal.sleep.after",
@@ -20,10 +20,10 @@ export const sleepAfter: LabelDefinition<number> = label({
     "The time without clients after which the service [sleeps](../operate/sleep.md), if `shoal.scale` begins with 0.",
 });
 
-export const sleepIgnore: LabelDefinition<readonly string[] | null> = label({
+export const sleepIgnore: LabelDefinition<IgnoredClients | null> = label({
   key: "shoal.sleep.ignore",
   renamed: { from: "shoal.scale.ignore", level: featureLevels.labelNames },
-  parser: allowedSubnets,
+  parser: ignoredClients,
   default: null,
   targets: ["service"],
   change: "live",
@@ -31,6 +31,7 @@ export const sleepIgnore: LabelDefinition<readonly string[] | null> = label({
   withOlderManager: "refused",
   nodeLevel: null,
   access: "free",
-  values: "a list of subnets, such as `192.0.2.0/24`",
-  effect: "The clients that neither wake the service nor keep it awake.",
+  values:
+    "a list of subnets, paths and words of the User-Agent, such as `192.0.2.0/24, /robots.txt, agent:bot`",
+  effect: "The clients and requests that neither wake the service nor keep it awake.",
 });

@@ -6,6 +6,20 @@
  * retransmitting.
  */
 export const holdMsMax = 60_000;
+/**
+ * @limit Services and the swarm: Time that a route's client waits for a sleeping service with a long
+ * `shoal.http.timeout`, in milliseconds. It then gets the status 503.
+ */
+export const routeWaitMsMax = 600_000;
+/**
+ * Linux gives up a connection after 127 seconds, so the HTTP proxy waits in several attempts. The node
+ * holds each for its share of the wait, and the proxy pauses between them.
+ */
+export const proxyAttempts = { count: 5, pauseMs: 1_000 } as const;
+/** @limit Services and the swarm: Entries of `shoal.sleep.ignore`. */
+export const ignoredEntriesMax = 100;
+/** @limit Services and the swarm: Words of the User-Agent in `shoal.sleep.ignore`. */
+export const ignoredAgentsMax = 20;
 /** A task that uses more cores than this keeps its service awake. */
 export const idleCoresMax = 0.05;
 

@@ -17,7 +17,19 @@ import type {
 import { wakeRepeatMs } from "../model/limits.ts";
 import { findKeptVolumes } from "./kept-volumes.ts";
 
+/** The node's HTTP proxy, whose connections hide the clients of routes. */
+export interface SleepProxy {
+  /**
+   * Returns the requests and TCP connections that are not ignored, by service ID, or null if it may
+   * have missed one. `opened` refers to the time since the previous call.
+   */
+  countVisits(): Promise<ReadonlyMap<string, TrafficCount> | null>;
+  /** Returns the address of the client for which the proxy waits, or null if `held` is not the proxy. */
+  findVisitor(held: HeldClient): Promise<string | null>;
+}
+
 export interface SleepHost {
+  readonly proxy?: SleepProxy;
   /** Returns the connections by service ID. `opened` refers to the time since the previous call. */
   count(sandboxes: readonly CountedSandbox[]): Promise<Readonly<Record<string, TrafficCount>>>;
   listWaiting(): Promise<readonly HeldClient[]>;
@@ -121,7 +133,7 @@ export class SleepAgent {
 
   async #refreshUsage(): Promise<void> {
     const input = this.#input;
-    const counts = await this.#options.host.count(planCounts(input));
+    const counts = await this.#countClients(input);
     const before = this.#usage;
     this.#usage = new Map();
     for (const { key, countsConnections } of input.endpoints) {
@@ -133,6 +145,24 @@ export class SleepAgent {
         this.#usage.set(key, { ...usage, open: 0 });
       }
     }
+  }
+
+  /** All connections of the proxy count, unless a service ignores clients and the proxy can tell them apart. */
+  async #countClients(input: SleepPlanInput): Promise<Readonly<Record<string, TrafficCount>>> {
+    const { host } = this.#options;
+    const selective = input.endpoints.filter(
+      ({ sleep, countsConnections }) =>
+        countsConnections && sleep && (sleep.ignore.length > 0 || sleep.ignoredRequests),
+    );
+    const visits = selective.length > 0 ? await host.proxy?.countVisits().catch(() => null) : null;
+    const countedByProxy = new Set(visits ? selective.map(({ key }) => key) : []);
+    const counts = { ...(await host.count(planCounts(input, countedByProxy))) };
+    for (const [id, count] of visits ?? []) {
+      if (!countedByProxy.has(id)) continue;
+      const { open = 0, opened = 0 } = counts[id] ?? {};
+      counts[id] = { open: open + count.open, opened: opened + count.opened };
+    }
+    return counts;
   }
 
   async #decide(serviceId: string): Promise<SleepAnswer> {
@@ -154,13 +184,18 @@ export class SleepAgent {
 
   #wake(waiting: readonly HeldClient[]): void {
     if (waiting.length === 0 || this.#unsubscribe === null) return;
-    for (const { id: serviceId, client } of waiting) {
-      this.#options.send({ kind: "wake", serviceId, client });
-    }
+    for (const held of waiting) void this.#sendWake(held);
     this.#cancelRepeat ??= this.#clock.wakeAt(after(this.#clock.now(), wakeRepeatMs), () => {
       this.#cancelRepeat = null;
       void this.#repeatWakes();
     });
+  }
+
+  async #sendWake(held: HeldClient): Promise<void> {
+    const { host, send } = this.#options;
+    const visitor = host.proxy && (await host.proxy.findVisitor(held).catch(() => null));
+    if (this.#unsubscribe === null) return;
+    send({ kind: "wake", serviceId: held.id, client: visitor ?? held.client });
   }
 
   async #repeatWakes(): Promise<void> {

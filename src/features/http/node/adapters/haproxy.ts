@@ -22,6 +22,7 @@ import {
 import {
   type Counters,
   diffRequestCounters,
+  findFirstVisitor,
   parseRequestCounters,
   type RequestCounters,
   readCounters,
@@ -78,6 +79,7 @@ export class Haproxy {
   /** The responses that were counted just before a reload. */
   #unreported: readonly RouteTraffic[] = [];
   #requestCounters: RequestCounters = new Map();
+  #visitCounters: RequestCounters = new Map();
   #firstSocket = "";
   #reload: Reload | null = null;
   /** Since when the worker has lacked a configuration that HAProxy has not refused. */
@@ -152,7 +154,7 @@ export class Haproxy {
 
   /** Returns the responses since the last call. */
   async readTraffic(): Promise<readonly RouteTraffic[]> {
-    const { pid, output } = await this.#readTable();
+    const { pid, output } = await this.#readTable("traffic");
     if (this.#reload === null) this.#retained.release(pid);
     const outputs = new Map([[pid, output], ...(await this.#retained.readTraffic())]);
     const [before, counters] = [this.#counters, new Map<number, Counters>()];
@@ -174,27 +176,50 @@ export class Haproxy {
 
   /** Returns the requests in flight and those that have begun since the last call, by service ID. */
   async countRequests(): Promise<ReadonlyMap<string, TrafficCount>> {
-    const current = await this.#readTable();
-    const outputs = new Map([[current.pid, current.output]]);
-    // A process that a reload has replaced still serves its WebSockets and downloads.
-    const processes = await this.#workers.listProcesses(limits.masterTimeoutMs);
-    const replaced = processes?.workers.filter((pid) => pid < current.pid) ?? [];
-    for (const pid of replaced.slice(0, limits.countedOldProcessesMax)) {
-      outputs.set(pid, await this.#workers.send({ pid, socket: null }, "show table traffic"));
-    }
+    const { currentPid, outputs, listedCount } = await this.#readAllTables("traffic");
     const before = this.#requestCounters;
     // Only the master reaches those processes, so their last counts stand while it is busy.
     const kept = [...before].filter(
-      ([key]) => processes === null && !key.startsWith(`${current.pid} `),
+      ([key]) => listedCount === null && !key.startsWith(`${currentPid} `),
     );
     this.#requestCounters = new Map([...kept, ...parseRequestCounters(outputs)]);
     return diffRequestCounters(before, this.#requestCounters);
   }
 
-  #readTable(): Promise<{ readonly pid: number; readonly output: string }> {
+  /** Like `countRequests`, for what keeps a service awake. Returns null unless every process has told its count. */
+  async countVisits(): Promise<ReadonlyMap<string, TrafficCount> | null> {
+    const { outputs, listedCount } = await this.#readAllTables("visits");
+    // A process of an earlier release lacks the table.
+    if ([...outputs.values()].filter(isTable).length !== listedCount) return null;
+    const before = this.#visitCounters;
+    this.#visitCounters = parseRequestCounters(outputs);
+    return diffRequestCounters(before, this.#visitCounters);
+  }
+
+  /** Returns the address of a client that waits for the service to wake, or null. */
+  async findVisitor(serviceId: string): Promise<string | null> {
+    return findFirstVisitor((await this.#readTable("visitors")).output, serviceId);
+  }
+
+  /** `listedCount` is the number of workers, or null if the master is too busy to list them. */
+  async #readAllTables(name: string) {
+    const current = await this.#readTable(name);
+    const outputs = new Map([[current.pid, current.output]]);
+    // A process that a reload has replaced still serves its WebSockets and downloads.
+    const processes = await this.#workers.listProcesses(limits.masterTimeoutMs);
+    const others = processes?.workers.filter((pid) => pid !== current.pid) ?? [];
+    for (const pid of others
+      .filter((other) => other < current.pid)
+      .slice(0, limits.countedOldProcessesMax)) {
+      outputs.set(pid, await this.#workers.send({ pid, socket: null }, `show table ${name}`));
+    }
+    return { currentPid: current.pid, outputs, listedCount: processes && 1 + others.length };
+  }
+
+  #readTable(name: string): Promise<{ readonly pid: number; readonly output: string }> {
     return this.#withWorker(async (worker) => {
-      const output = await this.#workers.send(worker, "show table traffic");
-      if (!output.includes("# table")) throw noAnswer();
+      const output = await this.#workers.send(worker, `show table ${name}`);
+      if (!isTable(output)) throw noAnswer();
       return { pid: worker.pid, output };
     });
   }
@@ -340,6 +365,10 @@ export class Haproxy {
     await chmod(`${path}.new`, 0o644);
     await rename(`${path}.new`, path);
   }
+}
+
+function isTable(output: string): boolean {
+  return output.includes("# table");
 }
 
 function joinCommands(commands: readonly string[]): readonly string[] {

@@ -19,6 +19,7 @@ import {
   sendHsts,
   showUnavailablePage,
 } from "./site.ts";
+import { answerAsleep, answerStarting, findIgnoredRequest } from "./sleep.ts";
 import { chooseTasks, detectGrpc, setStickyCookie } from "./tasks.ts";
 
 /** `userLists` has the name of each service's list of users, by the service's ID. */
@@ -43,6 +44,7 @@ export function buildRules(
     ...answerByScript(),
     ...refuseClient(),
     ...refuseRepeatedUploads(),
+    ...findIgnoredRequest(),
     ...describeClient(),
     ...editRequest(),
     detectGrpc(),
@@ -51,9 +53,11 @@ export function buildRules(
     ...answerChallengeForTask(),
     ...editResponse(),
     ...setStickyCookie(),
+    answerAsleep(),
     ...countResponses(),
     sendHsts(),
     ...showUnavailablePage(),
+    answerStarting(),
     ...answerFailures(),
     when("use_backend %[var(txn.successor)]", has("successor")),
     ...chooseHopBackend(),

@@ -19,6 +19,7 @@ import { Workers } from "../adapters/workers.ts";
 import { configFile, renderFixedPart } from "../config.ts";
 import { reloadPollMs } from "../limits.ts";
 import { planProxy } from "../plan.ts";
+import type { Sleeper } from "../sleepers.ts";
 import { noSlots } from "../slots.ts";
 import { planUserLists } from "../user-lists.ts";
 
@@ -52,6 +53,7 @@ export class LoopbackProxy {
   readonly hosts: Map<string, ProxyHost> = new Map();
   readonly services: Map<string, ProxyService> = new Map();
   readonly peers: Map<string, NetworkPeer> = new Map();
+  readonly sleepers: Map<string, Sleeper> = new Map();
   readonly awaited: Set<string> = new Set();
   /** The node on which the proxy runs. */
   nodeId = "";
@@ -270,6 +272,7 @@ export class LoopbackProxy {
       hosts,
       services,
       peers,
+      sleepers: this.sleepers,
       nodeId: this.nodeId,
       slots: this.#slots,
       awaitsTask,

@@ -8,6 +8,7 @@ import { testReloads } from "./reload-suite.ts";
 import { testRoutes } from "./route-suite.ts";
 import { testSchemes } from "./scheme-suite.ts";
 import { testSiteRules } from "./site-suite.ts";
+import { testSleep } from "./sleep-suite.ts";
 
 export function testProxy(program: string): void {
   describe("routes", () => testRoutes(program));
@@ -17,5 +18,6 @@ export function testProxy(program: string): void {
   describe("schemes", () => testSchemes(program));
   describe("tasks that fail", () => testFailures(program));
   describe("gRPC", () => testGrpc(program));
+  describe("sleep", () => testSleep(program));
   describe("reloads", () => testReloads(program));
 }

@@ -2,14 +2,16 @@
 import { taskContainerId } from "../../../../engine/containers/task-container-id.ts";
 import type { Engine } from "../../../../engine/engine.ts";
 import type { NativeCore } from "../../../../wire/native-core.ts";
-import type { SleepHost } from "../sleep-agent.ts";
+import type { SleepHost, SleepProxy } from "../sleep-agent.ts";
 
 export function createSleepHost(
   native: NativeCore,
   engine: Pick<Engine, "hasActiveExec" | "volumes">,
   getHoldProblem: () => string | null,
+  proxy: SleepProxy,
 ): SleepHost {
   return {
+    proxy,
     count: async (sandboxes) => (await native.call("connections-count", { sandboxes })).counts,
     listWaiting: async () => (await native.call("hold-list", {})).waiting,
     onHeld: (listener) => native.onEvent((event) => event.event === "held" && listener(event)),
