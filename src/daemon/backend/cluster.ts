@@ -8,6 +8,7 @@ import { createQuotaBackend, createUserBackend } from "../../features/access/bac
 import type { UserListener } from "../../features/access/node/user-listener.ts";
 import { createAlertBackend, type NodeAlerts } from "../../features/alerts/backend/alerts.ts";
 import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
+import { reviewCertificates } from "../../features/http/backend/certificate-renewal.ts";
 import { createHttpBackend } from "../../features/http/backend/http.ts";
 import type { ArchiveConnector } from "../../features/logs/backend/archives.ts";
 import { createLogBackend } from "../../features/logs/backend/logs.ts";
@@ -246,7 +247,14 @@ export function createClusterBackend(
     swarmBackups: createSwarmBackupBackend(store, options),
     services,
     placement,
-    stacks: createStackBackend({ store, clock, random, localNetworks, networks }),
+    stacks: createStackBackend({
+      store,
+      clock,
+      random,
+      localNetworks,
+      networks,
+      review: reviewCertificates,
+    }),
     managedVolumes: {
       ...createManagedVolumeBackend({ clock, random, change, read }),
       ...createVolumeDataBackend({ swarm, store, random, askNode: options.askNode }),

@@ -45,14 +45,23 @@ export async function checkCertificateRenewal(
   }
 }
 
-export interface CertificateUse {
+/** `written` has the rows after a deployment of `specs`. The result gives the warnings about its certificates. */
+export function reviewCertificates(
+  written: View,
+  before: View,
+  specs: readonly ServiceSpec[],
+): (now: InstantMs) => Promise<readonly string[]> {
+  const uses = listCertificateUses(written, before, specs);
+  return (now) => listCertificateWarnings(uses, now);
+}
+
+interface CertificateUse {
   /** The host as it is before the deployment. */
   readonly host: Pick<HttpHost, "name" | "source" | "certificate">;
   readonly secret: Secret;
 }
 
-/** `written` has the rows after a deployment of `specs`, and `before` has the current ones. */
-export function listCertificateUses(
+function listCertificateUses(
   written: View,
   before: View,
   specs: readonly ServiceSpec[],
@@ -70,7 +79,7 @@ export function listCertificateUses(
 }
 
 /** Returns what `shoal http ls` will say about these certificates once the issuer has read them. */
-export async function listCertificateWarnings(
+async function listCertificateWarnings(
   uses: readonly CertificateUse[],
   now: InstantMs,
 ): Promise<readonly string[]> {

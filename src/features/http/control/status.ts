@@ -12,6 +12,7 @@ import type { EntryNodeStatus, RouteStatus, TrafficStatus } from "../model/statu
 import {
   addCounts,
   countErrors,
+  countRequests,
   countResponses,
   latencyQuantileMs,
   noTraffic,
@@ -203,12 +204,12 @@ function findErrorProblem(view: View, route: ResolvedRoute): Problem | null {
 }
 
 function summarizeTraffic(counts: TrafficCounts, windowMs: number): TrafficStatus {
-  const requests = countResponses(counts);
+  const [requests, responses] = [countRequests(counts), countResponses(counts)];
   const p95 = latencyQuantileMs(counts, 0.95);
   return {
     Requests: requests,
     RequestsPerSecond: (1000 * requests) / Math.max(windowMs, 1000),
-    ErrorRate: requests === 0 ? 0 : countErrors(counts) / requests,
+    ErrorRate: responses === 0 ? 0 : countErrors(counts) / responses,
     P95Ms: p95 === Number.POSITIVE_INFINITY ? -1 : p95,
   };
 }

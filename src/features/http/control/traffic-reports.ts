@@ -144,6 +144,6 @@ function isSample(value: unknown): value is TrafficSample {
     isList(counts?.statuses, noTraffic.statuses) &&
     isList(counts?.latencies, noTraffic.latencies) &&
     isCount(counts?.totalMs) &&
-    isCount(counts?.unreached ?? 0)
+    [counts?.unreached, counts?.abandoned, counts?.asleep].every((count) => isCount(count ?? 0))
   );
 }

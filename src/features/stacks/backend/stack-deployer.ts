@@ -6,7 +6,7 @@ import type { DeploymentOptions, PlanOptions, StackDefinition } from "../../../b
 import { type LocalNetworks, refuseLocalNetworks } from "../../../daemon/common/local-networks.ts";
 import { predict } from "../../../daemon/common/predictions.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
-import type { Clock } from "../../../lib/clock.ts";
+import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
@@ -14,13 +14,9 @@ import type { Steps } from "../../../lib/steps.ts";
 import { managersHaveLevel, requireLevel } from "../../../manager/common/feature-levels.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
+import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { AccessDenied } from "../../access/model/user.ts";
-import {
-  type CertificateUse,
-  listCertificateUses,
-  listCertificateWarnings,
-} from "../../http/backend/certificate-renewal.ts";
 import {
   type DeploymentStep,
   decideStep,
@@ -54,7 +50,14 @@ export interface StackDeployerOptions {
   readonly random: Random;
   readonly localNetworks: LocalNetworks;
   readonly networks: Pick<NetworkBackend, "create">;
+  /**
+   * Reads what it needs from the rows after and before a deployment of `specs`. The function that it
+   * returns gives the warnings of other features, which can take longer than a view may be held.
+   */
+  readonly review: (written: View, before: View, specs: readonly ServiceSpec[]) => Review;
 }
+
+type Review = (now: InstantMs) => Promise<readonly string[]>;
 
 /** The steps of a deployment, and what its revision records. */
 interface Selection {
@@ -69,8 +72,7 @@ interface PreparedDeployment extends Selection {
   readonly stack: string;
   readonly message: string;
   readonly rehearsed: readonly RehearsedStep[];
-  /** The secrets that the routes will use as certificates. */
-  readonly certificates: readonly CertificateUse[];
+  readonly review: Review;
   /** The spec version that each service must still have when it is written. */
   readonly specVersions: ReadonlyMap<string, number | undefined>;
   readonly latestRevision: number | null;
@@ -126,10 +128,7 @@ export class StackDeployer {
     );
     const { message, rollbackTo, latestRevision, file, isAbort } = prepared;
     const now = this.#options.clock.now();
-    const warnings = [
-      ...prepared.warnings,
-      ...(await listCertificateWarnings(prepared.certificates, now)),
-    ];
+    const warnings = [...prepared.warnings, ...(await prepared.review(now))];
     const result = { RollbackTo: rollbackTo, Warnings: warnings };
     if (!prepared.recordsRevision) {
       return { ...result, Revision: latestRevision, Steps: await this.#execute(prepared) };
@@ -190,7 +189,7 @@ export class StackDeployer {
       stack,
       message,
       rehearsed,
-      certificates: listCertificateUses(
+      review: this.#options.review(
         scratch.view(),
         view,
         steps.flatMap((step) => (step.kind === "service" ? step.spec : [])),
