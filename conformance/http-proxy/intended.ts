@@ -44,6 +44,15 @@ const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) =
     rule,
     seen,
   ) => seen.plan.behavior === "interim-close" && statusRules.includes(rule) && lacksStatus(seen),
+  "With HAProxy 2.6, an HTTP/2 client then repeats an idempotent request by itself.": (
+    rule,
+    seen,
+    isOld,
+  ) =>
+    isOld &&
+    seen.plan.behavior === "interim-close" &&
+    rule === "at-most-twice" &&
+    seen.replies.length > 1,
   "With HAProxy 2.6, an upload that its task breaks off can end without a status.": (
     rule,
     seen,
