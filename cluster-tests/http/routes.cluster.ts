@@ -85,7 +85,7 @@ test("a bad label and another stack's name are refused, and only the proxy reach
       ])
     ).err;
   expect(await refusal("-l", "shoal.http=x.test:80\nlisten x")).toContain(
-    "shoal.http=x.test:80\\nlisten x: expected",
+    'shoal.http=x.test:80\\nlisten x: in "x.test:80\\nlisten x", only a comma can separate two routes',
   );
   expect(
     await refusal("-l", "shoal.http=web.test/x:80", "-l", "com.docker.stack.namespace=other"),
