@@ -26,7 +26,7 @@ test("a route is closed until its authentication service exists, as its status a
   await addLabels("shop", "shoal.http.forward-auth=sso:8000");
   await sites.served("shop.test", 503);
   expect(await sites.shoal("http", "ls", "--no-trunc", "shop")).toContain(
-    "deploy one with a route to port 8000",
+    "deploy that service with such a route",
   );
   await sites.create("sso");
   await sites.served("shop.test");

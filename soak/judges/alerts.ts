@@ -30,7 +30,7 @@ const justifications: Readonly<Record<string, readonly string[]>> = {
   SwarmServiceUnreachable: ["policy"],
   SwarmServiceCrashLoop: ["flaw"],
   SwarmServiceGivenUp: ["flaw", "interrupted"],
-  HttpRouteFailing: ["flaw"],
+  HttpRouteFailing: ["flaw", "closed"],
   SwarmUpdatePaused: ["flaw"],
   SwarmUpdateRolledBack: ["flaw"],
   SwarmNodeCondition: ["condition"],
@@ -135,6 +135,7 @@ function* listTroubles(service: Service, state: SwarmState): Iterable<string> {
   ];
   const isFlawed = specs.some((spec) => readVariable(spec, "FLAW") ?? readVariable(spec, "STATUS"));
   if (isFlawed || findFlaw(service) !== null) yield "flaw";
+  if (service.Spec.Labels?.["shoal.http.forward-auth"] !== undefined) yield "closed";
   // A job that is not restarted fails if a drain stops its task.
   const isDrained = (task: Task) =>
     task.ServiceID === service.ID &&

@@ -76,6 +76,8 @@ export interface AdmissionHooks {
   /** `current` is null for a new service. */
   checkService?(view: View, spec: ServiceSpec, current: Service | null): void;
   checkRollback?(view: View, spec: ServiceSpec, current: Service): void;
+  /** Checks a service of a deployment once `written` has all of them. `before` is its earlier spec. */
+  checkDeployedService?(written: View, spec: ServiceSpec, before: ServiceSpec | null): void;
   checkNetwork?(view: View, spec: NetworkSpec): void;
   checkNetworkRemoval?(view: View, network: Network): void;
   /** Checks new content, both of a new secret and of a renewal. */

@@ -101,7 +101,10 @@ export function nearestLabel(key: string): LabelDefinition {
 
 /** Recognizes the words that other proxies use for a restriction, such as `basicauth` and `ipwhitelist`. */
 export function guessRestriction(key: string): LabelDefinition | null {
-  const word = routeKeyPattern.exec(key)?.[1] ?? /^shoal\.(auth|allow)$/.exec(key)?.[1] ?? "";
+  const word =
+    routeKeyPattern.exec(key)?.[1] ??
+    /^shoal\.((?:forward.?|basic.?)?auth|allow)$/.exec(key)?.[1] ??
+    "";
   if (/allow|deny|whitelist|sourcerange/i.test(word)) return shoalLabels.httpAllow;
   if (/forward.?auth|auth.?(request|url)/i.test(word)) return shoalLabels.httpForwardAuth;
   return /auth|passw|users|login/i.test(word) ? shoalLabels.httpAuth : null;

@@ -50,3 +50,16 @@ test("a site whose database is down has only the alert of the database", async (
   await site.swarm.remove("shop_db");
   expect(listRules(site)).toEqual(["HttpRouteFailing shop_web"]);
 });
+
+test("a route that refuses all requests is a trouble, even without requests", async () => {
+  const site = await new SiteFixture().start();
+  site.requestsPerSecond = 0;
+  site.deploy(1, { labels: { ...site.service.spec.labels, "shoal.http.forward-auth": "ssso:80" } });
+  await site.run(10);
+  expect(listTroubles(site).map(describeTrouble)).toMatchObject([
+    {
+      summary: "Site a.test of service shop_web refuses all requests",
+      cause: expect.stringContaining("service ssso does not exist"),
+    },
+  ]);
+});

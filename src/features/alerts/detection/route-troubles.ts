@@ -1,7 +1,9 @@
-/** Derives the trouble of a service whose routes keep answering with server errors. */
+/** Derives the trouble of a service whose routes keep answering with server errors, or are closed. */
+import { formatRoute, readRouting } from "../../../model/http-routes.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { describeFailingRoute, hasRoute } from "../../http/control/failing-routes.ts";
+import { findClosure } from "../../http/control/target-status.ts";
 import { isExempt } from "./down-services.ts";
 import type { Trouble } from "./trouble.ts";
 
@@ -9,6 +11,15 @@ export function findRouteTrouble(
   service: Service,
   view: View,
 ): Pick<Trouble, "rule" | "describe"> | null {
+  const [route] = readRouting(service.spec.labels).routes;
+  const closure = route && findClosure(view, service);
+  if (closure) {
+    const describe = () => ({
+      summary: `Site ${formatRoute(route)} of service ${service.spec.name} refuses all requests`,
+      cause: closure.Message,
+    });
+    return { rule: "HttpRouteFailing", describe };
+  }
   const [first, ...others] = (service.failingRoutes ?? [])
     .filter(({ route, downServiceId }) => {
       // A service that is down has its own alert.

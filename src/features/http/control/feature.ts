@@ -10,6 +10,7 @@ import {
   listSecretUsers,
 } from "./checks.ts";
 import { HttpErrorWatch } from "./error-watch.ts";
+import { checkAuthService } from "./forward-auth.ts";
 import { httpHostController } from "./hosts.ts";
 import { httpProxyController } from "./proxy-tasks.ts";
 import { HttpSessions } from "./sessions.ts";
@@ -33,6 +34,7 @@ export const httpFeature: ControlFeature = {
       checkServiceRoutes(view, spec, current);
     },
     checkRollback: checkServiceRoutes,
+    checkDeployedService: checkAuthService,
     checkNetwork: checkHttpNetwork,
     checkNetworkRemoval,
     checkSecretRenewal,

@@ -1,7 +1,7 @@
 /** Finds the service that decides who may use a route with `shoal.http.forward-auth`. */
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import { readRouting } from "../../../model/http-routes.ts";
-import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { labelText, readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { findClosingLabel } from "../model/ignored-labels.ts";
@@ -10,6 +10,7 @@ import { findRedirect } from "../model/redirects.ts";
 import { asTcpScheme, type ForwardAuth } from "../model/site-parsers.ts";
 import { findStrippedPrefix, readScheme, readSiteRules } from "../model/site-rules.ts";
 import { getOwner } from "./hosts.ts";
+import { refuse } from "./refusal.ts";
 
 /** Returns the service, the reason why the routes admit no client, or null without the label. */
 export function findAuthService(view: View, spec: ServiceSpec): Service | string | null {
@@ -25,13 +26,30 @@ export function findAuthService(view: View, spec: ServiceSpec): Service | string
     // A deployer must not learn from this message what another stack has.
     return service !== undefined && isPublic(service.spec, address)
       ? service
-      : `there is no service ${address.service} that it may ask; deploy one with a route to port ${port}, which in another stack must serve the path ${path || "/"} without a password and without stripping it`;
+      : `service ${address.service} does not exist, or is in another stack and does not serve the path ${path || "/"} on port ${port} to everyone; correct the label, or deploy that service with such a route, which has no password and strips no prefix`;
   }
   const { name, labels } = own.spec;
   if (name === spec.name) return "a service cannot decide about its own requests; name another one";
   return servesHttp(own.spec, port) && readRouting(labels).ports.includes(port)
     ? own
     : `service ${name} has no HTTP route to port ${port}, so the proxy cannot reach it; add one to its label shoal.http`;
+}
+
+/** `written` has all services of the deployment. Single commands only warn, because their order is free. */
+export function checkAuthService(
+  written: View,
+  spec: ServiceSpec,
+  before: ServiceSpec | null,
+): void {
+  const [text, earlier] = [spec, before].map((one) =>
+    labelText(shoalLabels.httpForwardAuth, one?.labels ?? {}),
+  );
+  const found = text === earlier ? null : findAuthService(written, spec);
+  if (typeof found === "string") throw refuse(spec, describeClosure(found));
+}
+
+export function describeClosure(reason: string): string {
+  return `its routes would refuse all requests, because of the label shoal.http.forward-auth: ${reason}`;
 }
 
 function servesHttp({ labels }: ServiceSpec, port: number): boolean {

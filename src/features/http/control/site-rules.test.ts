@@ -1,9 +1,13 @@
 import { expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { createTestRandom } from "../../../manager/testing/random.ts";
 import { startLeader } from "../../../manager/testing/route-leader.ts";
 import { testDescription } from "../../../manager/testing/rows.ts";
 import { currentLevel, featureLevels } from "../../../model/feature-level.ts";
+import type { ServiceSpec } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { updateRow } from "../../../store/actions.ts";
+import { rehearseSteps, ScratchStore } from "../../stacks/control/rehearsal.ts";
 import { pageBytesMax } from "../model/site-parsers.ts";
 import { ruleTextsLengthMax } from "../model/site-rules.ts";
 import { findAuthService } from "./forward-auth.ts";
@@ -14,7 +18,7 @@ import { passwordLine, RouteFixture, routedSpec } from "./testing/route-fixture.
 
 const asking = (address: string) =>
   routedSpec("shop_web", "a.test:80", { "shoal.http.forward-auth": address });
-const refusal = "there is no service";
+const refusal = "does not exist, or is in another stack";
 
 test.each<[string, string, string | null, Labels, string]>([
   ["sso:81/verify", "shop_sso", "a.test/oauth2:81", { "shoal.http.auth": "users" }, "shop_sso"],
@@ -63,11 +67,41 @@ test("the proxies learn when the authentication service comes, is restricted and
   expect([lastSent(), problem()]).toEqual([undefined, "no authentication service"]);
   await swarm.put(routedSpec("auth_sso", "b.test:81"));
   expect([lastSent(), problem()]).toEqual([swarm.service("auth_sso").id, undefined]);
+  await swarm.put({
+    ...routedSpec("auth_sso", "b.test:81"),
+    mode: { kind: "replicated", replicas: 0 },
+  });
+  expect(problem()).toBe("authentication failing");
   await swarm.put(routedSpec("auth_sso", "b.test/login:81"));
   expect(lastSent()).toBeUndefined();
   await swarm.put(routedSpec("auth_sso", "b.test:81"));
   await swarm.remove("auth_sso");
   expect(lastSent()).toBeUndefined();
+});
+
+test("a deployment is refused if it names an authentication service that it leaves missing", async () => {
+  const swarm = new RouteFixture();
+  const deploy = (...specs: ServiceSpec[]) => {
+    const context = {
+      stack: "shop",
+      user: null,
+      random: createTestRandom(3),
+      now: swarm.cluster.clock.now(),
+      checkNetworks() {},
+    };
+    const steps = specs.map(
+      (spec) => ({ kind: "service", name: spec.name, spec, origin: "file" }) as const,
+    );
+    const scratch = runToCompletion(ScratchStore.copy(swarm.view, context.now, false));
+    return runToCompletion(rehearseSteps(scratch, steps, context));
+  };
+  expect(() => deploy(asking("ssso:81"), routedSpec("shop_sso", "b.test:81"))).toThrow(
+    "service ssso does not exist",
+  );
+  expect(deploy(asking("sso:81"), routedSpec("shop_sso", "b.test:81"))).toHaveLength(2);
+  // A stack whose route is closed already can still be changed.
+  await swarm.put(asking("ssso:81"));
+  expect(deploy(asking("ssso:81"))).toHaveLength(1);
 });
 
 test("an entry node of an earlier release closes a route with rules until it is upgraded", async () => {
@@ -96,6 +130,7 @@ test("an entry node of an earlier release closes a route with rules until it is 
 
 test.each([
   { "shoal.http.forwardauth": "sso:80" },
+  { "shoal.forward-auth": "sso:80" },
   { "shoal.http.forward-auth": "https://sso.test" },
 ])("the label %j, which an earlier release has stored, closes the route", async (labels) => {
   const swarm = new RouteFixture();
@@ -145,6 +180,27 @@ test.each<[string, string, Labels, string | null]>([
   ["blog_web", "b.test:80", { "shoal.http.allow": "192.0.2.0/24, 192.0.2.7, 2001:DB8::/32" }, null],
   ["blog_web", "one.t.test/api:80", {}, "the other paths of one.t.test answer 404"],
   ["blog_web", "one.t.test:80", {}, null],
+  ["blog_web", "b.test:80", { "shoal.http.forward-auth": "sso:80" }, "would refuse all requests"],
+  [
+    "blog_web",
+    "b.test:80",
+    { "traefik.http.middlewares.a.forwardauth.address": "x" },
+    "open to everyone",
+  ],
+  [
+    "blog_web",
+    "b.test:80",
+    { "traefik.http.routers.a.middlewares": "authelia@docker" },
+    "open to everyone",
+  ],
+  ["blog_web", "b.test:80", { "caddy.basic_auth.ann": "x" }, "open to everyone"],
+  ["blog_web", "b.test:80", { "traefik.http.routers.auth.rule": "Host(`auth.test`)" }, null],
+  [
+    "blog_web",
+    "b.test:80",
+    { "shoal.http.response-headers": 'A: "b"\nETag: "c"' },
+    "quotes around the value of a",
+  ],
   ["shop_api", "one.t.test/api:80", {}, null],
 ])("%s with the routes %s and %j causes the warning %j", async (name, routes, labels, words) => {
   const swarm = new RouteFixture();

@@ -1,10 +1,11 @@
 /** Warns about routes that are valid, but probably do not do what their author wants. */
 import { readRouting } from "../../../model/http-routes.ts";
-import { labelText, shoalLabels } from "../../../model/labels.ts";
+import { labelText, readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { parseSubnet, toWildcard } from "../model/label-parsers.ts";
-import { splitList } from "../model/list-parser.ts";
+import { quote, splitList } from "../model/list-parser.ts";
+import { describeClosure, findAuthService } from "./forward-auth.ts";
 import { getOwner, listClaimants } from "./hosts.ts";
 
 const warningsMax = 10;
@@ -12,7 +13,49 @@ const warningsMax = 10;
 export function warnAboutRoutes(spec: ServiceSpec, view: View): readonly string[] {
   const { routes } = readRouting(spec.labels);
   if (routes.length === 0) return [];
-  return [...listWideSubnets(spec), ...listHiddenWildcards(spec, view)].slice(0, warningsMax);
+  const authService = findAuthService(view, spec);
+  return [
+    ...(typeof authService === "string" ? [describeClosure(authService)] : []),
+    ...listForeignRestrictions(spec),
+    ...listWideSubnets(spec),
+    ...listQuotedHeaders(spec),
+    ...listHiddenWildcards(spec, view),
+  ].slice(0, warningsMax);
+}
+
+const foreignRestriction = /auth(?!or)|allowlist|whitelist|remote_ip/i;
+
+/** A service that moves from Traefik or Caddy easily keeps the labels that protected it there. */
+function listForeignRestrictions({ labels }: ServiceSpec): readonly string[] {
+  const { httpAllow, httpAuth, httpForwardAuth } = shoalLabels;
+  if (
+    [httpAllow, httpAuth, httpForwardAuth].some((label) => labelText(label, labels) !== undefined)
+  )
+    return [];
+  const [key] =
+    Object.entries(labels).find(([key, text]) => {
+      const [, setting = ""] = /^(?:traefik\.\w+\.\w+\.[^.]+|caddy\w*)\.(.*)/.exec(key) ?? [];
+      return foreignRestriction.test(setting === "middlewares" ? text : setting);
+    }) ?? [];
+  return key === undefined
+    ? []
+    : [
+        `its routes in shoal.http are open to everyone, because Shoal's proxy ignores the label ${quote(key)}; to restrict them, set ${httpAllow.key}, ${httpAuth.key} or ${httpForwardAuth.key}`,
+      ];
+}
+
+/** The values of these headers have quotes. */
+const quotedHeaders = /^(etag|clear-site-data|if-(none-)?match)$/;
+
+function listQuotedHeaders({ labels }: ServiceSpec): readonly string[] {
+  return [shoalLabels.httpResponseHeaders, shoalLabels.httpRequestHeaders].flatMap((label) =>
+    (readLabel(label, labels) ?? [])
+      .filter(({ name, value }) => /^("[^"]*"|'[^']*')$/.test(value) && !quotedHeaders.test(name))
+      .map(
+        ({ name }) =>
+          `${label.key} sends the quotes around the value of ${name}; remove them unless they belong to it`,
+      ),
+  );
 }
 
 /** An address with a short prefix length is often a slip for a single host. */

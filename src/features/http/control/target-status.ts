@@ -14,6 +14,7 @@ import { findPasswords } from "./lookup.ts";
 import type { Problem } from "./problem.ts";
 import type { ResolvedRoute } from "./routes.ts";
 import { findOutdatedEntry } from "./rule-checks.ts";
+import { isReadyTask } from "./serving-tasks.ts";
 
 type TargetStatus = Omit<
   RouteStatus,
@@ -60,11 +61,8 @@ function listRestrictions({ spec }: Service): RouteStatus["Restrictions"] {
   );
 }
 
-export function findServiceProblem(
-  view: View,
-  service: Service,
-  readyCount: number,
-): Problem | null {
+/** Returns why the service's routes refuse all clients, or null. */
+export function findClosure(view: View, service: Service): Problem | null {
   const { spec } = service;
   const closing = findClosingLabel(spec);
   if (closing !== undefined) {
@@ -80,6 +78,17 @@ export function findServiceProblem(
     const Message = `the route refuses all requests, because of its label shoal.http.forward-auth: ${authService}`;
     return { isFatal: true, Summary: "no authentication service", Message };
   }
+  return null;
+}
+
+export function findServiceProblem(
+  view: View,
+  service: Service,
+  readyCount: number,
+): Problem | null {
+  const { spec } = service;
+  const problem = findClosure(view, service) ?? findAuthProblem(view, service);
+  if (problem !== null) return problem;
   if (readyCount > 0 || isAsleep(service)) return findReleaseProblem(view, service);
   const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
   return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
@@ -90,4 +99,18 @@ function findReleaseProblem(view: View, { spec }: Service): Problem | null {
   if (outdated === undefined) return null;
   const Message = `entry node ${outdated} refuses the route's requests, because its release cannot apply the shoal.http.* labels; upgrade it`;
   return { isFatal: false, Summary: "entry node too old", Message };
+}
+
+/** The service that is asked raises the alert. */
+function findAuthProblem(view: View, { spec }: Service): Problem | null {
+  const asked = findAuthService(view, spec);
+  if (asked === null || typeof asked === "string" || isAsleep(asked)) return null;
+  const isDown = ![...view.table("tasks").by("service", asked.id)].some((task) =>
+    isReadyTask(task, view),
+  );
+  if (!isDown && (asked.failingRoutes ?? []).length === 0) return null;
+  const { name } = asked.spec;
+  const trouble = isDown ? "has no ready task" : "answers with server errors";
+  const Message = `service ${name}, which decides who may use the route, ${trouble}; see \`shoal service explain ${name}\``;
+  return { isFatal: isDown, isTransient: true, Summary: "authentication failing", Message };
 }

@@ -1,6 +1,6 @@
 /** The grammar of the labels that change the requests and responses of a service's routes. */
 import { boolean, durationMs, type LabelParser } from "../../../model/label-parsers.ts";
-import { findOriginViolation, originHeader } from "./cors.ts";
+import { findCorsViolation } from "./cors.ts";
 import { objectName, readPath, readPort } from "./label-parsers.ts";
 import {
   explained,
@@ -28,7 +28,8 @@ export const headers: LabelParser<readonly Header[]> = explained(
   (text) => {
     const lines = text.split("\n").map((line) => line.trim());
     const entries = lines.filter(Boolean);
-    return parseEach(entries.length > 0 ? entries : [""], readHeader, labelHeadersMax);
+    const list = parseEach(entries.length > 0 ? entries : [""], readHeader, labelHeadersMax);
+    return list instanceof Violation ? list : (findCorsViolation(list) ?? list);
   },
 );
 
@@ -37,10 +38,19 @@ function readHeader(line: string): Header | Violation {
   if (at < 0) return new Violation("the colon after the name is missing");
   const name = readHeaderName(line.slice(0, at));
   if (name instanceof Violation) return name;
-  const value = line.slice(at + 1).trim();
+  // Traefik's labels remove a header with an empty string.
+  const value = line
+    .slice(at + 1)
+    .trim()
+    .replace(/^(""|'')$/, "");
+  const [, second] = /(?:^| )([A-Z]\w*(?:-\w+)+|Server|x-[\w-]+):(?: |$)/.exec(value) ?? [];
+  if (second !== undefined) {
+    return new Violation(
+      `${second} seems to begin another header, which needs its own line; in YAML, use | instead of >`,
+    );
+  }
   if (name === "host" && !/^[\w.:-]+$/.test(value)) return new Violation("Host needs a host name");
-  const violation = name === originHeader ? findOriginViolation(value) : null;
-  return findCharacter("a header's value", value, /[^ -~]/u) ?? violation ?? { name, value };
+  return findCharacter("a header's value", value, /[^ -~]/u) ?? { name, value };
 }
 
 function readHeaderName(text: string): string | Violation {

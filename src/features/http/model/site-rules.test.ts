@@ -17,6 +17,15 @@ test.each<[Record<string, string>, object | null]>([
     null,
   ],
   [{ hsts: "true" }, { hsts: "max-age=31536000" }],
+  [
+    { "response-headers": 'Server: ""\nCSP: img-src data: chrome-extension: https:' },
+    {
+      responseHeaders: [
+        { name: "server", value: "" },
+        { name: "csp", value: "img-src data: chrome-extension: https:" },
+      ],
+    },
+  ],
   [{ hsts: "0s" }, { hsts: "max-age=0" }],
   [{ hsts: "15552000, includesubdomains" }, { hsts: "max-age=15552000; includeSubDomains" }],
   [
@@ -83,6 +92,21 @@ test.each<[Record<string, string>, string]>([
   [{ "response-headers": "Content-Length: 0" }, "only the proxy can set Content-Length"],
   [{ "request-headers": "X-Shoal-Hop: a" }, "only the proxy can set"],
   [{ "response-headers": "Access-Control-Allow-Origin: https://a.test/" }, "is no origin"],
+  [
+    { "response-headers": "X-Frame-Options: DENY X-Robots-Tag: none" },
+    "X-Robots-Tag seems to begin another",
+  ],
+  [{ "response-headers": "Server: X-Frame-Options: DENY" }, "use | instead of >"],
+  [
+    { "response-headers": "Access-Control-Allow-Origin: *\nAccess-Control-Allow-Origin: *" },
+    "has two lines",
+  ],
+  [
+    {
+      "response-headers": "Access-Control-Allow-Origin: *\nAccess-Control-Allow-Credentials: true",
+    },
+    "list the origins",
+  ],
   [{ "request-headers": "Host:" }, "Host needs a host name"],
   [{ hsts: "1h, preload" }, "preload needs includeSubDomains and at least 365d"],
   [{ hsts: "true", tls: "off" }, "browsers ignore it without HTTPS"],

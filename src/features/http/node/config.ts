@@ -5,7 +5,7 @@ import { builtInTargets } from "../model/settings.ts";
 import { labelHeadersMax } from "../model/site-parsers.ts";
 import { uploadTable } from "./aborted-uploads.ts";
 import { asleepIndex } from "./counters.ts";
-import { renderHop } from "./hop.ts";
+import { renderHop, renderQuestions } from "./hop.ts";
 import * as limits from "./limits.ts";
 import type { ProxyPlan } from "./plan.ts";
 import { accessTables } from "./rules/access.ts";
@@ -94,7 +94,7 @@ export function renderFixedPart(
       "tune.h2.initial-window-size 262144",
       "ssl-default-bind-options ssl-min-ver TLSv1.2",
       `ssl-default-bind-ciphers ${ciphers}`,
-      ...loadScript(relaySocket("hop")),
+      ...loadScript(relaySocket("questions")),
     ]),
     ...[...users.lists].map(([name, passwords]) =>
       section(
@@ -125,6 +125,7 @@ export function renderFixedPart(
       ...buildRules(settings, users.names),
     ]),
     renderHop(relaySocket("hop"), connectionsMax),
+    renderQuestions(relaySocket("questions"), connectionsMax, logFormat),
     table(
       "traffic",
       `string len 416 size 20k expire 1m store gpc(${asleepIndex + 1}),gpt(1),conn_cur,conn_cnt`,

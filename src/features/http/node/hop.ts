@@ -11,6 +11,7 @@
  */
 import type { AccessLogEntry } from "../model/proxy.ts";
 import { oldProcessMsMax } from "./limits.ts";
+import { countResponses, trackRequest } from "./rules/counting.ts";
 import { asleepStatus, chooseWake, mustStayAsleep, trackVisit } from "./rules/sleep.ts";
 import { grpcSuffix, wakingBackend } from "./slots.ts";
 import { escapeWord, field, has, is, routeHas, section, set, when } from "./syntax.ts";
@@ -93,9 +94,10 @@ export function applyHopToLog(entry: AccessLogEntry, hop: string): AccessLogEntr
   return { ...entry, task, bytes: Math.max(0, entry.bytes - hopHeader.length - hop.length) };
 }
 
+/** The route's timeout applies in `hop`, and the client's in `web`. */
+const unlimited = 2 * oldProcessMsMax;
+
 export function renderHop(socket: string, connectionsMax: number): string {
-  // The route's timeout applies in `hop`, and the client's in `web`.
-  const unlimited = 2 * oldProcessMsMax;
   const backend = (name: string, rules: readonly string[]) =>
     section(`backend ${name} from common`, [
       `timeout server ${unlimited}`,
@@ -113,19 +115,55 @@ export function renderHop(socket: string, connectionsMax: number): string {
     backend("to-hop-compressed", compression),
     backend("to-hop-filtered", removeOtherSpellings()),
     backend("to-hop-filtered-compressed", [...removeOtherSpellings(), ...compression]),
-    section("listen hop from common", [
-      `bind ${socket}`,
-      `maxconn ${connectionsMax}`,
-      `timeout client ${unlimited}`,
-      // A task learns that its client has left. HAProxy 2.6 needs this here and in the backends.
-      "option abortonclose",
-      // Keeps `%B` current during a request.
-      "option contstats",
-      ...chooseBackend(),
-      "use_backend %[var(txn.backend)]",
-      ...describeResponse(),
-    ]),
+    renderListener("hop", socket, connectionsMax),
   ].join("");
+}
+
+/**
+ * Returns a second `hop`, for the requests of forward authentication. They have not passed `web`, so it
+ * counts them for the service that is asked, and logs those that fail.
+ */
+export function renderQuestions(socket: string, connectionsMax: number, logFormat: string): string {
+  return renderListener("questions", socket, connectionsMax, {
+    request: [
+      "log global",
+      `log-format '${logFormat}'`,
+      "option dontlog-normal",
+      set("start", "date(0,ms)"),
+      set("client", "req.hdr_ip(X-Forwarded-For)"),
+      set("host", "req.fhdr(host)"),
+      set("uri", "pathq"),
+      set("name", field("name")),
+      set("counted", "var(txn.service)"),
+      trackRequest(),
+    ],
+    response: [
+      "http-after-response set-var(txn.server) srv_name",
+      "http-after-response set-var-fmt(txn.hop) %[srv_name]|%[var(txn.failure,-)]|-",
+      ...countResponses(),
+    ],
+  });
+}
+
+function renderListener(
+  name: string,
+  socket: string,
+  connectionsMax: number,
+  rules: { readonly request?: readonly string[]; readonly response?: readonly string[] } = {},
+): string {
+  return section(`listen ${name} from common`, [
+    `bind ${socket}`,
+    `maxconn ${connectionsMax}`,
+    `timeout client ${unlimited}`,
+    // A task learns that its client has left. HAProxy 2.6 needs this here and in the backends.
+    "option abortonclose",
+    // Keeps `%B` current during a request.
+    "option contstats",
+    ...chooseBackend(),
+    ...(rules.request ?? []),
+    "use_backend %[var(txn.backend)]",
+    ...describeResponse(rules.response ?? []),
+  ]);
 }
 
 /**
@@ -153,8 +191,8 @@ function chooseBackend(): string[] {
   ];
 }
 
-/** Returns the rules with which `hop` tells `web` how a request has ended. */
-function describeResponse(): string[] {
+/** Returns the rules with which `hop` tells `web` how a request has ended. `readers` see the true status. */
+function describeResponse(readers: readonly string[]): string[] {
   const rule = (action: string, ...conditions: string[]) =>
     when(`http-after-response ${action}`, ...conditions);
   const disguise = (status: number, as: number, ...conditions: string[]) => [
@@ -166,6 +204,7 @@ function describeResponse(): string[] {
     ...Object.entries(failureStates).map(([status, state]) =>
       rule(`set-var(txn.failure) str(${state})`, `!${has("failure")} { status ${status} }`),
     ),
+    ...readers,
     ...disguise(lostStatus, 400),
     // A gRPC error can consist of headers alone, to which HTTP/1 would add an empty body.
     ...disguise(200, 204, "{ bc_http_major eq 2 } { res.hdr_cnt(grpc-status) gt 0 }"),

@@ -56,11 +56,11 @@ export function listScriptInputs(
   };
 }
 
-export function loadScript(hopSocket: string): string[] {
+export function loadScript(questionSocket: string): string[] {
   return [
     // A new script changes the configuration, and so causes a reload.
     `# ${scriptFile} ${createHash("sha256").update(script).digest("hex")}`,
-    `setenv SHOAL_HOP ${hopSocket}`,
+    `setenv SHOAL_QUESTIONS ${questionSocket}`,
     ".if feature(LUA)",
     ".if version_atleast(3.1.1)",
     "tune.lua.bool-sample-conversion normal",
@@ -97,7 +97,7 @@ export function runScript(
 
 export const script: string = String.raw`-- Shoal writes this file.
 local texts = Map.new("texts.map", Map._str)
-local hop_socket = os.getenv("SHOAL_HOP")
+local question_socket = os.getenv("SHOAL_QUESTIONS")
 local hop_header = "${hopHeader}"
 
 local function set_of(words)
@@ -255,7 +255,7 @@ local function read_body(socket, found, bytes_max)
   end
 end
 
--- Returns nil unless a task has answered.
+-- Returns nil if the response was lost, and false if no task could be reached in time.
 local function read_decision(socket)
   local status, headers, found, bytes
   repeat
@@ -273,7 +273,8 @@ local function read_decision(socket)
     end
   until status >= 200
   local failure, hidden_status = (found[hop_header] or ""):match("|(.*)|(.*)$")
-  if failure ~= "-" then return nil end
+  if failure == "SH" then return nil end
+  if failure ~= "-" then return false end
   status = tonumber(hidden_status) or status
   if status < 300 then return status, headers end
   return status, headers, read_body(socket, found, ${forwardAuthBytesMax} - bytes)
@@ -282,14 +283,20 @@ end
 core.register_action("authenticate", { "http-req" }, function(txn)
   local gate, identity = read_rows(txn, "gate")[1], read_rows(txn, "identity")
   if gate == nil then return end
-  local socket = core.tcp()
-  socket:settimeout(${forwardAuthMsMax / 1000})
+  local deadline = core.now().sec + ${forwardAuthMsMax / 1000}
   local status, headers, body
-  if socket:connect(hop_socket) and socket:send(write_question(txn, gate, identity)) then
-    status, headers, body = read_decision(socket)
+  -- Like any GET, a question whose response is lost is repeated once.
+  for _ = 1, 2 do
+    local seconds = deadline - core.now().sec
+    if status ~= nil or seconds < 1 then break end
+    local socket = core.tcp()
+    socket:settimeout(seconds)
+    if socket:connect(question_socket) and socket:send(write_question(txn, gate, identity)) then
+      status, headers, body = read_decision(socket)
+    end
+    socket:close()
   end
-  socket:close()
-  if status == nil then return end
+  if not status then return end
   local user, cookies, kept = {}, {}, {}
   for _, header in ipairs(headers) do
     if is_listed(identity, fold(header[1])) then user[#user + 1] = header end

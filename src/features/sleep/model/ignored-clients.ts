@@ -1,7 +1,8 @@
 /** The value of `shoal.sleep.ignore`. */
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { LabelParser } from "../../../model/label-parsers.ts";
-import { parseSubnet } from "../../http/model/label-parsers.ts";
+import { readSubnet } from "../../http/model/label-parsers.ts";
+import { explained, parseEach, splitList, Violation } from "../../http/model/list-parser.ts";
 import { ignoredAgentsMax, ignoredEntriesMax } from "./limits.ts";
 
 export interface IgnoredClients {
@@ -19,22 +20,41 @@ export const noIgnoredClients: IgnoredClients = { subnets: [], paths: [], agents
 const pathPattern = /^(?=.{2,200}$)((?:\/(?!\.+(?:\/|$))[\w.~@+-]+)+)\/?$/;
 const agentPattern = /^agent:([a-z0-9][\w./-]{1,31})$/i;
 
+const parser = explained(
+  `up to ${ignoredEntriesMax} IP addresses, subnets, paths other than / or words of the User-Agent (at most ${ignoredAgentsMax}), separated by commas, such as 192.0.2.0/24, /robots.txt, agent:bot`,
+  (text): IgnoredClients | Violation => {
+    const entries = parseEach(splitList(text), readEntry, ignoredEntriesMax);
+    if (entries instanceof Violation) return entries;
+    const list = (kind: keyof IgnoredClients) =>
+      entries.flatMap(([other, value]) => (other === kind ? value : []));
+    const agents = list("agents");
+    return agents.length > ignoredAgentsMax
+      ? new Violation(`it has ${agents.length} words, and the limit is ${ignoredAgentsMax}`)
+      : { subnets: list("subnets"), paths: list("paths"), agents };
+  },
+);
+
 export const ignoredClients: LabelParser<IgnoredClients> = {
-  expected: `up to ${ignoredEntriesMax} IP addresses, subnets, paths other than / or words of the User-Agent (at most ${ignoredAgentsMax}), separated by commas, such as 192.0.2.0/24, /robots.txt, agent:bot`,
-  parse: parseEntries,
+  ...parser,
   valueLevel(text) {
-    const { paths, agents } = parseEntries(text) ?? noIgnoredClients;
+    const { paths, agents } = parser.parse(text) ?? noIgnoredClients;
     return paths.length + agents.length > 0 ? featureLevels.frontDoor : undefined;
   },
 };
 
-function parseEntries(text: string): IgnoredClients | undefined {
-  // Only spaces are trimmed, so that a line break makes its entry invalid.
-  const entries = text.split(",").map((entry) => /^ *([^ ]+) *$/.exec(entry)?.[1] ?? "");
-  if (entries.length > ignoredEntriesMax) return undefined;
-  const subnets = entries.flatMap((entry) => parseSubnet(entry) ?? []);
-  const paths = entries.flatMap((entry) => pathPattern.exec(entry)?.[1] ?? []);
-  const agents = entries.flatMap((entry) => agentPattern.exec(entry)?.[1]?.toLowerCase() ?? []);
-  const isValid = subnets.length + paths.length + agents.length === entries.length;
-  return isValid && agents.length <= ignoredAgentsMax ? { subnets, paths, agents } : undefined;
+function readEntry(text: string): readonly [keyof IgnoredClients, string] | Violation {
+  if (/^agent:/i.test(text)) {
+    const word = agentPattern.exec(text)?.[1]?.toLowerCase();
+    return word
+      ? ["agents", word]
+      : new Violation("the word needs 2 to 32 letters, digits or _./-, and no space");
+  }
+  if (text.startsWith("/")) {
+    const path = pathPattern.exec(text)?.[1];
+    return path
+      ? ["paths", path]
+      : new Violation("the path needs up to 200 letters, digits or _.~@+-/, and cannot be /");
+  }
+  const subnet = readSubnet(text);
+  return subnet instanceof Violation ? subnet : ["subnets", subnet];
 }

@@ -118,7 +118,7 @@ export function* collectWarnings(
     const add = (texts: readonly string[]) =>
       warnings.push(...texts.map((text) => `${step.kind} ${step.name}: ${text}`));
     if (step.kind === "service") {
-      add(specWarnings(view, step.spec));
+      add(specWarnings(written, step.spec));
       add(missingSecretWarnings(step.spec, written));
       // In a stack file, the count is known to apply only to a new service.
       const current = step.origin === "update" ? view.table("services").get(id) : undefined;

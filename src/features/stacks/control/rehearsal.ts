@@ -6,6 +6,7 @@ import { filterInSteps, mapInSteps, type Steps } from "../../../lib/steps.ts";
 import { findBlockingRemovedNetwork } from "../../../manager/allocator/plan-network.ts";
 import { dynamicPortMin } from "../../../manager/allocator/published-ports.ts";
 import { isLive } from "../../../manager/common/slots.ts";
+import { hooksOf } from "../../../manager/hooks.ts";
 import { entryBytesMax } from "../../../manager/limits.ts";
 import { type Rehearsal, rehearse, type Write } from "../../../manager/rehearsal/rehearse.ts";
 import type { Service } from "../../../model/service.ts";
@@ -82,6 +83,14 @@ export function* rehearseSteps(
   context: StepContext,
 ): Steps<readonly RehearsedStep[]> {
   const rehearsed: RehearsedStep[] = [];
+  const findSpec = (name: string) =>
+    [...scratch.view().table("services").by("name", name.toLowerCase())][0]?.spec ?? null;
+  // Nothing may keep a user from going back.
+  const changes = steps.flatMap((step) =>
+    step.kind === "service" && (step.origin === "file" || step.origin === "update")
+      ? { spec: step.spec, before: findSpec(step.spec.name) }
+      : [],
+  );
   let pending = withAutomaticPortsLast(steps);
   for (let pass = 0; pass < 2; pass += 1) {
     const failed: DeploymentStep[] = [];
@@ -97,6 +106,12 @@ export function* rehearseSteps(
     pending = failed;
   }
   rehearsed.push(...(yield* rehearseTogether(scratch, pending, context)));
+  for (const { spec, before } of changes) {
+    for (const hooks of hooksOf(scratch.view(), "admission")) {
+      hooks.checkDeployedService?.(scratch.view(), spec, before);
+    }
+    yield;
+  }
   return rehearsed;
 }
 

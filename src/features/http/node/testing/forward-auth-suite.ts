@@ -3,6 +3,7 @@ import { once } from "node:events";
 import * as http from "node:http";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
+import { countErrors, noTraffic } from "../../model/traffic.ts";
 import { createEchoServer, readEcho, withRules } from "./echo.ts";
 import { LoopbackProxy } from "./loopback-proxy.ts";
 
@@ -117,14 +118,29 @@ export function testForwardAuth(program: string): void {
     expect(reply).toMatchObject(expected);
     expect(reply.headers["x-shoal-hop"]).toBeUndefined();
     expect(reachedCount).toBe(0);
-    // The response is no error of the guarded service.
+    // The response is no error of the guarded service, but one of the service that was asked.
     const traffic = await proxy.haproxy.readTraffic();
-    expect(
-      traffic.map(({ serviceId, counts }) => [serviceId, counts.statuses.indexOf(1) + 1]),
-    ).toEqual([["", Math.floor(reply.status / 100)]]);
+    const counts = (id: string) => traffic.find(({ serviceId }) => serviceId === id)?.counts;
+    expect(counts("app")).toBeUndefined();
+    expect(counts("")?.statuses[Math.floor(reply.status / 100) - 1]).toBe(1);
+    expect(countErrors(counts("sso") ?? noTraffic) > 0).toBe(reply.status >= 500);
     await expect
       .poll(() => proxy.readLog().filter((entry) => entry.uri === uri))
       .toMatchObject([{ status: reply.status }]);
+  });
+
+  test("the log of the service has the questions that failed, and no others", () => {
+    const lines = proxy.readLog().filter(({ service }) => service === "sso");
+    expect(lines).toContainEqual(
+      expect.objectContaining({ status: 500, uri: "/verify?rd=x", client: "127.0.0.1" }),
+    );
+    expect(lines.filter(({ status }) => [202, 302].includes(status))).toEqual([]);
+  });
+
+  test("a question whose response is lost is repeated once", async () => {
+    let count = 0;
+    decide = ({ socket }, response) => (count++ === 0 ? socket.end() : response.end());
+    expect([(await proxy.get("app.test")).status, count]).toEqual([200, 2]);
   });
 
   test("a large upload and a WebSocket pass after the decision", async () => {
