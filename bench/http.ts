@@ -20,10 +20,15 @@ const print = (line: string) => process.stdout.write(`${line}\n`);
 const median = (values: number[]) => values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 
 /** Creates a service through the API, which is much faster than the CLI. */
-function createService(name: string, replicas: number, container: object): Promise<void> {
+function createService(
+  name: string,
+  replicas: number,
+  container: object,
+  hosts: readonly string[] = [`${name}.test`],
+): Promise<void> {
   const spec = {
     Name: name,
-    Labels: { "shoal.http": `${name}.test:80` },
+    Labels: { "shoal.http": hosts.map((host) => `${host}:80`).join() },
     Mode: { Replicated: { Replicas: replicas } },
     TaskTemplate: { ContainerSpec: { Image: "busybox", StopSignal: "KILL", ...container } },
   };
@@ -138,9 +143,27 @@ async function measureNewRoutes(): Promise<void> {
   }
 }
 
+/** A name counts as served when a client accepts its certificate. */
+async function measureNewNames(): Promise<void> {
+  const lists = [0, 1, 2, 3].map((list) =>
+    Array.from({ length: 250 }, (_, index) => `n${list}-${index}.test`),
+  );
+  const startedAt = performance.now();
+  for (const [index, hosts] of lists.entries()) await createService(`names${index}`, 0, {}, hosts);
+  await Promise.all(
+    lists.map(async (hosts) => {
+      for (const host of hosts) await sites.served(host, 503);
+    }),
+  );
+  const seconds = ((performance.now() - startedAt) / 1000).toFixed(1);
+  print(`1,000 new host names serve on both nodes: ${seconds} s`);
+  for (const index of lists.keys()) await services.remove(`names${index}`);
+}
+
 try {
   await swarm.loadBusybox();
   await compareThroughput();
+  await measureNewNames();
   await measureNewRoutes();
   print(`Load average: ${loadavg()[0]?.toFixed(1)}`);
 } finally {
