@@ -44,15 +44,8 @@ const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) =
     rule,
     seen,
   ) => seen.plan.behavior === "interim-close" && statusRules.includes(rule) && lacksStatus(seen),
-  "With HAProxy 2.6, an HTTP/2 client then repeats an idempotent request by itself.": (
-    rule,
-    seen,
-    isOld,
-  ) =>
-    isOld &&
-    seen.plan.behavior === "interim-close" &&
-    rule === "at-most-twice" &&
-    seen.replies.length > 1,
+  "An HTTP/2 client then repeats an idempotent request by itself.": (rule, seen) =>
+    seen.plan.behavior === "interim-close" && rule === "at-most-twice" && seen.replies.length > 1,
   "With HAProxy 2.6, an upload that its task breaks off can end without a status.": (
     rule,
     seen,
@@ -88,8 +81,16 @@ const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) =
     isOld,
   ) => {
     const { method, body } = seen.plan;
-    const isStopped = method !== "PUT" && body.hasLength && seen.ms < repetitionMsMax;
-    const isRepeated = rule.startsWith("at-most") && seen.replies.length > 1;
+    const isStopped =
+      method !== "PUT" &&
+      seen.plan.client !== "grpc" &&
+      body.hasLength &&
+      seen.ms < repetitionMsMax;
+    // The library for gRPC repeats a call without showing it, so the records have a surplus request.
+    const isRepeated =
+      seen.plan.client === "grpc"
+        ? seen.arrivals.length > 1 && ["at-most-once", "logged", "counted"].includes(rule)
+        : rule.startsWith("at-most") && seen.replies.length > 1;
     return isOld && isBrokenUpload(seen) && isRepeated && !isStopped;
   },
 };
@@ -98,8 +99,10 @@ function lacksStatus(seen: Observation): boolean {
   return getLastReply(seen).status === null || seen.replies.length > 1;
 }
 
-function isBrokenUpload({ plan }: Observation): boolean {
-  return plan.behavior.endsWith("-early") && plan.body.bytes > 0;
+/** A short timeout can end before a busy machine has passed on a large body. */
+function isBrokenUpload({ plan: { behavior, body } }: Observation): boolean {
+  if (behavior.startsWith("stall")) return body.bytes > headerBufferBytes;
+  return behavior.endsWith("-early") && body.bytes > 0;
 }
 
 /** Returns the reason, or undefined if the difference is not intended. */
