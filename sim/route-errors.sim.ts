@@ -80,6 +80,8 @@ function openShell(site: Site) {
   };
   return {
     must,
+    deployAndWait: (...file: Parameters<typeof stackFile>) =>
+      run("shoal stack deploy --resolve-image never --wait -c - shop", "root", stackFile(...file)),
     async deploy(...file: Parameters<typeof stackFile>) {
       const line = "shoal stack deploy --resolve-image never --detach -c - shop";
       const outcome = await run(line, "root", stackFile(...file));
@@ -144,5 +146,20 @@ test("a stack's bad version is rolled back, and the alert has the numbers", () =
     expect(await must("shoal alert explain shop_web")).toMatch(
       /\d+ of \d+ requests got a 5xx status/,
     );
+    expect(await must("shoal http ls")).not.toContain("5xx status");
+  }));
+
+test("a paused deployment fails when it is repeated or followed by a bad one, and can be aborted", () =>
+  withVisitors(async ({ must, deploy, deployAndWait }, site) => {
+    await deploy("pause", 1, 200);
+    for (const release of [2, 2, 3]) {
+      const outcome = await deployAndWait("pause", release, 500);
+      expect(outcome).toMatchObject({ code: 1 });
+      expect(JSON.stringify(outcome)).toContain("update paused due to HTTP errors");
+      await site.sleep(30_000);
+    }
+    expect((await must("shoal stack history shop")).match(/deployed/g)).toHaveLength(1);
+    await must("shoal stack abort shop");
+    await site.sleep(90_000);
     expect(await must("shoal http ls")).not.toContain("5xx status");
   }));

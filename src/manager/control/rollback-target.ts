@@ -6,6 +6,7 @@ import type { View } from "../../store/types.ts";
 import { isDirty } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { isLive } from "../common/slots.ts";
+import { findOpenErrors } from "../common/update-errors.ts";
 
 /**
  * Returns the spec that a rollback restores after `next` has replaced the current one. As in Docker,
@@ -14,7 +15,10 @@ import { isLive } from "../common/slots.ts";
 export function selectRollbackSpec(view: View, service: Service, next: ServiceSpec): ServiceSpec {
   const { spec, previousSpec, canary } = service;
   const rollsBackItself = next.update?.failureAction === "rollback";
-  const isSkipped = isUnaccepted(view, service) || (rollsBackItself && isUpdating(view, service));
+  const isSkipped =
+    isUnaccepted(view, service) ||
+    (rollsBackItself && isUpdating(view, service)) ||
+    findOpenErrors(service) !== undefined;
   if (previousSpec === null || !isSkipped) return spec;
   const accepted =
     isOnTrial(service) && canary ? withCurrentFileNames(view, canary.stableSpec) : previousSpec;

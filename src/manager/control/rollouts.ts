@@ -12,6 +12,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../common/feature-levels.ts";
 import { lookUp } from "../common/lookup.ts";
 import { isLive } from "../common/slots.ts";
+import { findOpenErrors } from "../common/update-errors.ts";
 import { describePromotion, enterPhase, promote } from "../orchestrator/canary-hold.ts";
 import { hasOutdatedTasks } from "./rollback-target.ts";
 
@@ -66,12 +67,18 @@ function pause({ service, view, refuse }: Request): Partial<Service> {
   return { isUpdatePaused: true };
 }
 
-/** Also continues an update that a failure has paused. Earlier failures then no longer count. */
+/** Also continues an update that a failure has paused. Earlier task failures then no longer count. */
 function resume({ service, view, now, refuse }: Request): Partial<Service> {
   const status = service.updateStatus;
   if (status?.state !== "paused" && status?.state !== "rollback_paused") {
     if (service.isUpdatePaused !== true) throw refuse("it is not paused");
     return { isUpdatePaused: false };
+  }
+  if (findOpenErrors(service) !== undefined) {
+    const { name } = service.spec;
+    throw refuse(
+      `it is paused due to HTTP errors, and the responses do not show yet that this version works; correct the cause, send requests to the site and try again, or run "docker service rollback ${name}"`,
+    );
   }
   const state = status.state === "paused" ? "updating" : "rollback_started";
   const restart = { startedAt: now, startedVersion: view.index, message: "update resumed" };

@@ -28,6 +28,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { lookUp } from "../common/lookup.ts";
+import { keepFailingStatus } from "../common/update-errors.ts";
 import { hooksOf } from "../hooks.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
@@ -149,7 +150,7 @@ function beginUpdate(
     ...rollbackTarget(view, service, spec, now),
     updateStatus: continuesRollback
       ? { ...service.updateStatus, ...updateInProgress({ view, now }, "update in progress") }
-      : null,
+      : keepFailingStatus(service, spec),
     ...keepPause(service, spec),
   };
 }

@@ -33,6 +33,7 @@ import { findDiskHold } from "../common/disk-hold.ts";
 import { blockedSlotPollMs, progressDeadlineMs, trafficHoldMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
+import { describeHttpErrors } from "../common/update-errors.ts";
 import { hooksOf } from "../hooks.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
@@ -367,7 +368,7 @@ interface UpdateFailure {
 }
 
 function toTrafficFailure(error: string | null): UpdateFailure | null {
-  return error === null ? null : { cause: `due to HTTP errors: ${error}`, error };
+  return error === null ? null : { cause: describeHttpErrors(error), error };
 }
 
 /** Returns null unless too many slots have failed. */

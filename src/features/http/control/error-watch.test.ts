@@ -3,6 +3,8 @@ import { describe, expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { controlRollout } from "../../../manager/control/rollouts.ts";
 import { rollBackService } from "../../../manager/control/services.ts";
+import { defaultUpdate } from "../../../model/defaults.ts";
+import type { RolloutOperation } from "../../../model/service.ts";
 import { describeRoutes } from "./status.ts";
 import { routedSpec } from "./testing/route-fixture.ts";
 import { SiteFixture } from "./testing/site-fixture.ts";
@@ -166,16 +168,91 @@ describe("an update", () => {
     expect(outcome(site)).toMatch(RegExp(`^update completed, although ${numbers}`));
   });
 
-  test("that was paused completes if it is resumed", async () => {
-    const site = await new SiteFixture(5).start();
+  const control = ({ swarm }: SiteFixture, operation: RolloutOperation) =>
+    swarm.commit(
+      controlRollout(swarm.view, "shop_web", operation, swarm.cluster.clock.now()).group,
+    );
+
+  async function startPaused(replicas: number): Promise<SiteFixture> {
+    const site = await new SiteFixture(replicas).start();
+    site.fails = (release) => release === 2 || release === 3;
+    site.deploy(2);
+    await site.run(60);
+    expect(site.service.updateStatus?.state).toBe("paused");
+    return site;
+  }
+
+  describe.each([1, 2, 5])("of %d tasks that was paused", (replicas) => {
+    test.each([0, 20])("stays paused if it is repeated, at %d requests a second", async (rate) => {
+      const site = await startPaused(replicas);
+      const releases = site.listReleases();
+      site.requestsPerSecond = rate;
+      for (const seconds of [0, 30, 0]) {
+        site.deploy(2);
+        await site.run(seconds);
+        expect(outcome(site)).toMatch(RegExp(`^update paused due to HTTP errors: ${numbers}`));
+      }
+      expect(() => control(site, "resume")).toThrow("do not show yet that this version works");
+      expect(site.listReleases()).toEqual(releases);
+      expect(site.service.previousSpec?.task.forceUpdate).toBe(1);
+    });
+
+    test.each(["resumed", "repeated"])("completes if it works and is %s", async (way) => {
+      const site = await startPaused(replicas);
+      site.elect();
+      site.fails = () => false;
+      await site.run(8);
+      if (way === "resumed") control(site, "resume");
+      else site.deploy(2);
+      await site.run(30);
+      expect(site.service.updateStatus?.state ?? "completed").toBe("completed");
+      expect(site.listReleases()).toEqual(Array(replicas).fill(2));
+    });
+
+    test("stays paused if its errors have returned", async () => {
+      const site = await startPaused(replicas);
+      site.fails = () => false;
+      await site.run(300);
+      site.fails = (release) => release === 2;
+      await site.run(6);
+      site.deploy(2);
+      expect(site.service.updateStatus?.state).toBe("paused");
+    });
+
+    test("completes with the failure action continue", async () => {
+      const site = await startPaused(replicas);
+      site.deploy(2, { update: { ...defaultUpdate, failureAction: "continue" } });
+      await site.run(60);
+      expect(site.service.updateStatus?.state ?? "completed").toBe("completed");
+    });
+
+    test("is followed by versions that are compared with the last good one", async () => {
+      const site = await startPaused(replicas);
+      site.elect();
+      site.deploy(3);
+      await site.run(60);
+      expect(outcome(site)).toMatch(RegExp(`^update paused due to HTTP errors: ${numbers}`));
+      if (replicas === 5) expect(site.listReleases()).toContain(1);
+      site.deploy(4);
+      await site.run(60);
+      expect(outcome(site)).toBe("update completed");
+      site.fails = () => true;
+      await site.run(60);
+      site.deploy(5);
+      await site.run(60);
+      expect(outcome(site)).toBe("update completed");
+    });
+  });
+
+  test("is still judged if it is repeated while it is held", async () => {
+    const site = await new SiteFixture(1).start();
     site.fails = (release) => release === 2;
     site.deploy(2);
+    await site.run(5);
+    site.deploy(2);
     await site.run(30);
-    const { swarm } = site;
-    swarm.commit(controlRollout(swarm.view, "shop_web", "resume", swarm.cluster.clock.now()).group);
-    site.fails = () => false;
-    await site.run(30);
-    expect(outcome(site)).toBe("update completed");
+    expect(outcome(site)).toMatch(/^update paused due to HTTP errors/);
+    expect(site.service.previousSpec?.task.forceUpdate).toBe(1);
   });
 
   test("is still judged if the leader changes while it is held", async () => {

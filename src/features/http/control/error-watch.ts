@@ -6,6 +6,8 @@ import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { trafficHoldMs } from "../../../manager/common/limits.ts";
+import { findOpenErrors, readPausedTraffic } from "../../../manager/common/update-errors.ts";
+import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
 import type { SessionContext, SessionPart } from "../../../manager/dispatcher/session-part.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import {
@@ -29,7 +31,9 @@ import {
 } from "./route-errors.ts";
 import { findDownService, hasServed, measureNewShare } from "./serving-tasks.ts";
 import { addTallies, noTally, type Tally } from "./tally.ts";
+import { servesFailedVersion } from "./update-tasks.ts";
 import {
+  advanceRecovery,
   advanceTrial,
   type History,
   noHistory,
@@ -66,6 +70,10 @@ interface ServiceWatch {
   readonly routes: Map<string, RouteWatch>;
   history: History;
   update: UpdateWatch | null;
+  /** The responses of a paused update, and what the service's row should have. */
+  pause: { readonly calm: Tally; readonly verdict: UpdateTraffic } | null;
+  /** The baseline of an update with errors that another version has replaced. */
+  lastGood: Tally | null;
 }
 
 export class HttpErrorWatch implements SessionPart {
@@ -103,7 +111,12 @@ export class HttpErrorWatch implements SessionPart {
     if (change.table !== "services" || change.before === null) return;
     const { before, after: service } = change;
     if (service === null) this.#services.delete(before.id);
-    if (service === null || service.specVersion === before.specVersion) return;
+    if (service === null) return;
+    const known = this.#services.get(service.id);
+    if (known && hasEndedUpdate(service)) known.lastGood = null;
+    if (service.specVersion === before.specVersion) return;
+    const replaced = service.updateStatus === null ? findOpenErrors(before) : undefined;
+    if (replaced !== undefined) this.#getWatch(service.id).lastGood = replaced.baseline;
     const routes = this.#services.get(service.id)?.routes;
     for (const route of routes?.keys() ?? []) if (!hasRoute(service, route)) routes?.delete(route);
   }
@@ -137,15 +150,28 @@ export class HttpErrorWatch implements SessionPart {
       }
       const watch = this.#getWatch(service.id);
       const state = service.updateStatus?.state;
+      if (watch.lastGood && state === undefined && !hasOutdatedTasks(view, service)) {
+        watch.lastGood = null;
+      }
       if (state === "updating" && service.canary == null) {
         this.#watchUpdate(view, service, answered, !isServing || downServiceId !== null);
-      } else watch.history = remember(watch.history, all, state !== "rollback_started");
+      } else {
+        const isUsual = state !== "rollback_started" && findOpenErrors(service) === undefined;
+        watch.history = remember(watch.history, all, isUsual);
+        this.#watchPause(view, service, answered);
+      }
       this.#store(service);
     }
   }
 
   #getWatch(id: string): ServiceWatch {
-    const watch = this.#services.get(id) ?? { routes: new Map(), history: noHistory, update: null };
+    const watch = this.#services.get(id) ?? {
+      routes: new Map(),
+      history: noHistory,
+      update: null,
+      pause: null,
+      lastGood: null,
+    };
     this.#services.set(id, watch);
     return watch;
   }
@@ -185,10 +211,12 @@ export class HttpErrorWatch implements SessionPart {
     const watch = this.#getWatch(service.id);
     const startedVersion = service.updateStatus?.startedVersion;
     if (startedVersion === undefined || added.requests === 0) return;
+    // The errors of the version that this update replaces say nothing about the new one.
+    if (watch.lastGood !== null && servesFailedVersion(view, service)) return;
     const newShare = measureNewShare(view, service);
     if (newShare > 0 && watch.update?.startedVersion !== startedVersion) {
       const verdict = readUpdateTraffic(service);
-      const baseline = verdict?.baseline ?? selectBaseline(watch.history);
+      const baseline = verdict?.baseline ?? watch.lastGood ?? selectBaseline(watch.history);
       const trial = baseline && { baseline, suspicion: null, failure: verdict?.failure ?? null };
       watch.update = { startedVersion, trial, holdCount: 0, verdict };
     }
@@ -210,6 +238,22 @@ export class HttpErrorWatch implements SessionPart {
     ) {
       update.verdict = { startedVersion, baseline, heldUntil: null, failure };
     }
+  }
+
+  #watchPause(view: View, service: Service, added: Tally): void {
+    const stored = readPausedTraffic(service);
+    const newShare = stored === undefined ? 0 : measureNewShare(view, service);
+    if (stored === undefined || newShare === 0) return;
+    const watch = this.#getWatch(service.id);
+    const known = watch.pause?.verdict.startedVersion === stored.startedVersion && watch.pause;
+    const { calm, verdict } = known || { calm: noTally, verdict: stored };
+    const next = advanceRecovery(
+      { calm, failure: verdict.failure },
+      { ...added, newShare },
+      stored.baseline,
+      service.spec.update?.maxFailureRatio ?? 0,
+    );
+    watch.pause = { calm: next.calm, verdict: { ...stored, failure: next.failure } };
   }
 
   #sweepLater(id: string): void {
@@ -243,13 +287,16 @@ export class HttpErrorWatch implements SessionPart {
 
   #decideWrite(service: Service | undefined): Action | null {
     if (service === undefined) return null;
-    const { routes, update } = this.#getWatch(service.id);
+    const { routes, update, pause } = this.#getWatch(service.id);
     const failingRoutes = [...routes].flatMap(([route, { trouble }]) =>
       trouble?.failure ? { route, ...trouble.origin, ...trouble.failure } : [],
     );
-    const [status, traffic] = [service.updateStatus, update?.verdict];
+    const status = service.updateStatus;
+    const isPaused = status?.state === "paused";
+    const traffic = (isPaused ? pause : update)?.verdict;
     const isCurrent =
-      status?.state === "updating" && status.startedVersion === traffic?.startedVersion;
+      (isPaused || status?.state === "updating") &&
+      status.startedVersion === traffic?.startedVersion;
     const changes = {
       ...(!isDeepEqual(failingRoutes, service.failingRoutes ?? []) && { failingRoutes }),
       ...(isCurrent &&
@@ -258,4 +305,8 @@ export class HttpErrorWatch implements SessionPart {
     };
     return Object.keys(changes).length === 0 ? null : updateRow("services", service, changes);
   }
+}
+
+function hasEndedUpdate({ updateStatus: status }: Service): boolean {
+  return status?.state === "completed" || status?.state === "rollback_completed";
 }

@@ -92,8 +92,7 @@ export function advanceTrial(trial: Trial, seen: Observation, maxFailureRatio: n
   };
   const { requests, errors, newRequests, firstErrorAt } = suspicion;
   if (countExcess(suspicion) <= rateMax * newRequests) {
-    const isCleared = newRequests >= (errors === 0 ? 10 : 50);
-    return { ...trial, suspicion: isCleared ? null : suspicion };
+    return { ...trial, suspicion: isEnough(newRequests, errors) ? null : suspicion };
   }
   // Even if the new tasks have failed every request, the old ones have failed the rest.
   const oldErrors = errors - newRequests;
@@ -106,6 +105,37 @@ export function advanceTrial(trial: Trial, seen: Observation, maxFailureRatio: n
     seen.at - (firstErrorAt ?? seen.at) >= errorSpanMsMin &&
     countExcess(suspicion) >= errorsMin &&
     measureEvidence(suspicion, baseline) >= evidenceMin;
-  const numbers = `${errors} of ${requests} requests got a 5xx status (${formatRate(errors / requests)}), compared with ${formatRate(usualRate)} before the update`;
-  return { baseline, suspicion, failure: hasFailed ? numbers : null };
+  return { baseline, suspicion, failure: hasFailed ? compare(suspicion, baseline) : null };
+}
+
+/** Whether the version of a paused update works again, as after the end of an outage. */
+export interface Recovery {
+  /** The recent responses since the error rate was last too high. */
+  readonly calm: Tally;
+  /** The numbers in words, or null while the version works. */
+  readonly failure: string | null;
+}
+
+export function advanceRecovery(
+  { calm: before, failure }: Recovery,
+  seen: Tally & Pick<Observation, "newShare">,
+  baseline: Tally,
+  maxFailureRatio: number,
+): Recovery {
+  const calm = addTallies(before, seen, Math.ceil(100 / seen.newShare));
+  const newRequests = seen.newShare * calm.requests;
+  const excess = calm.errors - errorRate(baseline) * calm.requests;
+  if (excess > Math.max(excessRateMin, maxFailureRatio) * newRequests) {
+    return { calm: noTally, failure: failure ?? compare(calm, baseline) };
+  }
+  return { calm, failure: isEnough(newRequests, calm.errors) ? null : failure };
+}
+
+/** Returns whether the new tasks have answered enough requests to show that they work. */
+function isEnough(newRequests: number, errors: number): boolean {
+  return newRequests >= (errors === 0 ? 10 : 50);
+}
+
+function compare(seen: Tally, baseline: Tally): string {
+  return `${Math.round(seen.errors)} of ${Math.round(seen.requests)} requests got a 5xx status (${formatRate(errorRate(seen))}), compared with ${formatRate(errorRate(baseline))} before the update`;
 }

@@ -1,7 +1,9 @@
 /** Finds the tasks that a deployment changes, by comparing the current rows with a rehearsal. */
+
 import { eachInSteps, type Steps } from "../../../lib/steps.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { groupBySlot, isLive, type Slot } from "../../../manager/common/slots.ts";
+import { findOpenErrors } from "../../../manager/common/update-errors.ts";
 import { isFinished } from "../../../manager/orchestrator/restart.ts";
 import { findHold } from "../../../manager/placement/holds.ts";
 import {
@@ -152,6 +154,9 @@ function describeStall(service: Service, { undone }: Rehearsal): string | null {
   const state = service.updateStatus?.state;
   if (undone.has(service.id)) {
     return "the update would be rolled back, because a new task does not start";
+  }
+  if (state === "paused" && findOpenErrors(service) !== undefined) {
+    return "the update would stay paused, because its version answers with HTTP errors";
   }
   if (state === "paused" || state === "rollback_paused") {
     return "the update would be paused, because a new task does not start";
