@@ -28,13 +28,19 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { lookUp } from "../common/lookup.ts";
-import { keepFailingStatus } from "../common/update-errors.ts";
+import { findOpenErrors, keepFailingStatus } from "../common/update-errors.ts";
 import { hooksOf } from "../hooks.ts";
+import { enterPhase } from "../orchestrator/canary-hold.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";
-import { differsOnlyInScale, isUnaccepted, selectRollbackSpec } from "./rollback-target.ts";
+import {
+  differsOnlyInScale,
+  hasOutdatedTasks,
+  isUnaccepted,
+  selectRollbackSpec,
+} from "./rollback-target.ts";
 import { checkCanarySupport } from "./rollouts.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
@@ -152,7 +158,21 @@ function beginUpdate(
       ? { ...service.updateStatus, ...updateInProgress({ view, now }, "update in progress") }
       : keepFailingStatus(service, spec),
     ...keepPause(service, spec),
+    ...switchBackIfFailed(view, service, spec, now),
   };
+}
+
+/** The version that follows a failed blue-green switch starts beside the old tasks, which work. */
+function switchBackIfFailed(
+  view: View,
+  service: Service,
+  { task }: ServiceSpec,
+  now: InstantMs,
+): Pick<Service, "canary"> {
+  const { canary } = service;
+  if (canary?.phase !== "switched" || findOpenErrors(service)?.failure == null) return {};
+  if (isSameTaskSpec(task, service.spec.task) || !hasOutdatedTasks(view, service)) return {};
+  return { canary: enterPhase(canary, "aborting", now) };
 }
 
 /**

@@ -8,6 +8,7 @@ import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
 import { withTaskLabelsOf } from "../../model/label-effects.ts";
 import {
   type CanaryState,
+  readUpdateTraffic,
   type Service,
   specVersionOfThisWrite,
   type UpdateStatus,
@@ -19,6 +20,7 @@ import type { Action } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, type Slot, stoppingTasks } from "../common/slots.ts";
+import { describeHttpErrors } from "../common/update-errors.ts";
 import { hasOutdatedTasks } from "../control/rollback-target.ts";
 import { leavingMsMax } from "../dispatcher/limits.ts";
 import { decideHold, enterPhase, keepOldTasksMs } from "./canary-hold.ts";
@@ -29,7 +31,13 @@ import { restoreSpec } from "./restored-spec.ts";
 import { freeSlotNumbers } from "./scale.ts";
 import { hasSlept } from "./sleep.ts";
 import { stepSuspended } from "./suspension.ts";
-import { replaceSlotTasks, rollbackBlocker, updateInProgress } from "./update.ts";
+import {
+  describeCompletion,
+  replaceSlotTasks,
+  rollbackBlocker,
+  updateInProgress,
+  waitsForResponses,
+} from "./update.ts";
 
 export interface CanarySlots {
   readonly canaries: readonly Slot[];
@@ -168,7 +176,10 @@ function followSwitch(
   state: CanaryState,
   { canaries, others }: CanarySlots,
 ): OtherSlots {
-  const { now, builder } = context;
+  const { service, now, builder } = context;
+  const hasOldTasks = others.some(({ live }) => live.length > 0);
+  const failure = decideSwitchFailure(context, state, hasOldTasks);
+  if (failure !== null) return write(context, failure);
   const removeAt = after(state.phaseStartedAt, keepOldTasksMs);
   const canaryContext = { ...context, isCanary: true, isDirty: () => false } as const;
   for (const slot of canaries) {
@@ -178,9 +189,32 @@ function followSwitch(
     builder.requeueAt(removeAt);
     return skip;
   }
+  const isPaused = service.updateStatus?.state === "paused";
+  if (hasOldTasks && (isPaused || waitsForResponses(context))) return skip;
   if (!hasTasks(others)) return write(context, { canary: enterPhase(state, "adopting", now) });
   removeSlots(context, others);
   return skip;
+}
+
+/** Applies the failure action if the new tasks answer with errors. Only old tasks allow a switch back. */
+function decideSwitchFailure(
+  { service, now }: ReconcileContext,
+  state: CanaryState,
+  hasOldTasks: boolean,
+): Partial<Service> | null {
+  const { updateStatus: status, spec } = service;
+  const failure = readUpdateTraffic(service)?.failure ?? null;
+  const action = spec.update?.failureAction;
+  if (status === null || failure === null || action === "continue") return null;
+  if (action === "rollback" && hasOldTasks) {
+    const reason = `after their promotion, ${failure}`;
+    return {
+      canary: enterPhase(state, "aborting", now, reason),
+      updateStatus: withMessage(status, `aborting the canaries: ${reason}`),
+    };
+  }
+  const paused = withMessage(status, `update paused ${describeHttpErrors(failure)}`);
+  return { updateStatus: { ...paused, state: "paused" } };
 }
 
 function adopt(context: ReconcileContext, canaries: readonly Slot[]): OtherSlots {
@@ -192,7 +226,12 @@ function adopt(context: ReconcileContext, canaries: readonly Slot[]): OtherSlots
   builder.requeueAt(now);
   if (tasks.length > 0) return skip;
   // Without a status, a newer spec is waiting for its own update.
-  const updateStatus = endUpdate(service.updateStatus, "completed", "update completed", now);
+  const updateStatus = endUpdate(
+    service.updateStatus,
+    "completed",
+    describeCompletion(service),
+    now,
+  );
   return write(context, { canary: null, updateStatus });
 }
 

@@ -123,12 +123,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   if (failure !== null && config.failureAction !== "continue") {
     return applyFailureAction(context, status, config, failure);
   }
-  const heldUntil = traffic?.heldUntil ?? now;
-  // A time that is further away was written before the clock was set back.
-  if (heldUntil > now && heldUntil <= after(now, 2 * trafficHoldMs)) {
-    builder.requeueAt(heldUntil);
-    return emptyPlan;
-  }
+  if (waitsForResponses(context)) return emptyPlan;
 
   let inProgressCount = -countNonBlockingSlots(tried);
   let monitorEndsAt = now;
@@ -154,9 +149,22 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   }
   const isRollback = status.state === "rollback_started";
   const state = isRollback ? "rollback_completed" : "completed";
-  const remark = traffic?.failure ? `, although ${traffic.failure}` : "";
-  const message = isRollback ? rollbackCompleted(status) : `update completed${remark}`;
+  const message = isRollback ? rollbackCompleted(status) : describeCompletion(service);
   return { ...emptyPlan, service: setUpdateState(service, status, state, message, now) };
+}
+
+/** Returns true while the update is held because the error rate of its routes has risen. */
+export function waitsForResponses({ service, now, builder }: ReconcileContext): boolean {
+  const heldUntil = readUpdateTraffic(service)?.heldUntil ?? now;
+  // A time that is further away was written before the clock was set back.
+  const isHeld = heldUntil > now && heldUntil <= after(now, 2 * trafficHoldMs);
+  if (isHeld) builder.requeueAt(heldUntil);
+  return isHeld;
+}
+
+export function describeCompletion(service: Service): string {
+  const failure = readUpdateTraffic(service)?.failure;
+  return failure ? `update completed, although ${failure}` : "update completed";
 }
 
 /**

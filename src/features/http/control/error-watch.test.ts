@@ -4,7 +4,7 @@ import { runToCompletion } from "../../../lib/steps.ts";
 import { controlRollout } from "../../../manager/control/rollouts.ts";
 import { rollBackService } from "../../../manager/control/services.ts";
 import { defaultUpdate } from "../../../model/defaults.ts";
-import type { RolloutOperation } from "../../../model/service.ts";
+import type { RolloutOperation, UpdateConfig } from "../../../model/service.ts";
 import { describeRoutes } from "./status.ts";
 import { routedSpec } from "./testing/route-fixture.ts";
 import { SiteFixture } from "./testing/site-fixture.ts";
@@ -241,6 +241,85 @@ describe("an update", () => {
       site.deploy(5);
       await site.run(60);
       expect(outcome(site)).toBe("update completed");
+    });
+  });
+
+  describe.each(["1", "100%"])("with shoal.canary=%s that is promoted", (size) => {
+    const labels = {
+      ...routedSpec("shop_web", "a.test:80").labels,
+      "shoal.canary": size,
+      "shoal.canary.traffic": "0%",
+    };
+    const listTaskIds = ({ swarm, service }: SiteFixture) =>
+      swarm.cluster.running(service.id).map(({ id }) => id);
+
+    async function promote(failureAction: UpdateConfig["failureAction"], badRelease: number) {
+      const site = await new SiteFixture(2, { failureAction }).start();
+      const oldIds = listTaskIds(site);
+      site.fails = (release) => release === badRelease;
+      site.deploy(2, { labels });
+      await site.run(10);
+      control(site, "promote");
+      await site.run(90);
+      return { site, oldIds };
+    }
+
+    test("completes if it works", async () => {
+      const { site } = await promote("rollback", 0);
+      expect([outcome(site), site.listReleases()]).toEqual(["update completed", [2, 2]]);
+    });
+
+    test("is rolled back", async () => {
+      const { site, oldIds } = await promote("rollback", 2);
+      expect(site.service.updateStatus).toMatchObject({
+        state: "rollback_completed",
+        failure: expect.stringMatching(numbers),
+      });
+      expect(site.listReleases()).toEqual([1, 1]);
+      if (size === "100%") expect(listTaskIds(site)).toEqual(oldIds);
+    });
+
+    test("is paused, and can be undone", async () => {
+      const { site, oldIds } = await promote("pause", 2);
+      site.deploy(2, { labels });
+      await site.run(60);
+      expect(outcome(site)).toMatch(RegExp(`^update paused due to HTTP errors: ${numbers}`));
+      const { swarm, service } = site;
+      const now = swarm.cluster.clock.now();
+      if (size === "100%") control(site, "abort");
+      else swarm.commit(rollBackService(swarm.view, service.id, service.meta.version, now).group);
+      await site.run(60);
+      expect(site.listReleases()).toEqual([1, 1]);
+      if (size === "100%") expect(listTaskIds(site)).toEqual(oldIds);
+    });
+
+    test.each(["resumed", "repeated"])(
+      "is paused, and completes if it works and is %s",
+      async (way) => {
+        const { site } = await promote("pause", 2);
+        site.fails = () => false;
+        await site.run(10);
+        if (way === "resumed") control(site, "resume");
+        else site.deploy(2, { labels });
+        await site.run(60);
+        expect(site.service.updateStatus?.state ?? "completed").toBe("completed");
+        expect(site.listReleases()).toEqual([2, 2]);
+      },
+    );
+
+    test("is paused, and a correction replaces it", async () => {
+      const { site } = await promote("pause", 2);
+      site.deploy(3, { labels });
+      await site.run(30);
+      if (size === "100%") expect(site.listReleases()).toEqual([1, 1]);
+      control(site, "promote");
+      await site.run(90);
+      expect([outcome(site), site.listReleases()]).toEqual(["update completed", [3, 3]]);
+    });
+
+    test("continues, and reports the numbers", async () => {
+      const { site } = await promote("continue", 2);
+      expect(outcome(site)).toMatch(RegExp(`^update completed, although ${numbers}`));
     });
   });
 

@@ -1,6 +1,6 @@
 /**
  * Watches the error rates that the proxies report. It stores which routes keep failing, and the
- * verdict on updates without canaries. A row is written only when one of these changes.
+ * verdict on updates that replace tasks. A row is written only when one of these changes.
  */
 import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
@@ -29,9 +29,9 @@ import {
   isCalm,
   wasStray,
 } from "./route-errors.ts";
-import { findDownService, hasServed, measureNewShare } from "./serving-tasks.ts";
+import { findDownService, hasServed } from "./serving-tasks.ts";
 import { addTallies, noTally, type Tally } from "./tally.ts";
-import { servesFailedVersion } from "./update-tasks.ts";
+import { estimateNewShare, isRollingOut, servesFailedVersion } from "./update-tasks.ts";
 import {
   advanceRecovery,
   advanceTrial,
@@ -137,10 +137,11 @@ export class HttpErrorWatch implements SessionPart {
       const isServing = !hasErrors || hasServed(view, service, now);
       const downServiceId = (hasErrors && findDownService(view, service, now)?.id) || null;
       let [all, answered] = [noTally, noTally];
-      for (const { route, counts } of own) {
+      for (const { route, counts, isCanary } of own) {
         const added = { requests: countResponses(counts), errors: countErrors(counts) };
         const unreached = Math.min(counts.unreached ?? 0, added.errors);
-        all = addTallies(all, added);
+        // The responses of canaries are no baseline for their own update.
+        if (!isCanary) all = addTallies(all, added);
         answered = addTallies(answered, {
           requests: added.requests - unreached,
           errors: added.errors - unreached,
@@ -153,7 +154,7 @@ export class HttpErrorWatch implements SessionPart {
       if (watch.lastGood && state === undefined && !hasOutdatedTasks(view, service)) {
         watch.lastGood = null;
       }
-      if (state === "updating" && service.canary == null) {
+      if (isRollingOut(service)) {
         this.#watchUpdate(view, service, answered, !isServing || downServiceId !== null);
       } else {
         const isUsual = state !== "rollback_started" && findOpenErrors(service) === undefined;
@@ -213,7 +214,7 @@ export class HttpErrorWatch implements SessionPart {
     if (startedVersion === undefined || added.requests === 0) return;
     // The errors of the version that this update replaces say nothing about the new one.
     if (watch.lastGood !== null && servesFailedVersion(view, service)) return;
-    const newShare = measureNewShare(view, service);
+    const newShare = estimateNewShare(view, service);
     if (newShare > 0 && watch.update?.startedVersion !== startedVersion) {
       const verdict = readUpdateTraffic(service);
       const baseline = verdict?.baseline ?? watch.lastGood ?? selectBaseline(watch.history);
@@ -242,7 +243,7 @@ export class HttpErrorWatch implements SessionPart {
 
   #watchPause(view: View, service: Service, added: Tally): void {
     const stored = readPausedTraffic(service);
-    const newShare = stored === undefined ? 0 : measureNewShare(view, service);
+    const newShare = stored === undefined ? 0 : estimateNewShare(view, service);
     if (stored === undefined || newShare === 0) return;
     const watch = this.#getWatch(service.id);
     const known = watch.pause?.verdict.startedVersion === stored.startedVersion && watch.pause;

@@ -1,11 +1,24 @@
 /** Tells which versions of a service answer its requests during an update. */
 import { isDirty, isSameTaskSpec } from "../../../manager/common/dirty.ts";
+import { canaryShare } from "../../../model/canary.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
-import { isReadyTask } from "./serving-tasks.ts";
+import { isReadyTask, measureNewShare } from "./serving-tasks.ts";
 
-/** Returns true if a ready task has neither the current spec nor the last accepted one. */
+/** Returns true if an update is in progress, and has no canaries or has promoted them. */
+export function isRollingOut({ updateStatus, canary }: Service): boolean {
+  const phase = canary?.phase ?? "promoted";
+  return updateStatus?.state === "updating" && (phase === "promoted" || phase === "switched");
+}
+
+/** Returns the share of the requests that tasks with the current spec get. */
+export function estimateNewShare(view: View, service: Service): number {
+  return canaryShare(service) === 100 ? 1 : measureNewShare(view, service);
+}
+
+/** Returns true if a task that gets requests has neither the current spec nor the last accepted one. */
 export function servesFailedVersion(view: View, service: Service): boolean {
+  if (canaryShare(service) === 100) return false;
   const accepted = service.previousSpec?.task;
   return [...view.table("tasks").by("service", service.id)].some(
     (task) =>

@@ -1,6 +1,7 @@
 /**
- * Judges an update without canaries by the responses of its service. The proxies do not count by
- * task, so the error rate is compared with that before the update, and with the share of new tasks.
+ * Judges an update without canaries, or after their promotion, by the responses of its service. The
+ * proxies do not count by task, so the error rate is compared with that before the update, and with
+ * the share of new tasks.
  */
 import {
   addTallies,

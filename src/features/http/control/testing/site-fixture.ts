@@ -1,6 +1,7 @@
 /** A simulated site, whose proxy reports the responses of its tasks to a leader every 2 seconds. */
 import { startLeader } from "../../../../manager/testing/route-leader.ts";
 import { testTaskSpec } from "../../../../manager/testing/rows.ts";
+import { canaryShare } from "../../../../model/canary.ts";
 import { defaultUpdate } from "../../../../model/defaults.ts";
 import type { Service, ServiceSpec, UpdateConfig } from "../../../../model/service.ts";
 import { aMount } from "../../../../model/testing/rows.ts";
@@ -66,10 +67,13 @@ export class SiteFixture {
     ]);
   }
 
-  /** Returns the releases of the ready tasks. */
+  /** Returns the releases of the ready tasks that get requests. */
   listReleases(): readonly number[] {
     const tasks = this.swarm.cluster.running(this.service.id);
-    const ready = tasks.filter((task) => isReadyTask(task, this.swarm.view));
+    const share = canaryShare(this.service);
+    const ready = tasks.filter(
+      (task) => isReadyTask(task, this.swarm.view) && share !== (task.isCanary ? 0 : 100),
+    );
     return ready.map(({ spec }) => spec.forceUpdate).sort();
   }
 
