@@ -104,6 +104,9 @@ test("an alert names the first bad revision of a stack, outlasts the leader, and
     await deploy("continue", 3, 500);
     await deploy("continue", 4, 500);
     expect(await must("shoal http ls")).toContain("requests got a 5xx status");
+    const verdict = await must("shoal service explain shop_web");
+    expect(verdict).toContain("site shop.test answers with server errors");
+    expect(verdict).toContain("shoal stack rollback");
     const alerts = await listAlerts();
     expect(alerts).toMatchObject([{ Rule: "HttpRouteFailing" }]);
     for (const [user, stack, count] of [
@@ -143,6 +146,9 @@ test("a stack's bad version is rolled back, and the alert has the numbers", () =
     await deploy("rollback", 1, 200);
     await deploy("rollback", 2, 500);
     expect(await must("shoal stack history shop")).toContain("rolled back");
+    for (const command of ["explain", "inspect"]) {
+      expect(await must(`shoal service ${command} shop_web`)).toContain("got a 5xx status");
+    }
     expect(await must("shoal alert explain shop_web")).toMatch(
       /\d+ of \d+ requests got a 5xx status/,
     );

@@ -51,3 +51,8 @@ function isSameVersion(spec: ServiceSpec, next: ServiceSpec): boolean {
     readRouting(spec.labels).routes.some((old) => routes.some((one) => isDeepEqual(old, one)))
   );
 }
+
+/** Returns the numbers in words if the leader has rolled the update back because of HTTP errors. */
+export function readRollbackErrors(status: UpdateStatus | null): string | null {
+  return status?.failure === undefined ? null : (status.traffic?.failure ?? null);
+}

@@ -16,6 +16,7 @@ import {
   findDiskHold,
   isPreviousSpecHeld,
 } from "../common/disk-hold.ts";
+import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
@@ -320,8 +321,10 @@ function formatMinutes(minutes: number): string {
     : `${Math.floor(minutes / 1_440)} days`;
 }
 
-function describeRollback({ message, reason }: UpdateStatus): string {
-  return reason?.kind === "canaries-aborted" ? message : "the last update was rolled back";
+function describeRollback(status: UpdateStatus): string {
+  if (status.reason?.kind === "canaries-aborted") return status.message;
+  const errors = readRollbackErrors(status);
+  return `the last update was rolled back${errors === null ? "" : ` ${describeHttpErrors(errors)}`}`;
 }
 
 function describeNextStart(at: InstantMs | null, now: InstantMs): string {

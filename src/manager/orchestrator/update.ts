@@ -33,7 +33,7 @@ import { findDiskHold } from "../common/disk-hold.ts";
 import { blockedSlotPollMs, progressDeadlineMs, trafficHoldMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
-import { describeHttpErrors } from "../common/update-errors.ts";
+import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import { hooksOf } from "../hooks.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
@@ -149,7 +149,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   }
   const isRollback = status.state === "rollback_started";
   const state = isRollback ? "rollback_completed" : "completed";
-  const message = isRollback ? rollbackCompleted(status) : describeCompletion(service);
+  const message = isRollback ? describeRollbackEnd(status) : describeCompletion(service);
   return { ...emptyPlan, service: setUpdateState(service, status, state, message, now) };
 }
 
@@ -160,6 +160,13 @@ export function waitsForResponses({ service, now, builder }: ReconcileContext): 
   const isHeld = heldUntil > now && heldUntil <= after(now, 2 * trafficHoldMs);
   if (isHeld) builder.requeueAt(heldUntil);
   return isHeld;
+}
+
+/** No task shows the HTTP errors that caused a rollback, so its message keeps them. */
+function describeRollbackEnd(status: UpdateStatus): UpdateMessage {
+  const [completed, errors] = [rollbackCompleted(status), readRollbackErrors(status)];
+  if (errors === null || completed.reason?.kind !== "rolled-back") return completed;
+  return rolledBack(describeHttpErrors(errors), completed.reason.keepsNewPorts);
 }
 
 export function describeCompletion(service: Service): string {
@@ -439,6 +446,7 @@ function applyFailureAction(
       completedAt: null,
       ...rolledBack(cause, keepsNewPorts),
       failure: abbreviate(error, 2_000),
+      ...(status.traffic?.failure === error && { traffic: status.traffic }),
     },
   });
   return { slotsToReplace: new Set(), service: action, rollsBack: true };

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { controlRollout } from "../../../manager/control/rollouts.ts";
 import { rollBackService } from "../../../manager/control/services.ts";
+import { assessService } from "../../../manager/health/service-health.ts";
 import { defaultUpdate } from "../../../model/defaults.ts";
 import type { RolloutOperation, UpdateConfig } from "../../../model/service.ts";
 import { describeRoutes } from "./status.ts";
@@ -13,6 +14,10 @@ function readProblem({ swarm }: SiteFixture): string | undefined {
   const options = { now: swarm.cluster.clock.now(), traffic: null, user: null };
   const [route] = runToCompletion(describeRoutes(swarm.view, options));
   return route?.Problems.find(({ Summary }) => Summary === "server errors")?.Message;
+}
+
+function assess({ service, swarm }: SiteFixture) {
+  return runToCompletion(assessService(service, swarm.view, swarm.cluster.clock.now()));
 }
 
 describe("a route", () => {
@@ -109,6 +114,21 @@ describe("a route", () => {
     expect(readProblem(site)).toMatch(/UTC; run `shoal http logs/);
   });
 
+  test("that fails is named in the verdict on its service", async () => {
+    const site = await start();
+    site.fails = (release) => release === 2;
+    site.deploy(2);
+    await site.run(60);
+    expect(assess(site)).toMatchObject({
+      summary: "site a.test answers with server errors, 2 of 2 tasks running",
+      error: expect.stringContaining("requests got a 5xx status"),
+      advice: expect.stringContaining('Run "shoal service rollback --to 1 shop_web"'),
+    });
+    site.deploy(3);
+    await site.run(60);
+    expect(assess(site)).toMatchObject({ summary: "2 of 2 tasks running", advice: null });
+  });
+
   test("is forgotten when its label is removed", async () => {
     const site = await start();
     site.fails = () => true;
@@ -157,6 +177,11 @@ describe("an update", () => {
         failure: expect.stringMatching(numbers),
       });
       expect(site.listReleases()).toEqual([1, 1]);
+      expect(outcome(site)).toMatch(RegExp(`^update rolled back due to HTTP errors: ${numbers}`));
+      expect(assess(site)).toMatchObject({
+        summary: expect.stringMatching(numbers),
+        advice: expect.stringContaining("shoal http logs --filter status=5xx"),
+      });
     }
   });
 
@@ -192,6 +217,7 @@ describe("an update", () => {
         await site.run(seconds);
         expect(outcome(site)).toMatch(RegExp(`^update paused due to HTTP errors: ${numbers}`));
       }
+      expect(assess(site).advice).toContain("shoal http logs --filter status=5xx");
       expect(() => control(site, "resume")).toThrow("do not show yet that this version works");
       expect(site.listReleases()).toEqual(releases);
       expect(site.service.previousSpec?.task.forceUpdate).toBe(1);
@@ -276,6 +302,8 @@ describe("an update", () => {
         failure: expect.stringMatching(numbers),
       });
       expect(site.listReleases()).toEqual([1, 1]);
+      expect(outcome(site)).toMatch(RegExp(numbers));
+      expect(assess(site).summary).toMatch(RegExp(numbers));
       if (size === "100%") expect(listTaskIds(site)).toEqual(oldIds);
     });
 

@@ -9,6 +9,7 @@ import {
   checkServiceRoutes,
   listSecretUsers,
 } from "./checks.ts";
+import { withHttpErrors } from "./error-verdict.ts";
 import { HttpErrorWatch } from "./error-watch.ts";
 import { checkAuthService } from "./forward-auth.ts";
 import { httpHostController } from "./hosts.ts";
@@ -40,5 +41,9 @@ export const httpFeature: ControlFeature = {
     checkSecretRenewal,
     listSecretUsers,
   },
-  verdicts: { warnAboutSwarm: listHttpWarnings, warnAboutSpec: warnAboutRoutes },
+  verdicts: {
+    warnAboutSwarm: listHttpWarnings,
+    warnAboutSpec: warnAboutRoutes,
+    refineVerdict: withHttpErrors,
+  },
 };
