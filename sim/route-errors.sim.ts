@@ -79,6 +79,7 @@ function openShell(site: Site) {
     return outcome.out;
   };
   return {
+    run,
     must,
     deployAndWait: (...file: Parameters<typeof stackFile>) =>
       run("shoal stack deploy --resolve-image never --wait -c - shop", "root", stackFile(...file)),
@@ -95,10 +96,10 @@ function openShell(site: Site) {
   };
 }
 
-const findRollback = (text: string) => /shoal \w+ rollback [^"`\\]+/.exec(text)?.[0] ?? text;
+const findRollback = (text: string) => /shoal \w+ rollback --to [^"`\\]+/.exec(text)?.[0] ?? text;
 
 test("an alert names the first bad revision of a stack, outlasts the leader, and its advice ends it", () =>
-  withVisitors(async ({ must, deploy, listAlerts }, site) => {
+  withVisitors(async ({ run, must, deploy, listAlerts }, site) => {
     await deploy("continue", 1, 200);
     await deploy("continue", 2, 200);
     await deploy("continue", 3, 500);
@@ -125,6 +126,11 @@ test("an alert names the first bad revision of a stack, outlasts the leader, and
     const explanation = await must("shoal alert explain shop_web");
     expect(explanation).toContain("after revision 3 of stack shop was deployed");
     expect(findRollback(explanation)).toBe("shoal stack rollback --to 2 shop");
+    const [, preview = ""] = /Next: +Run "([^"]+)"/.exec(explanation) ?? [];
+    expect(preview).toBe("shoal stack rollback --dry-run --to 2 shop");
+    expect(explanation).toContain("the later revision 4, which going back undoes too");
+    // A plan with changes has the exit code 2.
+    expect(await run(preview)).toMatchObject({ code: 2, out: expect.stringContaining("shop_web") });
     await must(findRollback(explanation));
     await site.sleep(360_000);
     expect(await must("shoal http ls")).not.toContain("5xx status");

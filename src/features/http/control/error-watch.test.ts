@@ -33,7 +33,7 @@ describe("a route", () => {
     [site.requestsPerSecond, site.fails] = [rate, (_, request) => request % nth === 0];
     await site.run(seconds);
     expect(readProblem(site)).toMatch(
-      /^\d+ of \d+ requests got a 5xx .* UTC; run `shoal http logs/,
+      /^the errors began at .* UTC, when \d+ of \d+ requests got a 5xx status; run `shoal http logs/,
     );
     const { version } = site.service.meta;
     await site.run(600);
@@ -85,13 +85,31 @@ describe("a route", () => {
     site.elect();
     await site.run(60);
     expect(readProblem(site)).toContain(
-      "after revision 3 of service shop_web was deployed; run `shoal service rollback --to 2 shop_web` to go back",
+      "after revision 3 of service shop_web was deployed; run `shoal service history shop_web` to review the later revision 4, which going back undoes too, then `shoal service rollback --to 2 shop_web` to go back",
     );
     site.deploy(2);
     await site.run(15);
     expect(readProblem(site)).not.toContain("rollback");
     await site.run(45);
     expect(readProblem(site)).toBeUndefined();
+  });
+
+  test("advises no rollback until a later deployment has shown errors too", async () => {
+    const site = await start();
+    site.fails = (release) => release >= 2;
+    site.deploy(2);
+    await site.run(60);
+    site.requestsPerSecond = 0;
+    site.deploy(3);
+    await site.run(120);
+    expect(readProblem(site)).toContain("revision 3 has had too few requests to judge");
+    expect(readProblem(site)).not.toContain("rollback");
+    site.requestsPerSecond = 1;
+    await site.run(10);
+    site.elect();
+    site.requestsPerSecond = 0;
+    await site.run(20);
+    expect(readProblem(site)).toContain("shoal service rollback --to 1 shop_web");
   });
 
   test("names a deployment whose first request comes much later", async () => {
@@ -111,7 +129,7 @@ describe("a route", () => {
     await site.run(120);
     site.fails = () => true;
     await site.run(45);
-    expect(readProblem(site)).toMatch(/UTC; run `shoal http logs/);
+    expect(readProblem(site)).toMatch(/5xx status; run `shoal http logs/);
   });
 
   test("that fails is named in the verdict on its service", async () => {

@@ -19,7 +19,7 @@ import {
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, Change, View } from "../../../store/types.ts";
 import { countErrors, countResponses, type RouteTraffic } from "../model/traffic.ts";
-import { findSuspectedDeployment, hasRoute } from "./failing-routes.ts";
+import { confirmErrors, findSuspectedDeployment, hasRoute } from "./failing-routes.ts";
 import {
   beginSpell,
   type ErrorSpell,
@@ -200,7 +200,9 @@ export class HttpErrorWatch implements SessionPart {
     if (trouble === null) return;
     trouble.spell = extendSpell(trouble.spell, added, at);
     if (!isCalm(added)) {
-      trouble.origin = { ...trouble.origin, downServiceId };
+      const { since, deployment: suspect } = trouble.origin;
+      const deployment = suspect && confirmErrors(view, service, suspect, now);
+      trouble.origin = { since, deployment, downServiceId };
       trouble.failure ??= findFailure(trouble.spell, at);
     }
     const isOver = hasEnded(trouble.spell, at) || (!trouble.failure && wasStray(trouble.spell));

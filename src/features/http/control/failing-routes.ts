@@ -8,9 +8,16 @@ import { getStack } from "../../access/model/user.ts";
 import { listServiceRevisions, matchesRevision } from "../../stacks/control/service-revisions.ts";
 import { hasDrifted, listStackRevisions } from "../../stacks/control/stack-revisions.ts";
 import type { ServiceRevision } from "../../stacks/model/revision.ts";
+import { reportLagMs } from "./update-traffic.ts";
 
 /** A deployment is not to blame if the route still worked this long after its update had ended. */
 const provenMs = 60_000;
+
+/** The suspected deployment of a failing route, and what is known about the later ones. */
+interface Suspect extends SuspectedDeployment {
+  /** The newest later revision that has had the errors too. */
+  readonly lastFailedRevision?: number;
+}
 
 export function hasRoute({ spec }: Service, route: string): boolean {
   return readRouting(spec.labels).routes.some((one) => formatRoute(one) === route);
@@ -96,6 +103,29 @@ function findStackDeployment(
   return isRestorable ? { stack, revision: own.number, goodRevision: before.number } : null;
 }
 
+/** Notes that the route has errors now, if they cannot be those of an earlier revision's tasks. */
+export function confirmErrors(
+  view: View,
+  service: Service,
+  suspect: Suspect,
+  now: InstantMs,
+): Suspect {
+  const latest = findLatestRevision(view, service, suspect);
+  if (latest === undefined || latest.number <= (suspect.lastFailedRevision ?? suspect.revision)) {
+    return suspect;
+  }
+  const state = service.updateStatus?.state;
+  const isSettled =
+    state !== "updating" &&
+    state !== "rollback_started" &&
+    Math.abs(now - latest.meta.updatedAt) > reportLagMs;
+  return isSettled ? { ...suspect, lastFailedRevision: latest.number } : suspect;
+}
+
+function findLatestRevision(view: View, { id }: Service, { stack }: Suspect) {
+  return (stack === null ? listServiceRevisions(view, id) : listStackRevisions(view, stack)).at(-1);
+}
+
 /** `remedy` completes a sentence that begins with "run". `quote` encloses each command. */
 export function describeFailingRoute(
   view: View,
@@ -106,7 +136,7 @@ export function describeFailingRoute(
   const { name } = service.spec;
   const command = (words: string) => `${quote}shoal ${words}${quote}`;
   const time = `${new Date(since).toISOString().slice(0, 16).replace("T", " ")} UTC`;
-  const numbers = `${errors} of ${requests} requests got a 5xx status; the errors began at ${time}`;
+  const numbers = `the errors began at ${time}, when ${errors} of ${requests} requests got a 5xx status`;
   const down = view.table("services").get(downServiceId ?? "")?.spec.name;
   if (down !== undefined) {
     const cause = `${numbers}, and service ${down} had no ready task`;
@@ -114,12 +144,30 @@ export function describeFailingRoute(
   }
   const look = `${command(`http logs --filter status=5xx --tail 20 ${name}`)} and ${command(`service logs --tail 50 ${name}`)} to see the errors`;
   if (deployment === null) return { cause: numbers, remedy: look };
-  const { stack, revision, goodRevision } = deployment;
+  const { stack, revision, goodRevision, lastFailedRevision = revision }: Suspect = deployment;
   const [kind, owner] = stack === null ? ["service", name] : ["stack", stack];
   const cause = `${numbers}, after revision ${revision} of ${kind} ${owner} was deployed`;
+  const latest = findLatestRevision(view, service, deployment)?.number ?? revision;
+  if (latest > lastFailedRevision) {
+    return {
+      cause: `${cause}; the newer revision ${latest} has had too few requests to judge`,
+      remedy: `${command(`http logs --tail 20 ${name}`)} to see its responses, after you have sent some requests to the site`,
+    };
+  }
   if (!canGoBack(view, service, deployment)) return { cause, remedy: look };
   const rollback = command(`${kind} rollback --to ${goodRevision} ${owner}`);
-  return { cause, remedy: `${rollback} to go back, or ${look}` };
+  const remedy = `${rollback} to go back, or ${look}`;
+  if (latest === revision) return { cause, remedy };
+  const later =
+    latest === revision + 1 ? `revision ${latest}` : `revisions ${revision + 1} to ${latest}`;
+  const preview =
+    stack === null
+      ? `service history ${name}`
+      : `stack rollback --dry-run --to ${goodRevision} ${stack}`;
+  return {
+    cause,
+    remedy: `${command(preview)} to review the later ${later}, which going back undoes too, then ${remedy}`,
+  };
 }
 
 /** Returns false if the good revision was removed, or has been restored without success. */
