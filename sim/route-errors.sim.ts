@@ -124,6 +124,9 @@ test("an alert names the first bad revision of a stack, outlasts the leader, and
     }
     expect(await listAlerts()).toMatchObject([{ ID: alerts[0]?.["ID"], State: "firing" }]);
     const explanation = await must("shoal alert explain shop_web");
+    expect(await must("shoal alert explain shop.test")).toBe(explanation);
+    expect(await must("shoal alert explain shop.test", "ana")).toContain("server errors");
+    expect(await run("shoal alert explain shop.test", "bob")).toMatchObject({ code: 1 });
     expect(explanation).toContain("after revision 3 of stack shop was deployed");
     expect(findRollback(explanation)).toBe("shoal stack rollback --to 2 shop");
     const [, preview = ""] = /Next: +Run "([^"]+)"/.exec(explanation) ?? [];

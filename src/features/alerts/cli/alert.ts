@@ -1,4 +1,5 @@
 /** The `shoal alert` commands. */
+
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
 import { listFormatFlag, quietFlag } from "../../../cli/common-flags.ts";
@@ -6,6 +7,7 @@ import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { shortId, timeAgo } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
 import { formatDown } from "../model/down.ts";
+import type { ListedAlertJson } from "../model/listed-alert.ts";
 import { type AlertJson, type AlertList, alertsApiPath } from "../model/status.ts";
 import { receiverCommands } from "./receivers.ts";
 import { silenceCommands } from "./silences.ts";
@@ -104,13 +106,19 @@ const explain: CommandSpec = {
   },
 };
 
-function listNames({ Subject, Services, Down = [] }: AlertJson): readonly string[] {
+function listNames({
+  Subject,
+  Services,
+  Sites: own = [],
+  Down = [],
+}: ListedAlertJson): readonly string[] {
+  const withHost = (site: string) => [site, site.replace(/\/.*/, "")];
   const down = Down.flatMap(({ Service, Volumes, Sites }) => [
     Service,
     ...Volumes,
-    ...Sites.flatMap((site) => [site, site.replace(/\/.*/, "")]),
+    ...Sites.flatMap(withHost),
   ]);
-  return [Subject.Name, Subject.Stack, ...Services, ...down];
+  return [Subject.Name, Subject.Stack, ...Services, ...down, ...own.flatMap(withHost)];
 }
 
 function describeAlert(alert: AlertJson): readonly string[] {

@@ -4,6 +4,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
+import { formatRoute, readRouting } from "../../../model/http-routes.ts";
 import type { View } from "../../../store/types.ts";
 import { hiddenVolumeError, redactText } from "../../access/control/redact.ts";
 import { hiddenErrorText } from "../../access/model/limited-views.ts";
@@ -11,7 +12,7 @@ import { getStack, hasRole, ownsStack, type UserSpec } from "../../access/model/
 import { hostnameOf } from "../../volumes/control/lookup.ts";
 import { type Alert, toAlertJson } from "../model/alert.ts";
 import { openAlertsMax } from "../model/limits.ts";
-import type { AlertJson } from "../model/status.ts";
+import type { ListedAlertJson } from "../model/listed-alert.ts";
 import { listDeliveryFailures } from "./receivers.ts";
 import { findSilenceEnd } from "./silences.ts";
 import { ownedStackAt } from "./subjects.ts";
@@ -24,18 +25,24 @@ export function* listAlerts(
   view: View,
   user: UserSpec | null,
   now: InstantMs,
-): Steps<readonly AlertJson[]> {
+): Steps<readonly ListedAlertJson[]> {
   const weigh = ({ endedAt, calmSince, severity }: Row) =>
     endedAt !== null ? 3 : calmSince !== null ? 2 : severity === "critical" ? 0 : 1;
   const sorted = alerts.toSorted((a, b) => weigh(a) - weigh(b) || b.startedAt - a.startedAt);
-  const listed: AlertJson[] = [];
+  const listed: ListedAlertJson[] = [];
   for (const alert of sorted) {
     const visible = user === null ? alert.origin === null && alert : restrict(alert, view, user);
     const silencedUntil = alert.endedAt === null ? findSilenceEnd(view, alert, now) : null;
-    if (visible) listed.push(toAlertJson(visible, silencedUntil));
+    if (visible)
+      listed.push({ ...toAlertJson(visible, silencedUntil), ...listSites(visible, view) });
     yield;
   }
   return listed;
+}
+
+function listSites({ rule, subject }: Row, view: View): Pick<ListedAlertJson, "Sites"> {
+  const service = rule === "HttpRouteFailing" ? view.table("services").get(subject.id) : undefined;
+  return service ? { Sites: readRouting(service.spec.labels).routes.map(formatRoute) } : {};
 }
 
 function restrict(row: Row, view: View, user: UserSpec): Row | null {
