@@ -47,7 +47,7 @@ export function keepFailingStatus(service: Service, next: ServiceSpec): UpdateSt
 function isSameVersion(spec: ServiceSpec, next: ServiceSpec): boolean {
   const { routes } = readRouting(next.labels);
   return (
-    isSameTaskSpec(spec.task, next.task) &&
+    isSameTaskVersion(spec.task, next.task) &&
     readRouting(spec.labels).routes.some((old) => routes.some((one) => isDeepEqual(old, one)))
   );
 }
@@ -55,4 +55,13 @@ function isSameVersion(spec: ServiceSpec, next: ServiceSpec): boolean {
 /** Returns the numbers in words if the leader has rolled the update back because of HTTP errors. */
 export function readRollbackErrors(status: UpdateStatus | null): string | null {
   return status?.failure === undefined ? null : (status.traffic?.failure ?? null);
+}
+
+/** The Docker CLI can reorder the variables whenever it is given `--env-add`. */
+export function isSameTaskVersion(a: ServiceSpec["task"], b: ServiceSpec["task"]): boolean {
+  const sort = (task: ServiceSpec["task"]) => ({
+    ...task,
+    container: { ...task.container, env: task.container.env.toSorted() },
+  });
+  return isSameTaskSpec(sort(a), sort(b));
 }

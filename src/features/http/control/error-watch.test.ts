@@ -369,6 +369,23 @@ describe("an update", () => {
     });
   });
 
+  test("stays paused if its repetition reorders the variables, and can be resumed", async () => {
+    const site = await new SiteFixture().start();
+    const { task } = site.service.spec;
+    const deploy = (...env: string[]) =>
+      site.deploy(2, { task: { ...task, forceUpdate: 2, container: { ...task.container, env } } });
+    site.fails = (release) => release === 2;
+    deploy("A=1", "B=2");
+    await site.run(30);
+    deploy("B=2", "A=1");
+    expect(site.service.updateStatus?.state).toBe("paused");
+    site.fails = () => false;
+    await site.run(8);
+    control(site, "resume");
+    await site.run(30);
+    expect(outcome(site)).toBe("update completed");
+  });
+
   test("is still judged if it is repeated while it is held", async () => {
     const site = await new SiteFixture(1).start();
     site.fails = (release) => release === 2;

@@ -1,5 +1,6 @@
 /** Tells which versions of a service answer its requests during an update. */
 import { isDirty, isSameTaskSpec } from "../../../manager/common/dirty.ts";
+import { isSameTaskVersion } from "../../../manager/common/update-errors.ts";
 import { canaryShare } from "../../../model/canary.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
@@ -13,7 +14,13 @@ export function isRollingOut({ updateStatus, canary }: Service): boolean {
 
 /** Returns the share of the requests that tasks with the current spec get. */
 export function estimateNewShare(view: View, service: Service): number {
-  return canaryShare(service) === 100 ? 1 : measureNewShare(view, service);
+  if (canaryShare(service) === 100) return 1;
+  if (service.updateStatus?.state !== "paused") return measureNewShare(view, service);
+  // The repetition of a paused update may have reordered the spec without replacing its tasks.
+  const tasks = [...view.table("tasks").by("service", service.id)];
+  const ready = tasks.filter((task) => isReadyTask(task, view));
+  const current = ready.filter(({ spec }) => isSameTaskVersion(spec, service.spec.task));
+  return current.length / Math.max(1, ready.length);
 }
 
 /** Returns true if a task that gets requests has neither the current spec nor the last accepted one. */
