@@ -21,6 +21,8 @@ export type HealthState =
   | "not-ready"
   /** The tasks run, but the network policy refuses their proxy. */
   | "unreachable"
+  /** The tasks run, but a route keeps answering with server errors. */
+  | "degraded"
   | "crash-loop"
   /** The restart policy does not replace a failed task. */
   | "given-up"
@@ -45,6 +47,7 @@ export const healthStates: Readonly<Record<HealthState, HealthSeverity>> = {
   waiting: "problem",
   "not-ready": "problem",
   unreachable: "problem",
+  degraded: "problem",
   "crash-loop": "problem",
   "given-up": "problem",
   "update-failed": "problem",

@@ -89,7 +89,7 @@ export interface UpdateStatus {
   readonly traffic?: UpdateTraffic;
 }
 
-/** What the responses of the HTTP proxies say about an update without canaries. */
+/** What the responses of the HTTP proxies say about an update that has no canaries, or has promoted them. */
 export interface UpdateTraffic {
   /** The record applies only while the update has this `startedVersion`. */
   readonly startedVersion: number;
@@ -126,6 +126,8 @@ export interface SuspectedDeployment {
   readonly revision: number;
   /** The revision to go back to, or null if there is none. */
   readonly goodRevision: number | null;
+  /** The newest later revision that has had the errors too. */
+  readonly lastFailedRevision?: number;
 }
 
 export type RolloutOperation = "pause" | "resume" | "promote" | "abort";

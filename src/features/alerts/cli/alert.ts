@@ -7,7 +7,6 @@ import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { shortId, timeAgo } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
 import { formatDown } from "../model/down.ts";
-import type { ListedAlertJson } from "../model/listed-alert.ts";
 import { type AlertJson, type AlertList, alertsApiPath } from "../model/status.ts";
 import { receiverCommands } from "./receivers.ts";
 import { silenceCommands } from "./silences.ts";
@@ -111,7 +110,7 @@ function listNames({
   Services,
   Sites: own = [],
   Down = [],
-}: ListedAlertJson): readonly string[] {
+}: AlertJson): readonly string[] {
   const withHost = (site: string) => [site, site.replace(/\/.*/, "")];
   const down = Down.flatMap(({ Service, Volumes, Sites }) => [
     Service,

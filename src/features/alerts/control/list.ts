@@ -12,7 +12,7 @@ import { getStack, hasRole, ownsStack, type UserSpec } from "../../access/model/
 import { hostnameOf } from "../../volumes/control/lookup.ts";
 import { type Alert, toAlertJson } from "../model/alert.ts";
 import { openAlertsMax } from "../model/limits.ts";
-import type { ListedAlertJson } from "../model/listed-alert.ts";
+import type { AlertJson } from "../model/status.ts";
 import { listDeliveryFailures } from "./receivers.ts";
 import { findSilenceEnd } from "./silences.ts";
 import { ownedStackAt } from "./subjects.ts";
@@ -25,11 +25,11 @@ export function* listAlerts(
   view: View,
   user: UserSpec | null,
   now: InstantMs,
-): Steps<readonly ListedAlertJson[]> {
+): Steps<readonly AlertJson[]> {
   const weigh = ({ endedAt, calmSince, severity }: Row) =>
     endedAt !== null ? 3 : calmSince !== null ? 2 : severity === "critical" ? 0 : 1;
   const sorted = alerts.toSorted((a, b) => weigh(a) - weigh(b) || b.startedAt - a.startedAt);
-  const listed: ListedAlertJson[] = [];
+  const listed: AlertJson[] = [];
   for (const alert of sorted) {
     const visible = user === null ? alert.origin === null && alert : restrict(alert, view, user);
     const silencedUntil = alert.endedAt === null ? findSilenceEnd(view, alert, now) : null;
@@ -40,7 +40,7 @@ export function* listAlerts(
   return listed;
 }
 
-function listSites({ rule, subject }: Row, view: View): Pick<ListedAlertJson, "Sites"> {
+function listSites({ rule, subject }: Row, view: View): Pick<AlertJson, "Sites"> {
   const service = rule === "HttpRouteFailing" ? view.table("services").get(subject.id) : undefined;
   return service ? { Sites: readRouting(service.spec.labels).routes.map(formatRoute) } : {};
 }

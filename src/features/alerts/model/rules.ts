@@ -131,7 +131,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     delayMs: 0,
     summary: "The update of service $name has failed and was rolled back",
     advice:
-      'If the failed tasks ran, read their output with "docker service logs --since 1h $name". Otherwise correct what their error names.',
+      'If the failed tasks ran, read their output with "docker service logs --since 1h $name". Otherwise correct what their error names. If requests got a 5xx status, list them with "shoal http logs --filter status=5xx --tail 20 $name".',
     recovery: "Service $name is stable after its rollback",
   },
   SwarmUpdatePaused: {

@@ -50,6 +50,8 @@ export interface AlertJson {
   readonly EndedAt: string;
   /** Empty unless a silence covers the alert. */
   readonly SilencedUntil: string;
+  /** In the list of alerts, the routes of the service if the alert is about them. */
+  readonly Sites?: readonly string[];
 }
 
 /** `GET /shoal/v1/alerts`. With `all=1`, it includes the recently resolved alerts. */

@@ -21,7 +21,7 @@ export function withHttpErrors(verdict: Verdict, { service, view }: VerdictConte
   const { cause, remedy } = describeFailingRoute(view, service, first, '"');
   const sites = others.length > 0 ? `and ${others.length} more answer` : "answers";
   return {
-    ...verdict,
+    state: "degraded",
     summary: `site ${first.route} ${sites} with server errors, ${verdict.summary}`,
     error: cause,
     advice: `Run ${remedy}.`,

@@ -138,6 +138,7 @@ describe("a route", () => {
     site.deploy(2);
     await site.run(60);
     expect(assess(site)).toMatchObject({
+      state: "degraded",
       summary: "site a.test answers with server errors, 2 of 2 tasks running",
       error: expect.stringContaining("requests got a 5xx status"),
       advice: expect.stringContaining('Run "shoal service rollback --to 1 shop_web"'),

@@ -13,12 +13,6 @@ import { reportLagMs } from "./update-traffic.ts";
 /** A deployment is not to blame if the route still worked this long after its update had ended. */
 const provenMs = 60_000;
 
-/** The suspected deployment of a failing route, and what is known about the later ones. */
-interface Suspect extends SuspectedDeployment {
-  /** The newest later revision that has had the errors too. */
-  readonly lastFailedRevision?: number;
-}
-
 export function hasRoute({ spec }: Service, route: string): boolean {
   return readRouting(spec.labels).routes.some((one) => formatRoute(one) === route);
 }
@@ -107,9 +101,9 @@ function findStackDeployment(
 export function confirmErrors(
   view: View,
   service: Service,
-  suspect: Suspect,
+  suspect: SuspectedDeployment,
   now: InstantMs,
-): Suspect {
+): SuspectedDeployment {
   const latest = findLatestRevision(view, service, suspect);
   if (latest === undefined || latest.number <= (suspect.lastFailedRevision ?? suspect.revision)) {
     return suspect;
@@ -122,7 +116,7 @@ export function confirmErrors(
   return isSettled ? { ...suspect, lastFailedRevision: latest.number } : suspect;
 }
 
-function findLatestRevision(view: View, { id }: Service, { stack }: Suspect) {
+function findLatestRevision(view: View, { id }: Service, { stack }: SuspectedDeployment) {
   return (stack === null ? listServiceRevisions(view, id) : listStackRevisions(view, stack)).at(-1);
 }
 
@@ -144,7 +138,7 @@ export function describeFailingRoute(
   }
   const look = `${command(`http logs --filter status=5xx --tail 20 ${name}`)} and ${command(`service logs --tail 50 ${name}`)} to see the errors`;
   if (deployment === null) return { cause: numbers, remedy: look };
-  const { stack, revision, goodRevision, lastFailedRevision = revision }: Suspect = deployment;
+  const { stack, revision, goodRevision, lastFailedRevision = revision } = deployment;
   const [kind, owner] = stack === null ? ["service", name] : ["stack", stack];
   const cause = `${numbers}, after revision ${revision} of ${kind} ${owner} was deployed`;
   const latest = findLatestRevision(view, service, deployment)?.number ?? revision;
