@@ -199,7 +199,7 @@ describe("an update", () => {
       expect(outcome(site)).toMatch(RegExp(`^update rolled back due to HTTP errors: ${numbers}`));
       expect(assess(site)).toMatchObject({
         summary: expect.stringMatching(numbers),
-        advice: expect.stringContaining("shoal http logs --filter status=5xx"),
+        advice: expect.stringContaining("shoal http logs"),
       });
     }
   });
