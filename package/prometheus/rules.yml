@@ -48,7 +48,7 @@ groups:
           severity: warning
         annotations:
           summary: The update of service {{ $labels.subject }} has failed and was rolled back
-          description: If the failed tasks ran, read their output with "docker service logs --since 1h {{ $labels.subject }}". Otherwise correct what their error names.
+          description: If the failed tasks ran, read their output with "docker service logs --since 1h {{ $labels.subject }}". Otherwise correct what their error names. If requests got a 5xx status, list them with "shoal http logs --filter status=5xx --tail 20 {{ $labels.subject }}".
       - alert: SwarmUpdatePaused
         expr: shoal_service_update_paused == 1 and on (instance) swarm_manager_leader == 1
         labels:

@@ -62,7 +62,7 @@ export function loadScript(questionSocket: string): string[] {
     `# ${scriptFile} ${createHash("sha256").update(script).digest("hex")}`,
     `setenv SHOAL_QUESTIONS ${questionSocket}`,
     ".if feature(LUA)",
-    ".if version_atleast(3.1.1)",
+    ".if version_atleast(3.2)",
     "tune.lua.bool-sample-conversion normal",
     ".endif",
     `lua-load-per-thread ${scriptFile}`,

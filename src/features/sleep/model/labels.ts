@@ -32,6 +32,6 @@ export const sleepIgnore: LabelDefinition<IgnoredClients | null> = label({
   nodeLevel: null,
   access: "free",
   values:
-    "a list of subnets, paths and words of the User-Agent, such as `192.0.2.0/24, /robots.txt, agent:bot`",
+    "a list of subnets, paths and words of the User-Agent, such as `192.0.2.0/24`, `/robots.txt` or `agent:bot`",
   effect: "The clients and requests that neither wake the service nor keep it awake.",
 });

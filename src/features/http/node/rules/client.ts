@@ -70,7 +70,12 @@ function readForwardedHeaders(): string[] {
     }),
     // Of several values, one that says HTTPS wins, because a later proxy may have appended its own.
     ...Object.entries({ http: "ws", https: "wss" }).flatMap(([scheme, webSocket]) => [
-      set("scheme", `str(${scheme})`, has("behind"), `{ req.hdr(X-Forwarded-Proto) -m str -i ${scheme} ${webSocket} }`),
+      set(
+        "scheme",
+        `str(${scheme})`,
+        has("behind"),
+        `{ req.hdr(X-Forwarded-Proto) -m str -i ${scheme} ${webSocket} }`,
+      ),
       set(
         "scheme",
         `str(${scheme})`,

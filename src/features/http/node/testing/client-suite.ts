@@ -59,7 +59,9 @@ export function testClients(program: string): void {
 
   test("a trusted proxy that connects by TLS can state that its visitor did not", async () => {
     const options = { headers: { "x-forwarded-proto": "http" }, localAddress: "127.0.2.1" };
-    expect(describe(readEcho(await proxy.get("https://echo.test", options)).headers)).toBe("127.0.2.1 http 80");
+    expect(describe(readEcho(await proxy.get("https://echo.test", options)).headers)).toBe(
+      "127.0.2.1 http 80",
+    );
   });
 
   test.each([
