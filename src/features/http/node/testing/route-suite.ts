@@ -1,9 +1,11 @@
 /** Tests how a real HAProxy with Shoal's configuration routes, restricts and counts requests. */
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
+import { readFile } from "node:fs/promises";
 import * as http from "node:http";
 import * as http2 from "node:http2";
 import { connect, type Socket } from "node:net";
+import { join } from "node:path";
 import * as tls from "node:tls";
 import bcrypt from "bcryptjs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -11,7 +13,9 @@ import { WebSocketServer } from "ws";
 import { healthPath } from "../../model/proxy.ts";
 import { countErrors, countResponses } from "../../model/traffic.ts";
 import { createDefaultCertificate } from "../adapters/default-certificate.ts";
+import { configFile } from "../config.ts";
 import { headersMax, wrongPasswordsMax } from "../limits.ts";
+import { mapNames } from "../map-fields.ts";
 import { LoopbackProxy } from "./loopback-proxy.ts";
 
 export function testRoutes(program: string): void {
@@ -47,6 +51,11 @@ export function testRoutes(program: string): void {
   test("the configuration causes no warning", () => {
     // Only the tests run it as root.
     expect(proxy.output.match(/^\[(WARNING|ALERT)(?!.* started as (the )?root ).*/gm)).toBeNull();
+  });
+
+  test("the configuration itself names every map, so that a build without Lua has them", async () => {
+    const config = await readFile(join(proxy.directory, configFile), "utf8");
+    expect(mapNames.filter((name) => !config.includes(`(${name})`))).toEqual([]);
   });
 
   test("the longest path prefix of the most specific host wins, without a reload", async () => {
