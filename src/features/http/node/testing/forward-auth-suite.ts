@@ -163,6 +163,7 @@ export function testForwardAuth(program: string): void {
   });
 
   test("the allowed subnets of the service also apply to the routes that ask it", async () => {
+    decide = (_, response) => response.end();
     proxy.route("sso", "sso.test", { allowedSubnets: ["127.0.0.2/32"] });
     await proxy.apply();
     expect((await proxy.get("app.test")).status).toBe(403);
