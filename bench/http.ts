@@ -152,7 +152,9 @@ async function measureNewNames(): Promise<void> {
   for (const [index, hosts] of lists.entries()) await createService(`names${index}`, 0, {}, hosts);
   await Promise.all(
     lists.map(async (hosts) => {
-      for (const host of hosts) await sites.served(host, 503);
+      for (const host of hosts) {
+        await until("a certificate", () => sites.served(host, 503).then(() => true), 300_000);
+      }
     }),
   );
   const seconds = ((performance.now() - startedAt) / 1000).toFixed(1);
