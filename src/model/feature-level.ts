@@ -48,6 +48,8 @@ export const featureLevels = {
   recovery: 16,
   /** Headers, rewriting, forward authentication and TCP on routes, and the watch on their errors. */
   frontDoor: 16,
+  /** Release steps, one-off tasks and atomic deployments. */
+  releases: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 

@@ -3,6 +3,7 @@ import { featureLevels } from "../feature-level.ts";
 import { type LabelDefinition, label } from "../label-definition.ts";
 import * as parse from "../label-parsers.ts";
 import { type ProbeAddress, probeAddress } from "../probe-address.ts";
+import { type ReleaseStep, releaseSteps } from "../release-steps.ts";
 
 const common = {
   targets: ["service"],
@@ -105,6 +106,19 @@ export const dependsOn: LabelDefinition<string | null> = label({
   values: "a list of `NAME`, `NAME:healthy` or `NAME:completed`",
   effect:
     "[Delays the start of tasks](../operate/services.md#startup-order) until these services are ready.",
+});
+
+export const preStart: LabelDefinition<readonly ReleaseStep[] | null> = label({
+  ...common,
+  key: "shoal.pre_start",
+  parser: releaseSteps,
+  default: null,
+  change: "replaces-task",
+  level: featureLevels.releases,
+  access: "checked",
+  values: 'a JSON list of steps, such as `[{"command":["./migrate"]}]`',
+  effect:
+    "Runs [release steps](../operate/updates.md#release-steps) once, before an update replaces a task.",
 });
 
 export const restartMaxDelay: LabelDefinition<number | null> = label({
