@@ -69,7 +69,11 @@ export function* simulateNodeLoss(
   const lostTasks = yield* filterInSteps(
     view.table("tasks").all(),
     (task) =>
-      task.serviceId !== "" && isOnLostNode(task) && isLive(task) && !isTerminal(task.status.state),
+      task.serviceId !== "" &&
+      !task.oneOff &&
+      isOnLostNode(task) &&
+      isLive(task) &&
+      !isTerminal(task.status.state),
   );
   const evicted = (yield* findEvictedTasks(view, rehearsal)).filter((task) => !isOnLostNode(task));
   const successors = yield* findSuccessors(rehearsal);

@@ -36,8 +36,9 @@ export function selectDiscoverableTasks(
   );
   // The attachments of standalone containers are tasks without a service.
   return tasks.filter(
-    ({ serviceId, isCanary, status }) =>
+    ({ serviceId, isCanary, status, oneOff }) =>
       serviceId !== "" &&
+      oneOff === undefined &&
       status.isUnready !== true &&
       shares.get(serviceId) !== (isCanary ? 0 : 100),
   );

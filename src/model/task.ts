@@ -4,6 +4,7 @@
  */
 
 import type { InstantMs } from "../lib/clock.ts";
+import type { OneOff } from "./one-off.ts";
 import type { PublishedPort } from "./port.ts";
 import type { WithChecksum } from "./reason.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
@@ -318,6 +319,8 @@ export interface Task extends Stored {
   readonly replaces?: string;
   /** True for an additional task that tries the spec of an update. */
   readonly isCanary?: boolean;
+  /** Set if the task is no replica, but a release step or a user's command. */
+  readonly oneOff?: OneOff;
   /** The higher-priority task that preempted this task, if any. */
   readonly madeRoomFor?: { readonly name: string; readonly priority: number };
   /**
@@ -425,8 +428,14 @@ export function formatSlot(task: TaskSlot): string {
 export function displaySlot({ slot, jobIteration }: TaskSlot): number {
   return slot > 0 && jobIteration !== undefined ? slot - 1 : slot;
 }
-/** Returns the key of a task's slot: the slot number, or the node ID for a global service. */
-export function slotKey(task: Pick<Task, "slot" | "nodeId">): string {
+/**
+ * Returns the key of a task's slot: the slot number, or the node ID for a global service. A one-off
+ * task has a slot of its own.
+ */
+export function slotKey(
+  task: Pick<Task, "slot" | "nodeId" | "oneOff"> & { readonly id?: string },
+): string {
+  if (task.oneOff !== undefined) return `one-off/${task.id}`;
   return task.slot > 0 ? String(task.slot) : (task.nodeId ?? "");
 }
 

@@ -50,7 +50,10 @@ export interface NodeView {
  * Returns the key of a task's group. Tasks in a group have the same spec, are planned together and
  * share failure counts.
  */
-export function groupKey(task: Pick<Task, "serviceId" | "specVersion">): string {
+export function groupKey(
+  task: Pick<Task, "serviceId" | "specVersion" | "oneOff"> & { readonly id?: string },
+): string {
+  if (task.oneOff !== undefined) return `one-off/${task.id}`;
   return `${task.serviceId}/${task.specVersion}`;
 }
 
@@ -92,6 +95,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
       memoryBytes -= task.spec.reservations?.memoryBytes ?? 0;
       assignedGeneric.push(...task.genericResources);
       for (const port of hostPortKeys(task)) hostPorts.add(port);
+      if (task.oneOff !== undefined) continue;
       // The suspended tasks of a node that has returned are about to resume.
       if (isMeantToRun(task) || (node.state !== "down" && isSuspended(task))) {
         activeTasks++;
@@ -100,7 +104,7 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
         for (const name of parseAffinityRules(task.serviceLabels).avoidedServices)
           excludedServices.add(name);
       }
-    } else if (isFailure(task)) {
+    } else if (isFailure(task) && task.oneOff === undefined) {
       const expiresAt = after(task.status.appliedAt ?? task.status.at, failureWindowMs);
       if (expiresAt <= now) continue;
       incrementCount(failuresByGroup, groupKey(task));

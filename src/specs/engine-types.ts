@@ -169,6 +169,8 @@ export interface TaskJson {
   readonly NodeID?: string;
   readonly Slot?: number;
   readonly JobIteration?: { readonly Index?: number };
+  /** Shoal sets it for a release step, and for a task of `shoal service run`. */
+  readonly OneOff?: { readonly Kind: string; readonly Step?: number; readonly Steps?: number };
   readonly Spec: TaskTemplateJson;
   readonly DesiredState: string;
   readonly Status: {

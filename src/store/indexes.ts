@@ -131,7 +131,12 @@ export const tableIndexes: TableIndexes = {
     },
   },
   tasks: {
-    service: { unique: null, indexValues: (row: Task) => [row.serviceId] },
+    service: { unique: null, indexValues: (row: Task) => (row.oneOff ? [] : [row.serviceId]) },
+    // The tasks that are no replicas, under their service's ID and "all".
+    "one-off": {
+      unique: null,
+      indexValues: (row: Task) => (row.oneOff ? [row.serviceId, "all"] : []),
+    },
     "service-name": { unique: null, indexValues: (row: Task) => [row.serviceName] },
     // The first digits of the container's ID.
     container: {

@@ -112,6 +112,7 @@ export interface Indexes {
     | "http-secret";
   tasks:
     | "service"
+    | "one-off"
     | "service-name"
     | "container"
     | "leaving"

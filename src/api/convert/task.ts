@@ -1,6 +1,8 @@
 /** Converts tasks to Docker's JSON. */
+
 import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { Network } from "../../model/network.ts";
+import type { OneOff } from "../../model/one-off.ts";
 import { displaySlot, type Task } from "../../model/task.ts";
 import { errorWithNotice } from "../../model/task-notice.ts";
 import type { TaskState } from "../../model/task-state.ts";
@@ -59,6 +61,7 @@ function writeTask(task: Task, networks: ReadonlyMap<string, Network>): object {
     ...(task.jobIteration !== undefined && {
       JobIteration: omitEmpty({ Index: task.jobIteration }),
     }),
+    ...(task.oneOff !== undefined && { OneOff: writeOneOff(task.oneOff) }),
     ...omitEmpty({
       GenericResources: task.genericResources.map(writeGenericResource),
     }),
@@ -73,6 +76,11 @@ function writeTask(task: Task, networks: ReadonlyMap<string, Network>): object {
 export function displayedDesiredState({ jobIteration, desired, status }: Task): TaskState {
   if (jobIteration === undefined || desired === "remove") return desired;
   return desired === "running" || status.state === "complete" ? "complete" : desired;
+}
+
+function writeOneOff(oneOff: OneOff): object {
+  const step = oneOff.kind === "step" && { Step: oneOff.number, Steps: oneOff.count };
+  return { Kind: oneOff.kind, ...step };
 }
 
 function writeTaskStatus(task: Task): object {

@@ -34,6 +34,7 @@ import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
+import { withOneOffTasks } from "../../manager/common/all-tasks.ts";
 import { isDirty } from "../../manager/common/dirty.ts";
 import { lookUp, requireCluster } from "../../manager/common/lookup.ts";
 import { fenceNode } from "../../manager/control/fence.ts";
@@ -205,15 +206,15 @@ export function createClusterBackend(
       read((view) => {
         const table = view.table("tasks");
         const onNodes = () => (nodeId === undefined ? table.all() : table.by("node", nodeId));
-        const rows = serviceId === undefined ? onNodes() : table.by("service", serviceId);
-        // Tasks that only hold the address of a standalone container are internal.
-        return filterInSteps(rows, ({ attached }) => attached === undefined);
+        const rows = serviceId === undefined ? onNodes() : withOneOffTasks(view, serviceId);
+        // Tasks that only hold the address of a standalone container, or pull an image, are internal.
+        return filterInSteps(rows, (task) => !task.attached && task.oneOff?.kind !== "pull");
       }),
     upToDate: (candidates) =>
       read((view) =>
         filterInSteps(candidates, (task) => {
           const service = view.table("services").get(task.serviceId);
-          return service !== undefined && !isDirty(task, service, view);
+          return service !== undefined && !task.oneOff && !isDirty(task, service, view);
         }),
       ),
     get: async (reference) => lookUp(await view(), "tasks", reference),

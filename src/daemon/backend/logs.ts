@@ -16,6 +16,7 @@ import {
 import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { withOneOffTasks } from "../../manager/common/all-tasks.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -58,7 +59,7 @@ export function createSwarmLogs(
         task.serviceId === serviceId &&
         (taskId === null || task.id === taskId) &&
         isOnNode(task.nodeId ?? "");
-      const tasks = [...view().table("tasks").by("service", serviceId)].filter(includesTask);
+      const tasks = [...withOneOffTasks(view(), serviceId)].filter(includesTask);
       return new MergedLogs({ swarm, clock, read }, manager, query).lines(tasks, includesTask);
     };
     if (!usesArchives(query)) return readContainers(() => true);

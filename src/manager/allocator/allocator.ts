@@ -182,7 +182,7 @@ function taskNetworks(
   service: Service | undefined,
   view: View,
 ): readonly NetworkAttachmentSpec[] {
-  if (service === undefined || !publishesIngress(service.spec)) return task.spec.networks;
+  if (!service || task.oneOff || !publishesIngress(service.spec)) return task.spec.networks;
   const ingress = ingressNetwork(view);
   // The ingress network should exist, because the service has a virtual IP on it.
   return ingress === null

@@ -32,7 +32,8 @@ export function dataLocation(service: Service, slot: number, view: View): DataLo
   // other is known.
   const location =
     newestLocation(candidates) ??
-    newestLocation(tasks.filter(hasStarted).map((task) => taskDataLocation(task, view)));
+    newestLocation(tasks.filter(hasStarted).map((task) => taskDataLocation(task, view))) ??
+    (slot === 1 ? findOneOffLocation(service, view) : undefined);
   const volumes = location?.volumes.filter((name) => volumeNames.includes(name)) ?? [];
   return location === undefined || volumes.length === 0 ? null : { ...location, volumes };
 }
@@ -81,6 +82,14 @@ export function saveDataLocations(
   if (unsaved.length === 0) return null;
   const dataLocations = { ...service.dataLocations, ...Object.fromEntries(unsaved) };
   return updateRow("services", service, { dataLocations });
+}
+
+/** A release step may have filled the volumes before the service's first task exists. */
+function findOneOffLocation({ id }: Service, view: View): DataLocation | undefined {
+  const writers = [...view.table("tasks").by("one-off", id)].filter(
+    (task) => hasRun(task) || hasStarted(task),
+  );
+  return newestLocation(writers.flatMap((task) => [task.data ?? taskDataLocation(task, view)]));
 }
 
 /** Returns the location with the newest writer. Ties go to the first. */

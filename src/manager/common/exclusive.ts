@@ -19,6 +19,7 @@ export function hasLease(task: Task): boolean {
  * removing `shoal.exclusive=wait` does not replace tasks. A lease lasts as long as its task.
  */
 export function isExclusiveTask(task: Task, view: View): boolean {
+  if (task.oneOff !== undefined) return false;
   const labels = view.table("services").get(task.serviceId)?.spec.labels ?? task.serviceLabels;
   return isExclusive(labels) || hasLease(task);
 }

@@ -58,6 +58,15 @@ function needsAllocator({ spec }: Service): boolean {
 /** Creates a task from the service's current spec. */
 export function createTask(
   service: Service,
+  task: NewTask,
+  now: InstantMs,
+  random: Random,
+): Action {
+  return insertRow("tasks", buildTask(service, task, now, random));
+}
+
+export function buildTask(
+  service: Service,
   {
     slot,
     nodeId,
@@ -74,8 +83,8 @@ export function createTask(
   }: NewTask,
   now: InstantMs,
   random: Random,
-): Action {
-  return insertRow("tasks", {
+): Omit<Task, "meta"> {
+  return {
     id: random.id(),
     serviceId: service.id,
     serviceName: service.spec.name,
@@ -109,7 +118,7 @@ export function createTask(
     attachments: [],
     hostPorts: service.spec.ports.filter((port) => port.mode === "host"),
     genericResources: [],
-  });
+  };
 }
 
 /**

@@ -146,9 +146,9 @@ function cannotStartOn(node: Node, task: Task): boolean {
 }
 
 /** Returns whether the task belongs to a sticky slot, and so must wait for its home node. */
-function isStickyTask({ serviceId, slot }: Task, view: View): boolean {
+function isStickyTask({ serviceId, slot, oneOff }: Task, view: View): boolean {
   const service = view.table("services").get(serviceId);
-  return slot > 0 && service !== undefined && isSticky(service.spec);
+  return slot > 0 && !oneOff && service !== undefined && isSticky(service.spec);
 }
 
 /** Returns true if a node that is drained or shutting down keeps the task until its replacement runs. */
@@ -158,6 +158,7 @@ function servesUntilReplaced(
   startsFirst: (spec: ServiceSpec) => boolean,
 ): boolean {
   if (task.status.state !== "running" || !isLive(task) || task.slot === 0) return false;
+  if (task.oneOff !== undefined) return false;
   const spec = view.table("services").get(task.serviceId)?.spec;
   return spec?.mode.kind === "replicated" && startsFirst(spec);
 }

@@ -9,7 +9,7 @@ import { isExclusive } from "../../model/exclusive.ts";
 import type { TemplateTask } from "../../model/expand.ts";
 import { ofService } from "../../model/mentions.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
-import { compareAge, slotKey, type Task } from "../../model/task.ts";
+import { compareAge, slotKey, type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { writableExternalMounts } from "../../model/task-volumes.ts";
 import { declaredWriters, stableName } from "../../model/volume-declarations.ts";
@@ -210,6 +210,8 @@ function describeWait(holder: Task, task: Task, view: View): string {
   }
   if (isTerminal(holder.desired)) return "waiting for the previous task to stop";
   const { serviceName } = holder;
+  if (holder.oneOff !== undefined) return `container ${taskName(holder)} has it until it exits`;
+  if (task.oneOff !== undefined) return `a task ${ofService(serviceName)} has it`;
   if (holder.serviceId !== task.serviceId) {
     return `a task ${ofService(serviceName)} has it; stop that service, or ${readOnlyAdvice} in one of them`;
   }

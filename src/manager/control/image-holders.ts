@@ -6,6 +6,7 @@ import { isStandbyCopy } from "../../features/volumes/model/copies.ts";
 import { listImages } from "../../model/image-mounts.ts";
 import type { Node } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
+import { withOneOffTasks } from "../common/all-tasks.ts";
 import { findVolume, serviceVolumes } from "../common/task-volumes.ts";
 
 const holdersMax = 5;
@@ -45,7 +46,7 @@ function listHolders(view: View, image: string, isAllowed: (node: Node) => boole
   let searchedCount = 0;
   for (const service of view.table("services").all()) {
     if (!listImages(service.spec.task.container).includes(image)) continue;
-    for (const task of view.table("tasks").by("service", service.id)) {
+    for (const task of withOneOffTasks(view, service.id)) {
       if (++searchedCount > searchedTasksMax || addresses.size >= holdersMax) return [...addresses];
       if (task.runningAt == null || !listImages(task.spec.container).includes(image)) continue;
       add(task.nodeId);

@@ -17,8 +17,9 @@ export function findTaskByContainer(view: View, reference: string): Task | null 
   const tasks = listCandidates(view, name).filter(({ attached }) => attached === undefined);
   const exact = tasks.find((task) => task.status.containerId === name || taskName(task) === name);
   if (exact !== undefined) return exact;
-  const inSlot = tasks.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
-  const successors = inSlot.some(isWanted) ? [] : findSuccessors(view, tasks, name);
+  const replicas = tasks.filter(({ oneOff }) => oneOff === undefined);
+  const inSlot = replicas.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
+  const successors = inSlot.some(isWanted) ? [] : findSuccessors(view, replicas, name);
   if (successors.length > 0) return currentTask(view, successors, name);
   if (inSlot.length > 0) return currentTask(view, inSlot, name);
   if (!/^[0-9a-f]+$/.test(name)) return null;

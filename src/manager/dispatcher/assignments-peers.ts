@@ -102,10 +102,12 @@ function containerNames(
 }
 
 /**
- * Returns whether DNS names resolve to the task, which they do only while it is running, ready and
- * not being stopped.
+ * Returns whether DNS names resolve to the task, which they do only while it is a replica that is
+ * running, ready and not being stopped.
  */
-export function isServing({ status, desired }: Pick<Task, "status" | "desired">): boolean {
+export function isServing(task: Pick<Task, "status" | "desired" | "oneOff">): boolean {
+  const { status, desired, oneOff } = task;
+  if (oneOff !== undefined) return false;
   return status.state === "running" && status.isUnready !== true && !isTerminal(desired);
 }
 

@@ -13,6 +13,7 @@ import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
+import { withOneOffTasks } from "../common/all-tasks.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { isJsonEqual, isSameNetwork } from "./assignments.ts";
 import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
@@ -115,7 +116,7 @@ function withPolicyChange(
     isExclusive(spec.labels),
   ];
   if (isJsonEqual(readLive(before), readLive(after))) return touched;
-  const tasks = [...view.table("tasks").by("service", after.id)];
+  const tasks = [...withOneOffTasks(view, after.id)];
   const peers = tasks.flatMap(({ id, attachments }) => touchedEndpoints("tasks", id, attachments));
   return {
     ...touched,

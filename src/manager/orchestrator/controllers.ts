@@ -1,6 +1,7 @@
 /** The orchestrator's controllers, in the order in which a pass runs them. */
 
 import type { Controller } from "../common/controller.ts";
+import { oneOffController } from "../one-off/controller.ts";
 import { diskHoldController } from "./disk-hold-controller.ts";
 import { enforcerController } from "./enforcer.ts";
 import { globalController } from "./global.ts";
@@ -23,6 +24,7 @@ export const orchestratorControllers: readonly Controller[] = [
   globalJobController,
   scheduleController,
   jobTimeoutController,
+  oneOffController,
   orphanController,
   reaperController,
 ];

@@ -84,6 +84,7 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
  * constraints would otherwise stop them all at the next change of their nodes.
  */
 function mayStay(task: Task, node: Node, view: View): boolean {
+  if (task.oneOff?.kind === "step") return true;
   const service = view.table("services").get(task.serviceId);
   if (meetsConstraints((service?.spec.task ?? task.spec).placement, node)) return true;
   const isUpdateOpen = service?.updateStatus?.state.endsWith("completed") === false;

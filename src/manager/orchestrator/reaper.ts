@@ -10,6 +10,7 @@ import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
+import { withOneOffTasks } from "../common/all-tasks.ts";
 import { type Controller, type Decision, noChange, startInSteps } from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
 import { defaultTaskHistoryLimit } from "../common/limits.ts";
@@ -49,8 +50,7 @@ function* keysForChange(change: Change, view: View): Iterable<string> {
     if (change.after !== null && isRelevantChange(change.before, change.after))
       yield slotIndexKey(change.after);
   } else if (change.table === "services" && change.after === null && change.before !== null) {
-    for (const task of view.table("tasks").by("service", change.before.id))
-      yield slotIndexKey(task);
+    for (const task of withOneOffTasks(view, change.before.id)) yield slotIndexKey(task);
   } else if (change.table === "nodes" && change.after === null && change.before !== null) {
     for (const task of view.table("tasks").by("node", change.before.id)) yield slotIndexKey(task);
   } else if (change.table === "clusters" || change.table === "services") {

@@ -31,7 +31,7 @@ export function findHold(task: Task, view: View): Hold | null {
   const exclusiveReason = exclusiveWaitReason(task, view) ?? writerWaitReason(task, view);
   if (exclusiveReason !== null) return waitHold(exclusiveReason);
   const service = view.table("services").get(task.serviceId);
-  if (service === undefined) return null;
+  if (service === undefined || task.oneOff?.kind === "pull") return null;
   const lostHold = holdForLostData(task, service, view);
   if (lostHold !== null || task.slot === 0) return lostHold;
   const { spec } = service;

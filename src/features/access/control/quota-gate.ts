@@ -3,7 +3,9 @@
  * tasks outlive their spec for as long as an update is paused or slow, or while they are stopping.
  * New tasks wait for them here.
  */
+
 import { eachInSteps, type Steps } from "../../../lib/steps.ts";
+import { withOneOffTasks } from "../../../manager/common/all-tasks.ts";
 import { isLive } from "../../../manager/common/slots.ts";
 import { isBlocked } from "../../../model/node-conditions.ts";
 import { slotKey, type Task } from "../../../model/task.ts";
@@ -39,7 +41,7 @@ export function* openQuotaGate(view: View, pending: readonly Task[]): Steps<Quot
     });
     accounts.set(stack, account);
   }
-  return (task) => accounts.get(findStack(task))?.admit(task) ?? null;
+  return (task) => (isFree(task) ? null : (accounts.get(findStack(task))?.admit(task) ?? null));
 }
 
 /** The resources that the placed tasks of one stack use. */
@@ -122,7 +124,7 @@ function listPhases(tasks: readonly Task[]): readonly (readonly Task[])[] {
 
 function* listStackTasks(view: View, stack: string): Iterable<Task> {
   const tasks = view.table("tasks");
-  for (const { id } of view.table("services").by("stack", stack)) yield* tasks.by("service", id);
+  for (const { id } of view.table("services").by("stack", stack)) yield* withOneOffTasks(view, id);
   for (const task of tasks.by("stopping", stack)) {
     if (view.table("services").get(task.serviceId) === undefined) yield task;
   }
@@ -131,8 +133,13 @@ function* listStackTasks(view: View, stack: string): Iterable<Task> {
 /** Tasks on a lost node, and those that a sick node cannot stop, do not count, so that a quota never delays a failover. */
 function isCounted(task: Task, view: View): boolean {
   const node = view.table("nodes").get(task.nodeId ?? "");
-  if (node === undefined || !occupiesNode(task)) return false;
+  if (node === undefined || !occupiesNode(task) || isFree(task)) return false;
   return node.state !== "down" && (isLive(task) || !isBlocked(node));
+}
+
+/** A release step is free like the one task that an update starts first. The two never overlap. */
+function isFree({ oneOff }: Task): boolean {
+  return oneOff !== undefined && oneOff.kind !== "run";
 }
 
 function getSlot(task: Task): string {

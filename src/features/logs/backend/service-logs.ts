@@ -1,6 +1,8 @@
 /** Serves `docker service logs --since` from the archives, so that it includes removed tasks. */
+
 import type { LogsQuery, TaskLogLine } from "../../../backend/logs.ts";
 import { failure } from "../../../lib/errors.ts";
+import { withOneOffTasks } from "../../../manager/common/all-tasks.ts";
 import type { View } from "../../../store/types.ts";
 import { tailLinesMax } from "../model/limits.ts";
 import { formatTimeNs, type LoggedTask } from "../model/task-log.ts";
@@ -115,7 +117,7 @@ export async function* interleave<T>(streams: readonly AsyncIterable<T>[]): Asyn
 
 /** An error makes the Docker CLI fail, so a missing node counts only if it has one of the tasks. */
 function runsTask(view: View, nodeId: string, serviceId: string, taskId: string | null): boolean {
-  const tasks = [...view.table("tasks").by("service", serviceId)];
+  const tasks = [...withOneOffTasks(view, serviceId)];
   return (
     hasArchive(view.table("nodes").get(nodeId)) &&
     tasks.some((task) => task.nodeId === nodeId && (taskId === null || task.id === taskId))

@@ -1,5 +1,6 @@
 /** Finds the network policy of tasks. It follows the labels that their service has now. */
 
+import { withOneOffTasks } from "../../../manager/common/all-tasks.ts";
 import { getTaskLabels } from "../../../manager/common/lookup.ts";
 import type { SessionPart } from "../../../manager/dispatcher/session-part.ts";
 import { isBelowLevel } from "../../../model/feature-level.ts";
@@ -66,7 +67,7 @@ function listEnforcingNodes(view: View, networkId: string): readonly string[] {
   const nodeIds = new Set<string>();
   for (const service of view.table("services").by("network", networkId)) {
     if (!isStackNetwork && !hasAllowFrom(service.spec.labels)) continue;
-    for (const task of view.table("tasks").by("service", service.id)) {
+    for (const task of withOneOffTasks(view, service.id)) {
       // A task that must stop receives no new clients, and its node may be silent.
       if (task.nodeId !== null && isOnNode(task) && !isTerminal(task.desired)) {
         nodeIds.add(task.nodeId);

@@ -1,4 +1,5 @@
 /** Wakes a sleeping service while a task of another service waits for it through `depends_on`. */
+import { withOneOffTasks } from "../../../manager/common/all-tasks.ts";
 import { type Controller, noChange } from "../../../manager/common/controller.ts";
 import { listDependencies } from "../../../manager/common/dependencies.ts";
 import type { Service } from "../../../model/service.ts";
@@ -31,13 +32,13 @@ export const sleepingDependencyController: Controller = {
   },
 };
 
-/** Returns a service that depends on this one, and has a task that waits to start. */
+/** Returns a service that depends on this one, and has a task that waits to start or a one-off task. */
 export function findWaitingDependent(service: Service, view: View): Service | null {
   const name = service.spec.name.toLowerCase();
   for (const dependent of view.table("services").by("dependency", name)) {
     if (!listDependencies(dependent, view).some(({ id }) => id === service.id)) continue;
-    for (const { desired } of view.table("tasks").by("service", dependent.id)) {
-      if (desired === "ready") return dependent;
+    for (const { desired, oneOff } of withOneOffTasks(view, dependent.id)) {
+      if (desired === "ready" || (desired === "running" && oneOff !== undefined)) return dependent;
     }
   }
   return null;
