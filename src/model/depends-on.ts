@@ -85,6 +85,31 @@ function parseEntry(entry: string): {
 }
 
 /**
+ * Orders specs so that each follows those that it depends on. A service that is written first would
+ * otherwise take the earlier run of a job for the one that it must wait for.
+ */
+export function sortByDependencies<S extends Pick<ServiceSpec, "name" | "labels">>(
+  specs: readonly S[],
+): readonly S[] {
+  const byName = new Map(specs.map((spec) => [spec.name.toLowerCase(), spec]));
+  const [seen, sorted] = [new Set<S>(), new Set<S>()];
+  const pending = specs.toReversed();
+  for (let spec = pending.pop(); spec !== undefined; spec = pending.pop()) {
+    if (seen.has(spec)) {
+      sorted.add(spec);
+      continue;
+    }
+    seen.add(spec);
+    pending.push(spec);
+    for (const { serviceNames } of parseDependencies(spec.labels).toReversed()) {
+      const [dependency] = serviceNames.flatMap((name) => byName.get(name) ?? []);
+      if (dependency !== undefined && !seen.has(dependency)) pending.push(dependency);
+    }
+  }
+  return [...sorted];
+}
+
+/**
  * Returns the names in a dependency cycle from `spec` back to itself, or null if there is none.
  * `find` looks up other services.
  */

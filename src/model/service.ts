@@ -1,7 +1,9 @@
 /** A service: its desired state and the progress of its update. */
+
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { WithChecksum } from "./reason.ts";
+import type { Release } from "./release.ts";
 import { scheduleLabel } from "./schedule.ts";
 import type { Labels, Stored } from "./stored.ts";
 import type { DataLocation, TaskSpec } from "./task.ts";
@@ -85,6 +87,10 @@ export interface UpdateStatus {
   readonly restoresRevision?: true;
   /** Why the leader has rolled the update back. Absent if a user has. */
   readonly failure?: string;
+  /** True if the leader has rolled the update back before it replaced a task. */
+  readonly wasHeld?: true;
+  /** The `requestedVersion` of the release that was rolled back, if its steps had not succeeded. */
+  readonly failedStepsVersion?: number;
   /** Use `readUpdateTraffic` to read this field, because it remains set if the update is resumed. */
   readonly traffic?: UpdateTraffic;
 }
@@ -215,6 +221,10 @@ export interface JobStatus {
   readonly scheduledAt?: InstantMs;
   /** The time at which the current run was ended because it exceeded `shoal.job.timeout`. */
   readonly timedOutAt?: InstantMs;
+  /**
+   * The time at which a rollback restored the job's spec. The run then gets no further tasks.
+   */
+  readonly restoredAt?: InstantMs;
   /** Environment variables, as `NAME=value`, that only the tasks of one run get. */
   readonly variables?: { readonly iteration: number; readonly env: readonly string[] };
 }
@@ -274,6 +284,8 @@ export interface Service extends Stored {
   /** Only leaders of earlier releases read it, when they roll back. */
   readonly previousSpecVersion: number | null;
   readonly updateStatus: UpdateStatus | null;
+  /** Set until the current spec may start tasks. */
+  readonly release?: Release | null;
   /** Set while an update has canaries. */
   readonly canary?: CanaryState | null;
   /** True while a user has paused the update. */

@@ -26,6 +26,7 @@ export function parseTaskReason(error: string): TaskReason | undefined {
 }
 
 export function parseUpdateReason(message: string): UpdateReason | undefined {
+  if (message.startsWith("update waits for ")) return { kind: "waiting" };
   if (message.startsWith("update held")) {
     const [summary = "", commands = null] = message.split("; run ");
     const kind = message.startsWith("update held by a user") ? "paused-by-user" : "held";

@@ -315,6 +315,8 @@ export interface Task extends Stored {
    * The ID of the task that must stop before this task, with the desired state `ready`, can start.
    */
   readonly waitsFor: string | null;
+  /** True if the task waits for no job and no release step, because its version has passed them. */
+  readonly isAdmitted?: true;
   /** The ID of the running task in the same slot that stops once this task is running. */
   readonly replaces?: string;
   /** True for an additional task that tries the spec of an update. */

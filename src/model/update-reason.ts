@@ -9,6 +9,7 @@ export const updateReasonKinds: readonly UpdateReason["kind"][] = [
   "paused-by-user",
   "canaries-aborted",
   "rolled-back",
+  "waiting",
 ];
 
 /** The update waits for an operator. With the kind `held`, it has canaries. */
@@ -26,7 +27,12 @@ export interface RollbackReason {
   readonly keepsNewPorts: boolean;
 }
 
-export type UpdateReason = HoldReason | RollbackReason;
+/** The update replaces no task before its dependencies, its release steps or its stack allow it. */
+export interface WaitReason {
+  readonly kind: "waiting";
+}
+
+export type UpdateReason = HoldReason | RollbackReason | WaitReason;
 
 /** The fields of an update's status that say what it does. */
 export interface UpdateMessage {
@@ -65,6 +71,11 @@ export function heldForRequests(service: string, cause: string): UpdateMessage {
 
 export function pausedByUser(service: string): UpdateMessage {
   return hold("paused-by-user", "update held by a user", `"shoal service resume ${service}"`);
+}
+
+/** `cause` begins with "waits for". */
+export function updateWaits(cause: string): UpdateMessage {
+  return updateMessage(`update ${cause}`, { kind: "waiting" });
 }
 
 export function canariesAborted(cause: string, keepsNewPorts = false): UpdateMessage {

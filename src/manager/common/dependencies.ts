@@ -5,42 +5,166 @@ import { labelText, shoalLabels } from "../../model/labels.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import { isAsleep } from "../../model/sleep.ts";
+import type { Labels } from "../../model/stored.ts";
+import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { isDirty } from "./dirty.ts";
 import { serviceSlots } from "./slots.ts";
 
-/** Returns the reason why the service's tasks must not start yet, or null if they can start. */
+/**
+ * Returns why a task of the service's spec must not start yet, or null. A version that is admitted
+ * waits only for services to run.
+ */
 export function dependencyWaitReason(service: Service, view: View): string | null {
-  if (labelText(shoalLabels.dependsOn, service.spec.labels) === undefined) return null;
+  if (!hasDependencies(service)) return null;
   const reasons = reasonCache.get(view) ?? new Map<Service, string | null>();
   reasonCache.set(view, reasons);
-  if (!reasons.has(service)) reasons.set(service, findWaitReason(service, view));
+  if (!reasons.has(service)) {
+    const dependencies = parseDependencies(service.spec.labels);
+    const gate = isVersionAdmitted(service, view) ? null : service;
+    reasons.set(service, findWaitReason(dependencies, gate, view));
+  }
   return reasons.get(service) ?? null;
 }
 
+/** Returns why this task must not start yet. An old version does not wait for a dependency that only the new one has. */
+export function taskWaitReason(task: Task, view: View): string | null {
+  const service = view.table("services").get(task.serviceId);
+  if (service === undefined || !hasDependencies(service)) return null;
+  const dependencies = parseDependencies(service.spec.labels);
+  if (task.oneOff !== undefined) {
+    return task.oneOff.kind === "step" ? findWaitReason(dependencies, service, view) : null;
+  }
+  if (isJob(service.spec) || !isDirty(task, service, view)) {
+    const reason = dependencyWaitReason(service, view);
+    return reason !== null && task.isAdmitted ? findWaitReason(dependencies, null, view) : reason;
+  }
+  const shared = sharedDependencies(task.serviceLabels, service.spec.labels);
+  return findWaitReason(shared, task.isAdmitted ? null : service, view);
+}
+
 /**
- * The result is cached per view, because every slot needs it and computing it reads all tasks of
- * the dependencies.
+ * Returns whether the service's version has passed the jobs and release steps that it waits for.
+ * These hold back only a version that has never started, so a failed migration keeps neither a lost
+ * task nor a rollback from starting.
+ */
+export function isVersionAdmitted(service: Service, view: View): boolean {
+  if (!hasDependencies(service)) return true;
+  const admitted = admissionCache.get(view) ?? new Map<Service, boolean>();
+  admissionCache.set(view, admitted);
+  const isAdmitted =
+    admitted.get(service) ??
+    (parseDependencies(service.spec.labels).every((one) => !findGateReason(one, service, view)) ||
+      hasVersionStarted(service, view));
+  admitted.set(service, isAdmitted);
+  return isAdmitted;
+}
+
+/** Returns true for a rollback, and if a current task with the service's spec was allowed to start. */
+export function hasVersionStarted(service: Service, view: View): boolean {
+  if (isJob(service.spec)) return false;
+  if (service.updateStatus?.state.startsWith("rollback") === true) return true;
+  const { forceUpdate } = service.spec.task;
+  const hasStarted = (task: Task) =>
+    (task.isAdmitted || task.desired === "running" || task.runningAt != null) &&
+    (!isDirty(task, service, view) ||
+      (task.spec.forceUpdate !== forceUpdate &&
+        !isDirty({ ...task, spec: { ...task.spec, forceUpdate } }, service, view)));
+  for (const { live, newest } of serviceSlots(view, service.id).values()) {
+    if ((live.length > 0 || newest === null ? live : [newest]).some(hasStarted)) return true;
+  }
+  return false;
+}
+
+export function hasDependencies({ spec }: Service): boolean {
+  return labelText(shoalLabels.dependsOn, spec.labels) !== undefined;
+}
+
+/** Returns the dependencies that both sets of labels have. */
+export function sharedDependencies(earlier: Labels, current: Labels): readonly Dependency[] {
+  const names = new Set(parseDependencies(current).map(({ name }) => name));
+  return parseDependencies(earlier).filter(({ name }) => names.has(name));
+}
+
+/**
+ * The results are cached per view, because every slot needs them and computing them reads all tasks
+ * of the dependencies.
  */
 const reasonCache = new WeakMap<View, Map<Service, string | null>>();
+const admissionCache = new WeakMap<View, Map<Service, boolean>>();
 
-function findWaitReason(service: Service, view: View): string | null {
-  for (const dependency of parseDependencies(service.spec.labels)) {
-    const dependencyService = resolveDependency(dependency, view);
-    if (dependencyService === null)
-      return `waits for service ${dependency.name}, which does not exist`;
-    const { name } = dependencyService.spec;
-    if (dependency.condition === "completed") {
-      if (!hasCompleted(dependencyService, view)) return `waits for service ${name} to complete`;
-    } else if (!hasRunning(dependencyService, view)) {
-      // The waiting task wakes a sleeping service.
-      const mayBeIdle = dependency.condition === "started" && !isAsleep(dependencyService);
-      if (mayBeIdle && isIdle(dependencyService, view)) continue;
-      return `waits for service ${name} to run`;
-    }
+/** `unadmitted` is the service if the task must also wait for jobs and release steps. */
+function findWaitReason(
+  dependencies: readonly Dependency[],
+  unadmitted: Service | null,
+  view: View,
+): string | null {
+  for (const dependency of dependencies) {
+    const reason =
+      (unadmitted && findGateReason(dependency, unadmitted, view)) ??
+      findRunReason(dependency, view);
+    if (reason !== null) return reason;
   }
   return null;
+}
+
+function findGateReason(dependency: Dependency, service: Service, view: View): string | null {
+  const other = resolveDependency(dependency, view);
+  if (other === null) return dependency.condition === "completed" ? notFound(dependency) : null;
+  const { name } = other.spec;
+  if (hasFailedSteps(other, service)) return `waits for service ${name}, whose release has failed`;
+  if (other.release?.nextStep != null && mayAwaitSteps(service, other.release.requestedVersion)) {
+    return `waits for the release steps of service ${name}`;
+  }
+  if (dependency.condition !== "completed" || hasCompleted(other, view)) return null;
+  return isRestoredFor(other, service, view) ? null : `waits for service ${name} to complete`;
+}
+
+/**
+ * A job that a rollback has restored has completed earlier. That does not count for a version that
+ * was already waiting for the run that the rollback has rejected.
+ */
+function isRestoredFor(job: Service, service: Service, view: View): boolean {
+  if (job.job?.restoredAt === undefined) return false;
+  const isScheduled = service.job?.scheduledAt !== undefined;
+  if (service.specVersion < job.specVersion && !isScheduled) return false;
+  return ![...view.table("tasks").by("service", job.id)].some(
+    ({ desired, status }) => desired === "running" && !isTerminal(status.state),
+  );
+}
+
+/** Returns whether `dependency` was rolled back before its steps succeeded, after `service` got its spec. */
+export function hasFailedSteps(dependency: Service, service: Service): boolean {
+  const requestedVersion = dependency.updateStatus?.failedStepsVersion;
+  if (requestedVersion === undefined || dependency.specVersion < service.specVersion) return false;
+  return mayAwaitSteps(service, requestedVersion);
+}
+
+/** No task shows whether a job's spec is new, so only a job that was written after the request waits. */
+function mayAwaitSteps({ spec, specVersion }: Service, requestedVersion: number): boolean {
+  return !isJob(spec) || specVersion > requestedVersion;
+}
+
+function findRunReason(dependency: Dependency, view: View): string | null {
+  if (dependency.condition === "completed") return null;
+  const other = resolveDependency(dependency, view);
+  if (other === null) return notFound(dependency);
+  if (hasRunning(other, view)) return null;
+  // The waiting task wakes a sleeping service.
+  const mayBeIdle = dependency.condition === "started" && !isAsleep(other);
+  return mayBeIdle && isIdle(other, view) ? null : `waits for service ${other.spec.name} to run`;
+}
+
+function notFound({ name }: Dependency): string {
+  return `waits for service ${name}, which does not exist`;
+}
+
+/** Returns the existing services that must complete before a new version of this one starts. */
+export function listAwaitedJobs({ spec }: Service, view: View): readonly Service[] {
+  return parseDependencies(spec.labels).flatMap((item) =>
+    item.condition === "completed" ? (resolveDependency(item, view) ?? []) : [],
+  );
 }
 
 /** Returns the existing services that the label `shoal.depends_on` names. */
@@ -85,7 +209,7 @@ function resolveDependency({ serviceNames }: Dependency, view: View): Service | 
   return null;
 }
 
-function hasRunning({ id }: Service, view: View): boolean {
+export function hasRunning({ id }: Service, view: View): boolean {
   for (const task of view.table("tasks").by("service", id)) {
     if (task.status.state === "running" && !isTerminal(task.desired)) return true;
   }
@@ -96,7 +220,7 @@ function hasRunning({ id }: Service, view: View): boolean {
  * Returns whether every slot has completed, in the current run of a job or with the current spec of
  * another service.
  */
-function hasCompleted(service: Service, view: View): boolean {
+export function hasCompleted(service: Service, view: View): boolean {
   const { mode } = service.spec;
   const completed = new Set<string>();
   const unfinished = new Set<string>();

@@ -2,6 +2,18 @@
 import type { ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 
+/** Returns the kind and the name of a secret or config of the spec that no longer exists, or null. */
+export function findRemovedFile(
+  { task }: ServiceSpec,
+  view: View,
+): `${"secret" | "config"} ${string}` | null {
+  const { secrets, configs } = task.container;
+  const secret = secrets.find(({ id }) => view.table("secrets").get(id) === undefined);
+  const config = configs.find(({ id }) => view.table("configs").get(id) === undefined);
+  if (secret !== undefined) return `secret ${secret.name}`;
+  return config === undefined ? null : `config ${config.name}`;
+}
+
 export function withCurrentFileNames(view: View, spec: ServiceSpec): ServiceSpec {
   const { task } = spec;
   const rename = (table: "secrets" | "configs") =>

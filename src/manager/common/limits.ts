@@ -55,3 +55,5 @@ export const clockSkewMsMax = 10_000;
 
 /** An update waits this long for more responses after the error rate of its routes has risen. */
 export const trafficHoldMs = 20_000;
+/** @limit Stacks and revisions: Time for which a release step, or a task of an atomic deployment, may fit on no node. */
+export const unplaceableMsMax = 60_000;

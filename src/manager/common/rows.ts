@@ -44,6 +44,7 @@ export interface NewTask {
   readonly data?: DataLocation | null;
   readonly lastNodeId?: string | null;
   readonly isCanary?: true | undefined;
+  readonly isAdmitted?: boolean;
 }
 
 /**
@@ -80,6 +81,7 @@ export function buildTask(
     data,
     lastNodeId,
     isCanary,
+    isAdmitted,
   }: NewTask,
   now: InstantMs,
   random: Random,
@@ -104,6 +106,7 @@ export function buildTask(
     ...(data == null ? {} : { data }),
     ...(lastNodeId == null ? {} : { lastNodeId }),
     ...(isCanary && { isCanary }),
+    ...(isAdmitted && { isAdmitted }),
     status: {
       ...(needsAllocator(service)
         ? { state: "new", message: "created" }

@@ -21,7 +21,7 @@ import {
   writtenMounts,
 } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";
-import { dependencyWaitReason } from "./dependencies.ts";
+import { taskWaitReason } from "./dependencies.ts";
 import { isExclusiveTask, mayBeRunning } from "./exclusive.ts";
 import { nodeName } from "./lookup.ts";
 import { findVolume, templateTask } from "./task-volumes.ts";
@@ -188,8 +188,7 @@ function isWaiting({ status, desired, slot, nodeId }: Task, { managed }: Written
 }
 
 function findDependencyWait(task: Task, view: View): string | null {
-  const service = task.desired === "ready" ? view.table("services").get(task.serviceId) : undefined;
-  return service === undefined ? null : dependencyWaitReason(service, view);
+  return task.desired === "ready" ? taskWaitReason(task, view) : null;
 }
 
 /** The slot that wrote last goes first, so that a restart does not hand a database's volume to another service. */

@@ -25,7 +25,8 @@ export function checkJobLabels(view: View, spec: ServiceSpec, before: ServiceSpe
     );
     return rpcError("invalid", errorMessage(error));
   };
-  if (isNew(shoalLabels.timeout) && !isJob(spec)) {
+  const hasSteps = labelText(shoalLabels.preStart, spec.labels) !== undefined;
+  if (isNew(shoalLabels.timeout) && !isJob(spec) && !hasSteps) {
     throw refuse(shoalLabels.timeout, "it is for jobs only; use mode replicated-job or global-job");
   }
   const schedule = isNew(shoalLabels.schedule) ? parseSchedule(spec.labels) : null;

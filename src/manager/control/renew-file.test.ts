@@ -8,9 +8,9 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup } from "../../store/types.ts";
-import { restoreSpec } from "../orchestrator/restored-spec.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { restoreSpec } from "./restored-spec.ts";
 import { createFile, updateFile } from "./secrets.ts";
 import { createService, rollBackService, updateService } from "./services.ts";
 
@@ -116,7 +116,8 @@ test("both kinds of rollback use the current name of a config that only the prev
   const { id, meta, spec } = service();
   write(updateService(store.view(), id, meta.version, testServiceSpec(), instant(0)).group);
   renew("two");
-  const [restored] = restoreSpec(store.view(), service(), spec).changes.spec.task.container.configs;
+  const [restored] = restoreSpec(store.view(), service(), spec, instant(0), "keep-current").changes
+    .spec.task.container.configs;
   const row = store
     .view()
     .table("configs")

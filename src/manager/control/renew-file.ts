@@ -5,7 +5,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Secret, SecretSpec } from "../../model/secret.ts";
-import { nextJobStatus, type Service, specVersionOfThisWrite } from "../../model/service.ts";
+import { type Service, specVersionOfThisWrite } from "../../model/service.ts";
 import type { FileReference, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
@@ -24,7 +24,7 @@ const idPartLength = 8;
 
 /**
  * Returns the actions that rename `row`, create a row with `spec`, and point every service that
- * uses it to the new row. This starts a rolling update.
+ * uses it to the new row. This starts a rolling update, but runs no job and no release step.
  */
 export function renewFile(
   view: View,
@@ -79,7 +79,6 @@ function updateServiceFiles(
     previousSpecVersion: service.specVersion,
     updateStatus: null,
     renewedAt: now,
-    ...nextJobStatus(nextSpec, service, now),
   });
 }
 

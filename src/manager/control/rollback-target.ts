@@ -1,4 +1,5 @@
 /** Decides which spec a service keeps for a rollback when its spec changes. */
+
 import { readCanaryPolicy } from "../../model/canary.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
@@ -7,6 +8,7 @@ import { isDirty } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { isLive } from "../common/slots.ts";
 import { findOpenErrors } from "../common/update-errors.ts";
+import { isHeld } from "../common/update-hold.ts";
 
 /**
  * Returns the spec that a rollback restores after `next` has replaced the current one. As in Docker,
@@ -26,10 +28,10 @@ export function selectRollbackSpec(view: View, service: Service, next: ServiceSp
   return withScale(accepted, isScaled && differsOnlyInScale(next, spec) ? next : previousSpec);
 }
 
-/** Returns whether the update to the current spec has failed, or still needs a promotion. */
+/** Returns whether the update to the current spec has failed, has not begun, or still needs a promotion. */
 export function isUnaccepted(view: View, service: Service): boolean {
   const { spec, updateStatus, canary = null } = service;
-  if (updateStatus?.state === "paused" || isOnTrial(service)) return true;
+  if (updateStatus?.state === "paused" || isOnTrial(service) || isHeld(service, view)) return true;
   const expectsCanaries = updateStatus === null && readCanaryPolicy(spec) !== null;
   return canary === null && expectsCanaries && hasOutdatedTasks(view, service);
 }

@@ -74,6 +74,9 @@ function resume({ service, view, now, refuse }: Request): Partial<Service> {
     if (service.isUpdatePaused !== true) throw refuse("it is not paused");
     return { isUpdatePaused: false };
   }
+  if (service.release?.phase === "failed") {
+    throw refuse("its version has not passed its release; correct the cause and deploy it again");
+  }
   if (findOpenErrors(service) !== undefined) {
     const { name } = service.spec;
     throw refuse(
@@ -88,6 +91,9 @@ function resume({ service, view, now, refuse }: Request): Partial<Service> {
 function promoteCanaries({ service, now, refuse }: Request): Partial<Service> {
   const { canary = null, updateStatus, spec } = service;
   const policy = readCanaryPolicy(spec);
+  if (service.release != null || updateStatus?.reason?.kind === "waiting") {
+    throw refuse("the canaries of its current version have not started yet");
+  }
   if (canary?.phase === "starting" || (canary?.phase === "holding" && updateStatus === null)) {
     throw refuse("its canaries are not all running yet");
   }

@@ -8,10 +8,6 @@ import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { usesCanaryLabels } from "../../model/canary.ts";
-import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
-import { isClusterNetwork } from "../../model/endpoint.ts";
-import { isHttpNetwork } from "../../model/http-routes.ts";
-import { waitForEachOther } from "../../model/mentions.ts";
 import { readScalePolicy } from "../../model/scale-policy.ts";
 import {
   isJob,
@@ -21,12 +17,10 @@ import {
   specVersionOfThisWrite,
   type UpdateStatus,
 } from "../../model/service.ts";
-import type { NetworkAttachmentSpec } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
-import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
-import { withCurrentFileNames } from "../common/file-names.ts";
 import { lookUp } from "../common/lookup.ts";
 import { findOpenErrors, keepFailingStatus } from "../common/update-errors.ts";
 import { hooksOf } from "../hooks.ts";
@@ -35,6 +29,8 @@ import { updateInProgress } from "../orchestrator/update.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";
+import { checkReleaseSteps, nextRelease } from "./next-release.ts";
+import { markFailedSteps, restoredJobStatus, restoreSpec } from "./restored-spec.ts";
 import {
   differsOnlyInScale,
   hasOutdatedTasks,
@@ -45,6 +41,7 @@ import { checkCanarySupport } from "./rollouts.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
+import { checkDependencies, requireSameMode, resolveNetworks } from "./service-references.ts";
 
 /**
  * A service update within this time after a secret or config renewal counts as part of the same
@@ -54,13 +51,14 @@ const sameDeploymentMsMax = 60_000;
 
 /**
  * Returns the actions that create a service. Throws for an invalid spec, a name that is taken or an
- * unknown network.
+ * unknown network. A service that a rollback brings back runs neither as a job nor its release steps.
  */
 export function createService(
   view: View,
   requestedSpec: ServiceSpec,
   random: Random,
   now: InstantMs,
+  isRestored = false,
 ): { readonly id: string; readonly group: ActionGroup } {
   const spec = keepDecidedCount(requestedSpec, null);
   validateServiceSpec(spec);
@@ -76,6 +74,7 @@ export function createService(
   for (const hooks of hooksOf(view, "admission")) hooks.checkService?.(view, spec, null);
   checkCanarySupport(view, spec);
   checkJobLabels(view, spec, null);
+  checkReleaseSteps(spec);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
@@ -87,7 +86,9 @@ export function createService(
     previousSpec: null,
     previousSpecVersion: null,
     updateStatus: null,
-    ...nextJobStatus(spec, null, now),
+    ...(isRestored
+      ? restoredJobStatus(view, spec, null, now)
+      : { ...nextJobStatus(spec, null, now), ...nextRelease(view, null, resolved, now) }),
     endpoint: planEndpoint(view, { id, spec: resolved, endpoint: null }),
   };
   return { id, group: [insertRow("services", row), ...checks, ...fileChecks] };
@@ -95,7 +96,7 @@ export function createService(
 
 /**
  * Returns the actions that update a service. The old spec is kept for one rollback, and a job is
- * run again. If `restoresRevision` is true, the update is a rollback, which has no canaries.
+ * run again.
  */
 export function updateService(
   view: View,
@@ -104,7 +105,6 @@ export function updateService(
   requestedSpec: ServiceSpec,
   now: InstantMs,
   registryAuthFrom: "spec" | "previous-spec" = "spec",
-  restoresRevision = false,
 ): { readonly service: Service; readonly group: ActionGroup } {
   const service = lookUp(view, "services", reference);
   requireVersion(service, version);
@@ -116,15 +116,14 @@ export function updateService(
   if (spec.name !== service.spec.name) {
     throw rpcError("not-implemented", "renaming services is not supported");
   }
-  if (spec.mode.kind !== service.spec.mode.kind) {
-    throw rpcError("not-implemented", "service mode change is not allowed");
-  }
+  requireSameMode(spec, service);
   checkDependencies(view, spec);
   checkServiceLabels(view, spec, service.spec);
   for (const hooks of hooksOf(view, "admission")) hooks.checkService?.(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkCanarySupport(view, spec);
   checkJobLabels(view, spec, service.spec);
+  checkReleaseSteps(spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
   requireRoomForTasks(view, resolved, service);
@@ -132,9 +131,8 @@ export function updateService(
     spec: resolved,
     endpoint: planEndpoint(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
-    ...(restoresRevision
-      ? beginRollback(view, service, now, { message: "rollback to a revision", restoresRevision })
-      : beginUpdate(view, service, resolved, now)),
+    ...beginUpdate(view, service, resolved, now),
+    ...nextRelease(view, service, resolved, now),
     renewedAt: null,
     ...nextJobStatus(spec, service, now),
   };
@@ -201,16 +199,6 @@ function keepPause(service: Service, { task }: ServiceSpec): Pick<Service, "isUp
     : {};
 }
 
-/** Rejects dependency cycles, because the services in one would never start. */
-function checkDependencies(view: View, spec: ServiceSpec): void {
-  const cycle = findDependencyCycle(spec, (name) => {
-    for (const service of view.table("services").by("name", name)) return service.spec;
-    return undefined;
-  });
-  if (cycle === null) return;
-  throw rpcError("invalid", `label ${dependsOnLabel}: services cannot ${waitForEachOther(cycle)}`);
-}
-
 /**
  * Returns the spec with the service's existing registry credentials if it has none of its own (moby
  * daemon/cluster/services.go).
@@ -243,20 +231,32 @@ export function rollBackService(
   if (service.previousSpec === null) {
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
-  const spec = keepDecidedCount(withCurrentFileNames(view, service.previousSpec), service);
-  checkServiceLabels(view, spec, service.spec);
-  for (const hooks of hooksOf(view, "admission")) hooks.checkRollback?.(view, spec, service);
-  const fileChecks = checkFiles(view, spec);
-  const { checks } = resolveNetworks(view, spec, service.spec);
-  const changes = {
-    spec,
-    endpoint: planEndpoint(view, { ...service, spec }),
-    specVersion: specVersionOfThisWrite,
-    ...beginRollback(view, service, now, { message: "manually requested rollback" }),
-    renewedAt: null,
-    ...nextJobStatus(spec, service, now),
-  };
-  return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
+  const details = { message: "manually requested rollback" };
+  return { service, group: restoreOnRequest(view, service, service.previousSpec, now, details) };
+}
+
+/** Returns the actions that roll a service back to the spec of a revision, which has no credentials. */
+export function restoreRevision(
+  view: View,
+  service: Service,
+  archived: ServiceSpec,
+  now: InstantMs,
+): ActionGroup {
+  const spec = withRegistryAuth(archived, service, "spec");
+  const details = { message: "rollback to a revision", restoresRevision: true } as const;
+  return restoreOnRequest(view, service, spec, now, details);
+}
+
+function restoreOnRequest(
+  view: View,
+  service: Service,
+  spec: ServiceSpec,
+  now: InstantMs,
+  details: Pick<UpdateStatus, "message" | "restoresRevision">,
+): ActionGroup {
+  const { changes, checks } = restoreSpec(view, service, spec, now, "refuse");
+  const rollback = beginRollback(view, service, now, details);
+  return [updateRow("services", service, { ...changes, ...rollback }), ...checks];
 }
 
 /** A spec that has failed or was never promoted is dropped, so that a second rollback cannot release it. */
@@ -267,7 +267,10 @@ function beginRollback(
   details: Pick<UpdateStatus, "message" | "restoresRevision">,
 ): Partial<Service> {
   const isKept = !isUnaccepted(view, service);
-  const status = updateInProgress({ view, now }, details.message);
+  const status = {
+    ...updateInProgress({ view, now }, details.message),
+    ...markFailedSteps(service),
+  };
   return {
     previousSpec: isKept ? service.spec : null,
     previousSpecVersion: isKept ? service.specVersion : null,
@@ -296,43 +299,4 @@ function requireVersion({ meta, spec, specVersion, updateStatus }: Service, vers
   if (version > meta.version || version < (isStrict ? meta.version : specVersion)) {
     throw rpcError("out-of-sequence", "update out of sequence");
   }
-}
-
-/**
- * Resolves the spec's networks to IDs. The row of each newly used network is rewritten unchanged,
- * so that this write conflicts with a concurrent removal in either order.
- */
-function resolveNetworks(view: View, spec: ServiceSpec, currentSpec: ServiceSpec | null) {
-  const previousNetworkIds = new Set(currentSpec?.task.networks.map(({ target }) => target));
-  const networks: NetworkAttachmentSpec[] = [];
-  const checks: ActionGroup[number][] = [];
-  for (const attachment of spec.task.networks) {
-    if (!isClusterNetwork(attachment)) {
-      networks.push(attachment);
-      continue;
-    }
-    const network = lookUp(view, "networks", attachment.target);
-    if (network.spec.ingress) {
-      throw rpcError("invalid", "Service cannot be explicitly attached to the ingress network");
-    }
-    if (isHttpNetwork(network)) {
-      throw failure(
-        "invalid",
-        `a service cannot be attached to network ${network.spec.name}; its tasks join it when the service has the label shoal.http`,
-      );
-    }
-    if (networks.some((other) => other.target === network.id)) {
-      throw failure(
-        "invalid",
-        `network ${network.spec.name} is given twice: a task can join each network only once`,
-      );
-    }
-    networks.push({ ...attachment, target: network.id });
-    checks.push(
-      previousNetworkIds.has(network.id)
-        ? checkRow("networks", network)
-        : updateRow("networks", network, {}),
-    );
-  }
-  return { networks, checks };
 }

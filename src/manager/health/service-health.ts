@@ -16,10 +16,10 @@ import {
   findDiskHold,
   isPreviousSpecHeld,
 } from "../common/disk-hold.ts";
+import { findRemovedFile } from "../common/file-names.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
-import { findRemovedFile } from "../orchestrator/update.ts";
 import { describeAbsentData } from "./absent-data.ts";
 import { adviseOnCondition } from "./condition-advice.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";

@@ -10,7 +10,6 @@ import {
   type CanaryState,
   readUpdateTraffic,
   type Service,
-  specVersionOfThisWrite,
   type UpdateStatus,
 } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -23,18 +22,18 @@ import { isInFuture, type Slot, stoppingTasks } from "../common/slots.ts";
 import { describeHttpErrors } from "../common/update-errors.ts";
 import { hasOutdatedTasks } from "../control/rollback-target.ts";
 import { leavingMsMax } from "../dispatcher/limits.ts";
+import { tryRestoration } from "./automatic-rollback.ts";
 import { decideHold, enterPhase, keepOldTasksMs } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
+import { withEarlierVersion } from "./earlier-version.ts";
 import { stepMove } from "./move.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
-import { restoreSpec } from "./restored-spec.ts";
 import { freeSlotNumbers } from "./scale.ts";
 import { hasSlept } from "./sleep.ts";
 import { stepSuspended } from "./suspension.ts";
 import {
   describeCompletion,
   replaceSlotTasks,
-  rollbackBlocker,
   updateInProgress,
   waitsForResponses,
 } from "./update.ts";
@@ -54,6 +53,8 @@ export type OtherSlots =
   | {
       readonly kind: "keep";
       readonly context: ReconcileContext;
+      /** Returns the context of an existing slot, if the slots can have different specs. */
+      readonly contextOf?: (slot: Slot) => ReconcileContext;
       readonly takenNumbers: readonly number[];
     };
 
@@ -258,21 +259,17 @@ function finishAbort(
   // A user has changed the spec since, so it is kept.
   if (abortReason === null || status?.state !== "updating") return write(context, { canary: null });
   const { message } = canariesAborted(abortReason);
-  const blocker = rollbackBlocker({
-    ...context,
-    service: { ...service, previousSpec: { ...stableSpec, mode: service.spec.mode } },
-  });
-  if (blocker !== null) {
+  const spec = { ...stableSpec, mode: service.spec.mode };
+  const restoration = tryRestoration(context, spec);
+  if (typeof restoration === "string") {
     const updateStatus = {
-      ...withMessage(status, canariesAborted(`${abortReason}; ${blocker}`)),
+      ...withMessage(status, canariesAborted(`${abortReason}; ${restoration}`)),
       state: "paused",
     } as const;
     return write(context, { canary: null, updateStatus });
   }
-  const spec = { ...stableSpec, mode: service.spec.mode };
-  const { changes, keepsNewPorts } = restoreSpec(context.view, service, spec);
+  const { changes: restored, keepsNewPorts } = restoration;
   const aborted = canariesAborted(abortReason, keepsNewPorts);
-  const restored = { ...changes, specVersion: specVersionOfThisWrite };
   const failure = abortError === undefined ? message : `${message}: ${abortError}`;
   const cause = isAbortedByUser ? null : { failure };
   const rollback: UpdateStatus = {
@@ -304,7 +301,7 @@ function findRoutedUntil({ view, now }: ReconcileContext, slots: readonly Slot[]
     .reduce((until, { meta }) => laterInstant(until, after(meta.updatedAt, leavingMsMax)), now);
 }
 
-function stepCanary(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
+export function stepCanary(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
   if (!stepMove(context, slot)) stepSlot(context, slot, mayReplace);
 }
 
@@ -313,15 +310,13 @@ function keepOthers(
   { stableSpec, stableSpecVersion }: CanaryState,
   takenNumbers: readonly number[],
 ): OtherSlots {
-  const { service } = context;
-  const labels = withTaskLabelsOf(stableSpec.labels, service.spec.labels);
-  const spec = { ...service.spec, labels, task: stableSpec.task };
-  const stable = { ...service, spec, specVersion: stableSpecVersion, updateStatus: null };
-  return {
-    kind: "keep",
-    context: { ...context, service: stable, isDirty: () => false },
-    takenNumbers,
-  };
+  const { labels: serviceLabels, task: spec } = stableSpec;
+  const stable = withEarlierVersion(context, {
+    serviceLabels,
+    spec,
+    specVersion: stableSpecVersion,
+  });
+  return { kind: "keep", context: stable, takenNumbers };
 }
 
 function endUpdate(

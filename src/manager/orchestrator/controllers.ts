@@ -9,6 +9,7 @@ import { jobTimeoutController } from "./job-timeout.ts";
 import { globalJobController, replicatedJobController } from "./jobs.ts";
 import { orphanController } from "./orphans.ts";
 import { reaperController } from "./reaper.ts";
+import { releaseController } from "./release-controller.ts";
 import { replicatedController } from "./replicated.ts";
 import { scheduleController } from "./schedule.ts";
 
@@ -18,6 +19,7 @@ export const orchestratorControllers: readonly Controller[] = [
   // The enforcer runs next, so that a task that no longer fits its node is rejected with a reason
   // before it is replaced.
   enforcerController,
+  releaseController,
   replicatedController,
   globalController,
   replicatedJobController,

@@ -1,5 +1,6 @@
 /** The controller for global services, which runs one task on each eligible node. */
 
+import { eachInSteps } from "../../lib/steps.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { checkRow } from "../../store/actions.ts";
@@ -10,7 +11,8 @@ import { createsPerDecisionMax } from "../common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
 import { type Slot, serviceSlots } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
-import { stepSlots } from "./replicated.ts";
+import { stepHeldUpdate } from "./held-update.ts";
+import { stepSlots, stepWithoutUpdate } from "./replicated.ts";
 import { createSuccessor, isFinished } from "./restart.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
 import { stopOrSuspend } from "./suspension.ts";
@@ -23,7 +25,7 @@ export const globalController: Controller = {
   ...inSteps(function* (key, view, now, random) {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "global") return noChange;
-    const context: ReconcileContext = {
+    const current: ReconcileContext = {
       service,
       view,
       now,
@@ -32,18 +34,23 @@ export const globalController: Controller = {
       isDirty: (task) => isDirty(task, service, view),
     };
     const slots = serviceSlots(view, service.id);
+    const held = yield* stepHeldUpdate(current, [slots.values()]);
+    if (held === "skip") return current.builder.decision();
+    const context = held?.context ?? current;
     const eligibleNodes = new Map<string, Node>();
     for (const node of view.table("nodes").all()) {
-      if (isEligibleForGlobalTask(node, service)) eligibleNodes.set(node.id, node);
+      if (isEligibleForGlobalTask(node, context.service)) eligibleNodes.set(node.id, node);
     }
     for (const slot of slots.values()) if (!eligibleNodes.has(slot.key)) vacateNode(context, slot);
     const existingSlots = createMissingTasks(context, eligibleNodes, slots);
     // A paused node keeps its task, but gets no replacements or updates.
-    yield* stepSlots(
-      context,
-      existingSlots,
-      (slot) => eligibleNodes.get(slot.key)?.spec.availability === "active",
-    );
+    const mayReplace = (slot: Slot) => eligibleNodes.get(slot.key)?.spec.availability === "active";
+    if (held === null) yield* stepSlots(context, existingSlots, mayReplace);
+    else {
+      yield* eachInSteps(existingSlots, (slot) =>
+        stepWithoutUpdate(held.contextOf(slot), slot, mayReplace(slot)),
+      );
+    }
     return context.builder.decision();
   }),
 };

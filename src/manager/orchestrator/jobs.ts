@@ -8,7 +8,7 @@ import type { Random } from "../../lib/random.ts";
 import { eachInSteps, filterInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
-import { isTerminal } from "../../model/task-state.ts";
+import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../common/controller.ts";
@@ -17,6 +17,7 @@ import { createsPerDecisionMax } from "../common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
 import { groupBySlot, hasStopped, isLive, type Slot, stopDeadline } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
+import { withEarlierVersion } from "./earlier-version.ts";
 import { isEligibleForGlobalTask, vacateNode } from "./global.ts";
 import { createSuccessor, endedAt, isFinished, stepSlot } from "./restart.ts";
 import { freeSlotNumbers } from "./scale.ts";
@@ -32,6 +33,7 @@ export const replicatedJobController: Controller = {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "replicated-job") return noChange;
     const context = createContext(service, view, now, random);
+    if (context === null) return noChange;
     const run = yield* loadRun(service, view);
     const outdated = yield* filterInSteps(run.slots.values(), ({ tasks }) =>
       tasks.some((task) => isOfEarlierRun(task, service)),
@@ -40,8 +42,9 @@ export const replicatedJobController: Controller = {
     if (locations !== null) return { groups: [[locations]], requeueAt: now };
     if (yield* mayContinue(context, run)) {
       const { maxConcurrent, totalCompletions } = service.spec.mode;
-      yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, true));
-      yield* startSlots(context, run, maxConcurrent, totalCompletions);
+      const isOpen = service.job?.restoredAt === undefined;
+      yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, isOpen));
+      if (isOpen) yield* startSlots(context, run, maxConcurrent, totalCompletions);
     }
     return context.builder.decision();
   }),
@@ -56,6 +59,7 @@ export const globalJobController: Controller = {
     const service = view.table("services").get(key);
     if (service?.spec.mode.kind !== "global-job") return noChange;
     const context = createContext(service, view, now, random);
+    if (context === null) return noChange;
     const run = yield* loadRun(service, view);
     if (yield* mayContinue(context, run)) runOnNodes(context, run);
     return context.builder.decision();
@@ -107,7 +111,8 @@ export function runEndedAt(service: Service, view: View): InstantMs | null {
     if (isRunningOrFinished(run, slot)) finishedSlots.add(slot.key);
     tasks.push(...slot.tasks);
   }
-  if (mode.kind === "replicated-job" && finishedSlots.size < mode.totalCompletions) return null;
+  const hasWork = mode.kind === "replicated-job" && finishedSlots.size < mode.totalCompletions;
+  if (hasWork && service.job?.restoredAt === undefined) return null;
   return tasks.reduce((last, task) => laterInstant(last, endedAt(task)), service.meta.createdAt);
 }
 
@@ -115,6 +120,7 @@ export function runEndedAt(service: Service, view: View): InstantMs | null {
 function* mayContinue(context: ReconcileContext, run: JobRun): Steps<boolean> {
   const { service, builder, now } = context;
   if (yield* dropEarlierRuns(context, run)) return false;
+  if (service.job?.restoredAt !== undefined) yield* dropUnstartedTasks(context, run);
   if (service.job?.timedOutAt === undefined) return hasStarted(service);
   yield* eachInSteps(run.slots.values(), ({ live, suspended }) => {
     const reason = { stopReason: "job-timeout" } as const;
@@ -125,19 +131,50 @@ function* mayContinue(context: ReconcileContext, run: JobRun): Steps<boolean> {
   return false;
 }
 
+/** After a rollback, a task with the rejected spec may finish, but must not begin. */
+function* dropUnstartedTasks(context: ReconcileContext, { slots }: JobRun): Steps {
+  const { service, builder, now } = context;
+  const isUnstarted = ({ specVersion, desired, status }: Task) =>
+    specVersion < service.specVersion &&
+    (desired === "ready" || isBefore(status.state, "assigned"));
+  yield* eachInSteps(slots.values(), ({ live }) => {
+    builder.add(live.filter(isUnstarted).map((task) => setDesiredState(task, "shutdown", now)));
+  });
+}
+
 /** Returns false while a scheduled job waits for its first run. */
 function hasStarted({ job }: Service): boolean {
   return job !== undefined && job.startedAt !== null;
 }
 
+/**
+ * Until an atomic deployment releases a job, a scheduled one keeps running its earlier spec. Returns
+ * null for another one, which must not start yet.
+ */
 function createContext(
   service: Service,
   view: View,
   now: InstantMs,
   random: Random,
-): ReconcileContext {
-  // Every update starts a new run, so the tasks of the current run are never dirty.
-  return { service, view, now, random, builder: new DecisionBuilder(), isDirty: () => false };
+): ReconcileContext | null {
+  // A run keeps its tasks when the spec changes, so they are never dirty.
+  const context = {
+    service,
+    view,
+    now,
+    random,
+    builder: new DecisionBuilder(),
+    isDirty: () => false,
+  };
+  if (service.release == null) return context;
+  const { previousSpec: previous, previousSpecVersion: version, job } = service;
+  if (previous === null || job?.scheduledAt === undefined) return null;
+  const earlier = {
+    serviceLabels: previous.labels,
+    spec: previous.task,
+    specVersion: version ?? 0,
+  };
+  return withEarlierVersion(context, earlier);
 }
 
 /** Removes the unfinished tasks of earlier runs. Returns true if it changed a task, which triggers another reconciliation. */
@@ -244,6 +281,8 @@ function mayStillRun({ view, now, builder }: ReconcileContext, slot: Slot): bool
 function runOnNodes(context: ReconcileContext, run: JobRun): void {
   const { service, view, now, builder } = context;
   const ineligibleSlots = new Map(run.slots);
+  // After a rollback, only a node that has not had a task of the run gets one.
+  const isRestored = service.job?.restoredAt !== undefined;
   let createdCount = 0;
   for (const node of view.table("nodes").all()) {
     if (!isEligibleForGlobalTask(node, service)) continue;
@@ -251,10 +290,10 @@ function runOnNodes(context: ReconcileContext, run: JobRun): void {
     ineligibleSlots.delete(node.id);
     const isActive = node.spec.availability === "active";
     if (slot !== undefined && (slot.suspended.length > 0 || isRunningOrFinished(run, slot))) {
-      stepJobSlot(context, run, slot, isActive);
+      stepJobSlot(context, run, slot, isActive && !isRestored);
       continue;
     }
-    if (!isActive || run.completed.has(node.id)) continue;
+    if (!isActive || run.completed.has(node.id) || (isRestored && slot !== undefined)) continue;
     if (createdCount < createsPerDecisionMax) {
       createdCount += 1;
       const task = createSuccessor(context, slot, { slot: 0, nodeId: node.id }, [], null);

@@ -15,8 +15,9 @@ import { isDirty } from "../common/dirty.ts";
 import { createsPerDecision } from "../common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
 import { groupBySlot, type Slot } from "../common/slots.ts";
-import { type OtherSlots, stepCanaries } from "./canary.ts";
+import { type OtherSlots, stepCanaries, stepCanary } from "./canary.ts";
 import type { ReconcileContext } from "./context.ts";
+import { stepHeldUpdate } from "./held-update.ts";
 import { recordHomes } from "./homes.ts";
 import { stepMove } from "./move.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
@@ -62,7 +63,9 @@ export const replicatedController: Controller = {
     if (locations !== null) return { groups: [[locations]], requeueAt: now };
     if (others.kind === "keep") {
       const kept = yield* scale(others.context, slots, orderedSlots, replicas, others.takenNumbers);
-      yield* eachInSteps(kept, (slot) => stepWithoutUpdate(others.context, slot, true));
+      yield* eachInSteps(kept, (slot) =>
+        stepWithoutUpdate(others.contextOf?.(slot) ?? others.context, slot, true),
+      );
     } else {
       const kept = yield* scale(context, slots, orderedSlots, replicas, others.takenNumbers);
       yield* stepSlots(context, kept, () => true);
@@ -91,7 +94,11 @@ export function* stepSlots(
   if (plan.service !== null) context.builder.add([plan.service]);
 }
 
-function stepWithoutUpdate(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
+export function stepWithoutUpdate(
+  context: ReconcileContext,
+  slot: Slot,
+  mayReplace: boolean,
+): void {
   if (wakeSlot(context, slot) || stepSuspended(context, slot) || stepMove(context, slot)) return;
   stepSlot(context, slot, mayReplace);
 }
@@ -102,19 +109,29 @@ function* selectTasks(view: View, serviceId: string, canaries: boolean): Iterabl
   }
 }
 
-/** Reconciles the canaries, if the service has or needs any. */
+/** Reconciles an update that must wait, and the canaries if the service has or needs any. */
 function* planOtherSlots(
   context: ReconcileContext,
   slots: ReadonlyMap<string, Slot>,
 ): Steps<OtherSlots> {
   const { service, view } = context;
   // The field is null, and not absent, once the service has had canaries.
-  if (service.canary === undefined && readCanaryPolicy(service.spec) === null) {
-    return { kind: "update", takenNumbers: [] };
+  const mayHaveCanaries = service.canary !== undefined || readCanaryPolicy(service.spec) !== null;
+  const grouped = yield* groupBySlot(mayHaveCanaries ? selectTasks(view, service.id, true) : []);
+  const canaries = [...grouped.values()].sort((a, b) => a.number - b.number);
+  const phase = service.canary?.phase;
+  // These phases start no task.
+  const isFinishing = phase === "aborting" || phase === "adopting";
+  const held = isFinishing ? null : yield* stepHeldUpdate(context, [slots.values(), canaries]);
+  if (held === "skip") return { kind: "skip" };
+  if (held !== null) {
+    for (const slot of canaries)
+      stepCanary({ ...held.contextOf(slot), isCanary: true }, slot, true);
+    if (phase === "switched") return { kind: "skip" };
+    return { kind: "keep", ...held, takenNumbers: canaries.map(({ number }) => number) };
   }
-  const canaries = yield* groupBySlot(selectTasks(view, service.id, true));
-  const byNumber = [...canaries.values()].sort((a, b) => a.number - b.number);
-  return stepCanaries(context, { canaries: byNumber, others: [...slots.values()] });
+  if (!mayHaveCanaries) return { kind: "update", takenNumbers: [] };
+  return stepCanaries(context, { canaries, others: [...slots.values()] });
 }
 
 /**

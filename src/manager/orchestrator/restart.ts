@@ -13,7 +13,12 @@ import { failureWindowMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { dataLocation } from "../common/data-location.ts";
-import { dependencyWaitReason } from "../common/dependencies.ts";
+import {
+  dependencyWaitReason,
+  hasDependencies,
+  isVersionAdmitted,
+  taskWaitReason,
+} from "../common/dependencies.ts";
 import { pastFailuresMax } from "../common/limits.ts";
 import { createTask, type NewTask, setDesiredState } from "../common/rows.ts";
 import {
@@ -110,6 +115,7 @@ export function createSuccessor(
     data: dataLocation(context.service, target.slot, view),
     lastNodeId: slot?.newest?.stopReason === "sleep" ? slot.newest.nodeId : null,
     isCanary: context.isCanary,
+    isAdmitted: hasDependencies(context.service) && isVersionAdmitted(context.service, view),
   } as const;
   return createTask(context.service, task, now, context.random);
 }
@@ -247,14 +253,11 @@ function byProgress(a: Task, b: Task): number {
   return order(a) - order(b) || compareCreation(a, b) || (a.id < b.id ? -1 : 1);
 }
 
-export function startWaitingTasks(
-  { service, view, now, builder }: ReconcileContext,
-  slot: Slot,
-): void {
+export function startWaitingTasks({ view, now, builder }: ReconcileContext, slot: Slot): void {
   for (const task of slot.live) {
     if (task.desired !== "ready") continue;
     const startAt = startTime(task, slot, view, now);
-    const waitReason = dependencyWaitReason(service, view);
+    const waitReason = taskWaitReason(task, view);
     if (startAt > now) builder.requeueAt(startAt);
     else if (waitReason === null) builder.add([setDesiredState(task, "running", now)]);
     // The node sends no more reports until the task starts, so the reason can be stored without

@@ -3,7 +3,6 @@
  * and the update's next state (swarmkit manager/orchestrator/update).
  */
 
-import { abbreviate } from "../../lib/abbreviate.ts";
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { readCanaryPolicy } from "../../model/canary.ts";
@@ -12,8 +11,6 @@ import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
   readUpdateTraffic,
   type Service,
-  type ServiceSpec,
-  specVersionOfThisWrite,
   type UpdateConfig,
   type UpdateState,
   type UpdateStatus,
@@ -25,21 +22,22 @@ import {
   rollbackCompleted,
   rolledBack,
   type UpdateMessage,
+  updateMessage,
   withMessage,
 } from "../../model/update-reason.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { dependencyWaitReason } from "../common/dependencies.ts";
 import { findDiskHold } from "../common/disk-hold.ts";
 import { blockedSlotPollMs, progressDeadlineMs, trafficHoldMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
-import { hooksOf } from "../hooks.ts";
+import { rollBackAutomatically, type UpdateFailure } from "./automatic-rollback.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { isKeptByFeature } from "./kept-tasks.ts";
 import { createSuccessor, endedAt, isInterrupted } from "./restart.ts";
-import { restoreSpec } from "./restored-spec.ts";
 import { canStartFirst } from "./start-first.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
 
@@ -105,7 +103,10 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
     context,
     yield* filterInSteps(
       remainingSlots,
-      ({ slot }) => !slot.live.some((task) => isKeptByFeature(task, context.view)),
+      ({ slot }) =>
+        !slot.live.some((task) => isKeptByFeature(task, context.view)) &&
+        // No task stops while its replacement would have to wait.
+        !(hasRunning(slot) && dependencyWaitReason(service, context.view) !== null),
     ),
     slots,
   );
@@ -162,8 +163,9 @@ export function waitsForResponses({ service, now, builder }: ReconcileContext): 
   return isHeld;
 }
 
-/** No task shows the HTTP errors that caused a rollback, so its message keeps them. */
+/** If no task of the service shows what has caused a rollback, its message keeps that. */
 function describeRollbackEnd(status: UpdateStatus): UpdateMessage {
+  if (status.wasHeld) return updateMessage(status.message, status.reason);
   const [completed, errors] = [rollbackCompleted(status), readRollbackErrors(status)];
   if (errors === null || completed.reason?.kind !== "rolled-back") return completed;
   return rolledBack(describeHttpErrors(errors), completed.reason.keepsNewPorts);
@@ -376,12 +378,6 @@ function runningAt(task: Task): InstantMs | null {
   return task.status.state === "running" ? endedAt(task) : null;
 }
 
-interface UpdateFailure {
-  /** It begins with "due to", as in Docker. */
-  readonly cause: string;
-  readonly error: string;
-}
-
 function toTrafficFailure(error: string | null): UpdateFailure | null {
   return error === null ? null : { cause: describeHttpErrors(error), error };
 }
@@ -426,60 +422,11 @@ function applyFailureAction(
     const message = `update paused ${cause}`;
     return { ...emptyPlan, service: setUpdateState(service, status, "paused", message, now) };
   }
-  const blocker = rollbackBlocker(context);
-  if (blocker !== null || service.previousSpec === null) {
-    const message = `update paused ${cause}: ${blocker}`;
-    return { ...emptyPlan, service: setUpdateState(service, status, "paused", message, now) };
-  }
-  const { changes, keepsNewPorts } = restoreSpec(context.view, service, service.previousSpec);
-  const action = updateRow("services", service, {
-    ...changes,
-    // Use a new version. With the old one, only timestamps would distinguish this rollback's tasks
-    // from earlier ones.
-    specVersion: specVersionOfThisWrite,
-    previousSpec: null,
-    previousSpecVersion: null,
-    updateStatus: {
-      state: "rollback_started",
-      startedAt: now,
-      startedVersion: context.view.index,
-      completedAt: null,
-      ...rolledBack(cause, keepsNewPorts),
-      failure: abbreviate(error, 2_000),
-      ...(status.traffic?.failure === error && { traffic: status.traffic }),
-    },
-  });
-  return { slotsToReplace: new Set(), service: action, rollsBack: true };
-}
-
-/**
- * Returns the reason why the service cannot roll back, or null. Tasks cannot run if the previous
- * spec's secrets or configs were removed.
- */
-export function rollbackBlocker({ service, view }: ReconcileContext): string | null {
-  const { previousSpec } = service;
-  if (previousSpec === null) return "there is no previous spec to roll back to";
-  const missing = findRemovedFile(previousSpec, view);
-  if (missing === null) return findRefusal(service, previousSpec, view);
-  return `the previous spec uses ${missing}, which was removed`;
-}
-
-/** Returns the kind and the name of a secret or config of the spec that no longer exists, or null. */
-export function findRemovedFile({ task }: ServiceSpec, view: View): string | null {
-  const { secrets, configs } = task.container;
-  const secret = secrets.find(({ id }) => view.table("secrets").get(id) === undefined);
-  const config = configs.find(({ id }) => view.table("configs").get(id) === undefined);
-  if (secret !== undefined) return `secret ${secret.name}`;
-  return config === undefined ? null : `config ${config.name}`;
-}
-
-/** Applies the checks that the same rollback would have to pass as a user's request. */
-function findRefusal(service: Service, spec: ServiceSpec, view: View): string | null {
-  for (const hooks of hooksOf(view, "updates")) {
-    const refusal = hooks.refuseRollback?.(view, service, spec) ?? null;
-    if (refusal !== null) return refusal;
-  }
-  return null;
+  const traffic = status.traffic?.failure === error && { traffic: status.traffic };
+  const rollback = rollBackAutomatically(context, { cause, error }, { ...traffic });
+  if (typeof rollback !== "string") return { ...emptyPlan, service: rollback, rollsBack: true };
+  const message = `update paused ${cause}: ${rollback}`;
+  return { ...emptyPlan, service: setUpdateState(service, status, "paused", message, now) };
 }
 
 function startUpdate(context: ReconcileContext): Action {

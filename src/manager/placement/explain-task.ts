@@ -8,7 +8,7 @@ import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
-import { dependencyWaitReason } from "../common/dependencies.ts";
+import { taskWaitReason } from "../common/dependencies.ts";
 import { nodeViewsWithout } from "../common/node-views.ts";
 import { buildSlot } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
@@ -123,9 +123,7 @@ function startDelayReason(view: View, task: Task, now: InstantMs): string | null
     return `starts in ${((startNotBefore - now) / 1000).toFixed(1)} s (restart delay)`;
   }
   if (waitsFor !== null) return `starts when task ${waitsFor} has stopped`;
-  const service = view.table("services").get(task.serviceId);
-  const waitReason = service === undefined ? null : dependencyWaitReason(service, view);
-  return waitReason ?? "prepared and waiting to start";
+  return taskWaitReason(task, view) ?? "prepared and waiting to start";
 }
 
 function nodeName(view: View, nodeId: string | null): string {

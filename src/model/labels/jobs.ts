@@ -60,5 +60,6 @@ export const timeout: LabelDefinition<number | null> = label({
   level: featureLevels.housekeeping,
   access: "free",
   values: "a duration, such as `30m`",
-  effect: "[Stops a run of a job](../operate/services.md#jobs) that takes longer.",
+  effect:
+    "[Stops a run of a job](../operate/services.md#jobs), or the [release steps](../operate/updates.md#release-steps) of a service, after this time.",
 });

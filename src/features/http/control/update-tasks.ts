@@ -9,6 +9,7 @@ import { isReadyTask, measureNewShare } from "./serving-tasks.ts";
 /** Returns true if an update is in progress, and has no canaries or has promoted them. */
 export function isRollingOut({ updateStatus, canary }: Service): boolean {
   const phase = canary?.phase ?? "promoted";
+  if (updateStatus?.reason?.kind === "waiting") return false;
   return updateStatus?.state === "updating" && (phase === "promoted" || phase === "switched");
 }
 

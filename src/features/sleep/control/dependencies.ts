@@ -11,8 +11,9 @@ export const sleepingDependencyController: Controller = {
   name: "sleeping-dependencies",
   *keysForChange({ table, before, after }, view) {
     if (table === "services" && after !== null && isAsleep(after)) yield after.id;
-    if (table !== "tasks" || after?.desired !== "ready" || before?.desired === "ready") return;
-    const dependent = view.table("services").get(after.serviceId);
+    const isWaiting = table === "services" && after?.updateStatus?.reason?.kind === "waiting";
+    const isReady = table === "tasks" && after?.desired === "ready" && before?.desired !== "ready";
+    const dependent = isWaiting ? after : isReady && view.table("services").get(after.serviceId);
     for (const service of dependent ? listDependencies(dependent, view) : []) {
       if (isAsleep(service)) yield service.id;
     }
@@ -32,11 +33,12 @@ export const sleepingDependencyController: Controller = {
   },
 };
 
-/** Returns a service that depends on this one, and has a task that waits to start or a one-off task. */
+/** Returns a service that depends on this one, and has an update or a task that waits, or a one-off task. */
 export function findWaitingDependent(service: Service, view: View): Service | null {
   const name = service.spec.name.toLowerCase();
   for (const dependent of view.table("services").by("dependency", name)) {
     if (!listDependencies(dependent, view).some(({ id }) => id === service.id)) continue;
+    if (dependent.updateStatus?.reason?.kind === "waiting") return dependent;
     for (const { desired, oneOff } of withOneOffTasks(view, dependent.id)) {
       if (desired === "ready" || (desired === "running" && oneOff !== undefined)) return dependent;
     }

@@ -16,8 +16,8 @@ import { describeStepError } from "../control/rehearsal.ts";
 import {
   computeOutcome,
   listServiceRevisions,
+  readArchivedSpec,
   requireRevision,
-  restoreSpec,
 } from "../control/service-revisions.ts";
 import { describeServices, listStackOutcomes } from "../control/stack-outcome.ts";
 import { promoteStack } from "../control/stack-promotion.ts";
@@ -160,7 +160,7 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
         const { id, spec: current } = findService(view, reference);
         const { name } = current;
         const revision = requireRevision(listServiceRevisions(view, id), number, `service ${name}`);
-        const spec = withScale(restoreSpec(view, revision.spec, number), current);
+        const spec = withScale(readArchivedSpec(view, revision.spec, number), current);
         const step = { kind: "service", name, spec, origin: "revision" } as const;
         const context = deployer.createContext(null);
         try {

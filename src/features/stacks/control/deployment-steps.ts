@@ -9,15 +9,18 @@ import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
+import { isHeld } from "../../../manager/common/update-hold.ts";
 import { createNetwork } from "../../../manager/control/networks.ts";
 import { isOnTrial, isUnaccepted } from "../../../manager/control/rollback-target.ts";
 import { createFile, updateFile } from "../../../manager/control/secrets.ts";
 import {
   createService,
   removeService,
+  restoreRevision,
   rollBackService,
   updateService,
 } from "../../../manager/control/services.ts";
+import { sortByDependencies } from "../../../model/depends-on.ts";
 import { isClusterNetwork } from "../../../model/endpoint.ts";
 import type { NetworkSpec } from "../../../model/network.ts";
 import { scheduleLabel } from "../../../model/schedule.ts";
@@ -59,7 +62,7 @@ export type DeploymentStep = { readonly name: string } & (
       readonly spec: ServiceSpec;
       /**
        * A `file` names its secrets and configs without IDs. A `revision` is written as a rollback,
-       * and does not run an unchanged job again. An `update` is written literally, as by `docker service update`.
+       * which runs no job. An `update` is written literally, as by `docker service update`.
        * `previous` restores the previous spec, as `docker service rollback` does.
        */
       readonly origin: "file" | "revision" | "update" | "previous";
@@ -120,7 +123,7 @@ export function listSteps(view: View, stack: StackDefinition): readonly Deployme
     ...stack.configs.map(
       (spec) => ({ kind: "config", name: spec.name, spec, laterServices: names }) as const,
     ),
-    ...stack.services.map(
+    ...sortByDependencies(stack.services).map(
       (spec) => ({ kind: "service", name: spec.name, spec, origin: "file" }) as const,
     ),
   ];
@@ -250,10 +253,9 @@ function decideService(
     return { id: before.id, action: "update", group };
   }
   let spec = origin === "file" ? withFileIds(visibleRows(view, user), requested) : requested;
-  // A rollback keeps the tasks that run beside canaries, so it continues from their spec.
-  const stable =
-    origin === "revision" && before !== null && isOnTrial(before) ? before.canary : null;
-  const stored = origin === "update" ? undefined : (stable?.stableSpec ?? before?.spec);
+  // A rollback keeps the tasks that the update has not reached, so it continues from their spec.
+  const stable = origin === "revision" && before !== null ? findRunningSpec(view, before) : null;
+  const stored = origin === "update" ? undefined : (stable ?? before?.spec);
   if (stored !== undefined) spec = withStoredValues(spec, stored);
   spec = keepDecidedCount(spec, before);
   if (user !== null && origin === "revision") spec = hideForeignNetworks(view, user, spec);
@@ -261,10 +263,15 @@ function decideService(
   checkNetworks(view, spec);
   if (stored !== undefined) spec = keepEquivalentParts(withNetworkIds(view, spec), stored);
   if (user !== null) checkService(user, view, before, spec);
-  if (before === null) return { ...createService(view, spec, random, now), action: "create" };
+  if (before === null) {
+    return { ...createService(view, spec, random, now, origin === "revision"), action: "create" };
+  }
 
   const { id, meta, updateStatus } = before;
-  const { group } = updateService(view, id, meta.version, spec, now, "spec", origin === "revision");
+  const group =
+    origin === "revision"
+      ? restoreRevision(view, before, spec, now)
+      : updateService(view, id, meta.version, spec, now).group;
   if (!isEquivalentSpec(withNetworkIds(view, spec), before.spec)) {
     return { id, action: "update", group };
   }
@@ -283,6 +290,12 @@ function decideService(
     !["updating", "completed"].includes(updateStatus?.state ?? "completed") ||
     isUnscheduledJob(step);
   return { id, action: "none", group: needsWrite ? group : [] };
+}
+
+/** Returns the spec of the tasks that an update has left in place, or null if it has replaced some. */
+function findRunningSpec(view: View, service: Service): ServiceSpec | null {
+  if (isOnTrial(service)) return service.canary?.stableSpec ?? null;
+  return isHeld(service, view) ? service.previousSpec : null;
 }
 
 export function isUnscheduledJob(step: DeploymentStep): boolean {

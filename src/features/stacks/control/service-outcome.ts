@@ -18,6 +18,7 @@ const provenMs = 60_000;
 /** Returns the outcome of the service's current spec. */
 export function judgeCurrentSpec(view: View, service: Service, now: InstantMs): RevisionOutcome {
   const state = service.updateStatus?.state;
+  if (service.release != null) return service.release.phase === "failed" ? "failed" : "updating";
   if (state === "paused" || state === "rollback_paused") return "paused";
   if (state === "updating" || state === "rollback_started") return "updating";
   // The leader has not begun the update yet.
@@ -29,8 +30,8 @@ export function judgeCurrentSpec(view: View, service: Service, now: InstantMs): 
 
 /** Returns whether tasks of the current spec have failed or fit on no node, and none has worked. */
 function hasNeverWorked(view: View, service: Service, now: InstantMs): boolean {
-  // The runs of a scheduled job do not belong to a deployment.
-  if (service.job?.scheduledAt !== undefined) return false;
+  // The runs of a scheduled job do not belong to a deployment, and a rollback starts none.
+  if (service.job?.scheduledAt !== undefined || service.job?.restoredAt !== undefined) return false;
   const tasks = [...view.table("tasks").by("service", service.id)].filter(
     (task) =>
       task.desired !== "remove" &&

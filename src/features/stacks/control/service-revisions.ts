@@ -3,7 +3,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
-import { withCurrentFileNames } from "../../../manager/common/file-names.ts";
+import { findRemovedFile, withCurrentFileNames } from "../../../manager/common/file-names.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
@@ -138,24 +138,20 @@ export function archiveSpec(view: View, spec: ServiceSpec): ArchivedSpec {
 }
 
 /**
- * Returns the spec to write for a revision. Throws if one of its secrets or configs was removed,
+ * Returns the spec of a revision. Throws if one of its secrets or configs was removed,
  * because a new one with the same name may have different content.
  */
-export function restoreSpec(
+export function readArchivedSpec(
   view: View,
   archived: ArchivedSpec,
   revision: number | null,
 ): ServiceSpec {
-  for (const noun of ["secret", "config"] as const) {
-    for (const { id, name } of archived.task.container[`${noun}s`]) {
-      if (view.table(`${noun}s`).get(id) !== undefined) continue;
-      throw failure(
-        "failed-precondition",
-        `cannot roll back${revision === null ? "" : ` to revision ${revision}`}: service ${archived.name} used ${noun} ${name}, which was removed; create the ${noun} and deploy the earlier settings again`,
-      );
-    }
-  }
-  return withCurrentFileNames(view, archived);
+  const file = findRemovedFile(archived, view);
+  if (file === null) return withCurrentFileNames(view, archived);
+  throw failure(
+    "failed-precondition",
+    `cannot roll back${revision === null ? "" : ` to revision ${revision}`}: service ${archived.name} used ${file}, which was removed; create the ${file.split(" ")[0]} and deploy the earlier settings again`,
+  );
 }
 
 /** Returns the revision with this number. `owner` names the service or the stack in the error. */

@@ -1,7 +1,9 @@
 /** Selects what the rollback of a stack, or the abort of its deployment, restores. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { differsOnlyInScale, isOnTrial } from "../../../manager/control/rollback-target.ts";
+import { sortByDependencies } from "../../../model/depends-on.ts";
 import type { Service } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
@@ -11,8 +13,8 @@ import {
   archiveSpec,
   computeOutcome,
   listServiceRevisions,
+  readArchivedSpec,
   requireRevision,
-  restoreSpec,
 } from "./service-revisions.ts";
 import { listStackOutcomes } from "./stack-outcome.ts";
 import { listStackRevisions } from "./stack-revisions.ts";
@@ -62,7 +64,9 @@ export function planStackRollback(
     target,
     steps: [
       ...added.map(toRemoval),
-      ...target.services.map((spec) => toRestoration(view, spec, target.number)),
+      ...sortByDependencies(target.services).map((spec) =>
+        toRestoration(view, spec, target.number),
+      ),
     ],
     warnings:
       outcome === "deployed" ? [] : [`the outcome of revision ${target.number} is "${outcome}"`],
@@ -136,7 +140,7 @@ function undoRevisions(
     defined.has(name) ||
     undone.some(({ services }) => services === null) ||
     findStackService(view, stack, name) === undefined;
-  const restored = [...specs.values()].filter(isUndone);
+  const restored = sortByDependencies([...specs.values()].filter(isUndone));
   return [
     ...added.map(toRemoval),
     ...restored.map((one) => toRestoration(view, one, kept?.number ?? null)),
@@ -297,6 +301,6 @@ function toRemoval({ spec: { name } }: Service): DeploymentStep {
 }
 
 function toRestoration(view: View, archived: ArchivedSpec, number: number | null): DeploymentStep {
-  const spec = restoreSpec(view, archived, number);
+  const spec = readArchivedSpec(view, archived, number);
   return { kind: "service", name: spec.name, spec, origin: "revision" };
 }

@@ -36,7 +36,11 @@ export const volumesFeature: ControlFeature = {
     afterRecovery: doubtLocations,
   },
   sessionParts: [VolumeSessions],
-  admission: { checkService: checkVolumeDeclarations, checkSecretContent: checkRepositoryFile },
+  admission: {
+    checkService: checkVolumeDeclarations,
+    checkRollback: checkVolumeDeclarations,
+    checkSecretContent: checkRepositoryFile,
+  },
   placement: {
     *openPass(view) {
       yield;

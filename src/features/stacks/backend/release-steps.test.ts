@@ -1,0 +1,196 @@
+/** Release steps, with the real controllers. */
+import { describe, expect, test } from "vitest";
+import { taskPeers } from "../../../manager/dispatcher/assignments-peers.ts";
+import type { ServiceSpec } from "../../../model/service.ts";
+import { ReleaseFixture } from "./testing/release-fixture.ts";
+import { noOptions } from "./testing/stack-fixture.ts";
+
+interface Extras {
+  readonly labels?: string;
+  readonly deploy?: string;
+  readonly service?: string;
+  readonly rest?: string;
+}
+
+function file(image: string, commands: readonly string[], extras: Extras = {}): string {
+  const { labels = "", deploy = "replicas: 2", service = "", rest = "" } = extras;
+  const steps = JSON.stringify(commands.map((command) => ({ command: [command] })));
+  return `
+services:
+  web:
+    image: ${image}
+    ${service}
+    deploy: {${deploy}, labels: {shoal.pre_start: '${steps}', ${labels}}}
+${rest}`;
+}
+
+async function deployed(extras?: Extras): Promise<ReleaseFixture> {
+  const stack = new ReleaseFixture();
+  await stack.deploy(file("app:1", ["migrate"], extras));
+  stack.events.length = 0;
+  stack.runs.length = 0;
+  return stack;
+}
+
+const scaleTo = (replicas: number) => (spec: ServiceSpec) =>
+  ({ ...spec, mode: { kind: "replicated", replicas } }) as const;
+
+describe("steps", () => {
+  test.each(["replicas: 2", "mode: global"])(
+    "run once and in order, before any task starts or stops (%s)",
+    async (deploy) => {
+      const stack = new ReleaseFixture();
+      for (const image of ["app:1", "app:2"]) {
+        stack.events.length = 0;
+        await stack.deploy(file(image, ["one", "two"], { deploy }));
+        const steps = [`start st_web ${image} one`, `start st_web ${image} two`];
+        expect(stack.events.slice(0, 2)).toEqual(steps);
+        expect(new Set(stack.images("st_web"))).toEqual(new Set([image]));
+      }
+      expect(stack.runs).toHaveLength(4);
+    },
+  );
+
+  test("do not run for an unchanged file, scaling, restarts or a rollback", async () => {
+    const stack = await deployed();
+    await stack.deploy(file("app:2", ["migrate"]));
+    await stack.deploy(file("app:2", ["migrate"]));
+    await stack.update("st_web", scaleTo(3));
+    await stack.update("st_web", (spec) => ({ ...spec, task: { ...spec.task, forceUpdate: 1 } }));
+    await stack.kill("st_web");
+    await stack.backend.stacks.rollBack("st", 1, noOptions);
+    await stack.settle();
+    expect(stack.images("st_web")).toEqual(["app:1", "app:1"]);
+    expect(stack.runs).toEqual(["st_web app:2 migrate"]);
+  });
+
+  test("have the service's networks, but get no traffic", async () => {
+    const extras = { service: "ports: ['80:80']", labels: "shoal.ready: 'tcp://:80'" };
+    const stack = await deployed(extras);
+    await stack.deploy(file("app:2", ["slow"], extras));
+    const step = stack.runningStep();
+    expect(taskPeers(step, stack.cluster.store.view())).toMatchObject([{ named: false }]);
+    expect(Object.keys(step.serviceLabels).filter((key) => key.startsWith("shoal."))).toEqual([]);
+  });
+
+  test("leave the old version able to heal and to scale, and run on through that", async () => {
+    const stack = await deployed();
+    await stack.deploy(file("app:2", ["slow"]));
+    await stack.kill("st_web");
+    await stack.update("st_web", scaleTo(3));
+    expect(stack.images("st_web")).toEqual(["app:1", "app:1", "app:1"]);
+    await stack.cluster.clock.advance(600_000);
+    expect(stack.images("st_web")).toEqual(["app:2", "app:2", "app:2"]);
+    expect(stack.runs).toEqual(["st_web app:2 slow"]);
+  });
+
+  test("precede the canaries", async () => {
+    const extras = { labels: "shoal.canary: '1'" };
+    const stack = await deployed(extras);
+    await stack.deploy(file("app:2", ["migrate"], extras));
+    expect(stack.events).toEqual(["start st_web app:2 migrate", "start st_web app:2"]);
+    await stack.deploy(file("app:3", ["broken"], extras));
+    expect(stack.images("st_web")).toEqual(["app:1", "app:1"]);
+    expect(stack.service("st_web").spec.task.container.image).toBe("app:1");
+  });
+
+  test("wait for the step of an earlier deployment, and do not stop it", async () => {
+    const stack = await deployed();
+    await stack.deploy(file("app:2", ["slow"]));
+    await stack.deploy(file("app:3", ["migrate"]));
+    expect(stack.events).toEqual(["start st_web app:2 slow"]);
+    await stack.cluster.clock.advance(600_000);
+    expect(stack.events.slice(0, 2)).toEqual([
+      "start st_web app:2 slow",
+      "start st_web app:3 migrate",
+    ]);
+    expect(stack.images("st_web")).toEqual(["app:3", "app:3"]);
+  });
+
+  test("on a volume with one writer stop the old task first, which returns after a failure", async () => {
+    const volume = { service: "volumes: ['data:/data']", rest: "volumes: {data: {}}" };
+    const extras = { ...volume, deploy: "replicas: 1", labels: "shoal.exclusive: wait" };
+    const stack = await deployed(extras);
+    const { nodeId } = stack.cluster.running(stack.service("st_web").id)[0] ?? {};
+    await stack.deploy(file("app:2", ["one", "broken"], extras));
+    expect(stack.events).toEqual([
+      "stop st_web app:1",
+      "start st_web app:2 one",
+      "start st_web app:2 broken",
+      "start st_web app:1",
+    ]);
+    const tasks = [...stack.cluster.store.view().table("tasks").all()];
+    expect(new Set(tasks.map((task) => task.nodeId))).toEqual(new Set([nodeId]));
+  });
+});
+
+describe("a failed step", () => {
+  test.each([
+    ["broken", {}, /release step 1 of 2 \(task \w+\), which exited with code 3$/],
+    ["missing", {}, /which did not start$/],
+    ["slow", { labels: "shoal.job.timeout: 20s" }, /which did not finish within 20s/],
+    ["one", { deploy: "replicas: 2, placement: {constraints: [node.id==x]}" }, /fits on no node/],
+  ])("restores the previous spec, and touches no task (%s)", async (command, extras, message) => {
+    const stack = await deployed();
+    await stack.deploy(file("app:2", [command, "never"], extras));
+    await stack.settle();
+    const { spec, updateStatus } = stack.service("st_web");
+    expect(spec.task.container.image).toBe("app:1");
+    expect(updateStatus?.state).toBe("rollback_completed");
+    expect(updateStatus?.message).toMatch(message);
+    expect(stack.events.filter((event) => !event.endsWith(command))).toEqual([]);
+  });
+
+  test("holds a new service until it is deployed again", async () => {
+    const stack = new ReleaseFixture();
+    await stack.deploy(file("app:1", ["broken"]));
+    await stack.update("st_web", scaleTo(3));
+    expect(stack.events).toEqual(["start st_web app:1 broken"]);
+    expect(stack.service("st_web").updateStatus?.state).toBe("paused");
+    await stack.deploy(file("app:1", ["broken"], { deploy: "replicas: 3" }));
+    expect(stack.runs).toHaveLength(2);
+    await stack.deploy(file("app:1", ["migrate"]));
+    expect(stack.images("st_web")).toEqual(["app:1", "app:1"]);
+  });
+
+  test("takes back the services that wait for it", async () => {
+    const others = (image: string) => ({
+      rest: `  worker: {image: '${image}', depends_on: [web]}
+  cron: {image: '${image}', depends_on: [web], deploy: {mode: replicated-job, labels: {shoal.schedule: '@yearly'}}}`,
+    });
+    const stack = await deployed(others("app:1"));
+    await stack.deploy(file("app:2", ["broken"], others("app:2")));
+    expect(stack.events).toEqual(["start st_web app:2 broken"]);
+    for (const name of ["st_worker", "st_cron"]) {
+      expect(stack.service(name).spec.task.container.image).toBe("app:1");
+    }
+  });
+
+  test("whose node is lost is not repeated until a user asks", async () => {
+    const stack = await deployed();
+    await stack.deploy(file("app:2", ["slow"]));
+    await stack.losePower(stack.runningStep().nodeId ?? "");
+    expect(stack.service("st_web").updateStatus?.message).toContain("(outcome unknown): node n");
+    expect(stack.runs).toEqual(["st_web app:2 slow"]);
+    await stack.deploy(file("app:2", ["migrate"]));
+    expect(stack.runs).toEqual(["st_web app:2 slow", "st_web app:2 migrate"]);
+  });
+
+  test("of an earlier deployment, whose node is lost, fails the one that waits", async () => {
+    const stack = await deployed();
+    await stack.deploy(file("app:2", ["slow"]));
+    await stack.deploy(file("app:3", ["migrate"]));
+    await stack.losePower(stack.runningStep().nodeId ?? "");
+    expect(stack.service("st_web").spec.task.container.image).toBe("app:1");
+    expect(stack.runs).toEqual(["st_web app:2 slow"]);
+  });
+});
+
+test.each([
+  [{ deploy: "mode: replicated-job" }, "it is a job"],
+  [{ service: "volumes: ['/srv/{{.Task.Slot}}:/data']" }, "each replica has its own /srv/"],
+])("steps are refused for %j", async (extras, message) => {
+  await expect(new ReleaseFixture().deploy(file("app:1", ["one"], extras))).rejects.toThrow(
+    message,
+  );
+});

@@ -1,0 +1,74 @@
+/** Decides whether a user's change of a service runs its release steps. */
+import type { InstantMs } from "../../lib/clock.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
+import { replacingValues } from "../../model/label-effects.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
+import type { Release } from "../../model/release.ts";
+import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
+import type { View } from "../../store/types.ts";
+import { isSameTaskVersion } from "../common/update-errors.ts";
+import { findRunningStep } from "../common/update-hold.ts";
+import { findSlotMount } from "../one-off/one-off-task.ts";
+import { rpcError } from "./commit.ts";
+import { selectRollbackSpec } from "./rollback-target.ts";
+
+export function checkReleaseSteps(spec: ServiceSpec): void {
+  if (!hasReleaseSteps(spec)) return;
+  const refuse = (reason: string) =>
+    rpcError("invalid", `service ${spec.name} cannot have ${shoalLabels.preStart.key}: ${reason}`);
+  if (isJob(spec)) throw refuse("it is a job; put the steps into its command");
+  const source = findSlotMount(spec);
+  if (source === null) return;
+  throw refuse(
+    `its steps run once for all replicas, but each replica has its own ${source}; run them in the container's entrypoint`,
+  );
+}
+
+/** Returns the release after a user has written `spec`. `service` is null for a new service. */
+export function nextRelease(
+  view: View,
+  service: Service | null,
+  spec: ServiceSpec,
+  now: InstantMs,
+): Pick<Service, "release"> {
+  const current = service?.release ?? null;
+  if (current === null && !hasReleaseSteps(spec)) return {};
+  if (service !== null && isSameVersion(service.spec, spec)) {
+    const isScaled = !isDeepEqual(service.spec.mode, spec.mode);
+    if (current?.phase !== "failed" || isScaled) return {};
+  } else if (service !== null && isSameVersion(selectRollbackSpec(view, service, spec), spec)) {
+    // The change takes back a version that was never accepted, as a rollback would.
+    return { release: null };
+  }
+  const isAtomic = current?.isAtomic === true && current.phase !== "failed";
+  if (!hasReleaseSteps(spec) && !isAtomic) return { release: null };
+  const release = newRelease(view, service, now);
+  const nextStep = hasReleaseSteps(spec) ? 0 : null;
+  return { release: { ...release, nextStep, isAtomic, phase: isAtomic ? "queued" : "steps" } };
+}
+
+/** Returns a release without steps that waits for an atomic deployment. */
+export function newRelease(view: View, service: Service | null, now: InstantMs): Release {
+  return {
+    phase: "queued",
+    isAtomic: true,
+    nextStep: null,
+    task: null,
+    earlierTaskId: (service && findRunningStep(view, service.id)?.id) ?? null,
+    startedAt: now,
+    requestedVersion: view.index,
+  };
+}
+
+/** Returns whether two specs run the same program in the same way. A restart or a move is no new version. */
+export function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
+  const { forceUpdate, placement } = a.task;
+  return (
+    isSameTaskVersion(a.task, { ...b.task, forceUpdate, placement }) &&
+    isDeepEqual(replacingValues(a.labels), replacingValues(b.labels))
+  );
+}
+
+function hasReleaseSteps({ labels }: ServiceSpec): boolean {
+  return (readLabel(shoalLabels.preStart, labels) ?? []).length > 0;
+}

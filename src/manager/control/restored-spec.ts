@@ -1,0 +1,102 @@
+/** Restores an earlier spec of a service. Every rollback, abort and revision goes through it. */
+import { keepDecidedCount } from "../../features/scaling/model/count.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
+import { ShoalError } from "../../lib/errors.ts";
+import { featureLevels } from "../../model/feature-level.ts";
+import { scheduleLabel } from "../../model/schedule.ts";
+import {
+  isJob,
+  nextJobStatus,
+  type Service,
+  type ServiceSpec,
+  specVersionOfThisWrite,
+  type UpdateStatus,
+} from "../../model/service.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+import { hasCompleted } from "../common/dependencies.ts";
+import { managersHaveLevel } from "../common/feature-levels.ts";
+import { withCurrentFileNames } from "../common/file-names.ts";
+import { hooksOf } from "../hooks.ts";
+import { requireRoomForTasks } from "../swarm-size.ts";
+import { checkFiles } from "./secrets.ts";
+import { checkServiceLabels } from "./service-labels.ts";
+import { planEndpoint } from "./service-ports.ts";
+import { checkDependencies, requireSameMode, resolveNetworks } from "./service-references.ts";
+
+export interface RestoredSpec {
+  readonly changes: Partial<Service> & Pick<Service, "spec" | "specVersion">;
+  /** The actions that make the write fail if a secret, config or network is removed meanwhile. */
+  readonly checks: ActionGroup;
+  /** True if the earlier ports are not available. */
+  readonly keepsNewPorts: boolean;
+}
+
+/**
+ * Throws if the swarm can no longer run the spec. `takenPorts` decides what happens if another
+ * service has one of its ports: a user can free that port, but the leader must not wait for it.
+ */
+export function restoreSpec(
+  view: View,
+  service: Service,
+  earlier: ServiceSpec,
+  now: InstantMs,
+  takenPorts: "refuse" | "keep-current",
+): RestoredSpec {
+  requireSameMode(earlier, service);
+  const named = keepDecidedCount(withCurrentFileNames(view, earlier), service);
+  const { networks, checks } = resolveNetworks(view, named, service.spec);
+  const resolved = { ...named, task: { ...named.task, networks } };
+  const keepsNewPorts = takenPorts === "keep-current" && !arePortsFree(view, service, resolved);
+  const { ports, endpointMode } = service.spec;
+  const spec = keepsNewPorts ? { ...resolved, ports, endpointMode } : resolved;
+  checkDependencies(view, spec);
+  checkServiceLabels(view, spec, service.spec);
+  for (const hooks of hooksOf(view, "admission")) hooks.checkRollback?.(view, spec, service);
+  const fileChecks = checkFiles(view, spec);
+  requireRoomForTasks(view, spec, service);
+  const keepsEndpoint = takenPorts === "keep-current" && isDeepEqual(spec.ports, ports);
+  const changes = {
+    spec,
+    // With the old version, only timestamps would distinguish this rollback's tasks from earlier ones.
+    specVersion: specVersionOfThisWrite,
+    endpoint: keepsEndpoint ? service.endpoint : planEndpoint(view, { ...service, spec }),
+    renewedAt: null,
+    ...(service.release != null && { release: null }),
+    ...restoredJobStatus(view, spec, service, now),
+  };
+  return { changes, checks: [...checks, ...fileChecks], keepsNewPorts };
+}
+
+/** Keeps the services that wait for the steps of a rejected version from starting without them. */
+export function markFailedSteps({ release }: Service): Pick<UpdateStatus, "failedStepsVersion"> {
+  return release?.nextStep == null ? {} : { failedStepsVersion: release.requestedVersion };
+}
+
+/** A rollback is no request to run a job. `service` is null if the rollback creates the job again. */
+export function restoredJobStatus(
+  view: View,
+  spec: ServiceSpec,
+  service: Service | null,
+  now: InstantMs,
+): Pick<Service, "job"> {
+  if (!isJob(spec)) return {};
+  const { scheduledAt: _, ...run } = service?.job ?? { iteration: 0, startedAt: null };
+  if (spec.labels[scheduleLabel] !== undefined) return { job: { ...run, scheduledAt: now } };
+  if (managersHaveLevel(view, featureLevels.releases)) {
+    return { job: { ...run, startedAt: run.startedAt ?? now, restoredAt: now } };
+  }
+  // A leader of an earlier release would let the job's dependents wait for ever.
+  return service && hasCompleted(service, view) ? { job: run } : nextJobStatus(spec, service, now);
+}
+
+function arePortsFree(view: View, service: Service, spec: ServiceSpec): boolean {
+  if (isDeepEqual(spec.ports, service.spec.ports)) return true;
+  try {
+    planEndpoint(view, { ...service, spec });
+    return true;
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    return false;
+  }
+}

@@ -1,0 +1,90 @@
+/** Runs the release steps of a new version, and takes the version back if what it waits for fails. */
+import { isJob } from "../../model/service.ts";
+import { updateRow } from "../../store/actions.ts";
+import { type Controller, noChange } from "../common/controller.ts";
+import {
+  dependentServiceIds,
+  hasCompleted,
+  hasDependencies,
+  hasFailedSteps,
+  listAwaitedJobs,
+  listDependencies,
+} from "../common/dependencies.ts";
+import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
+import { isHeld } from "../common/update-hold.ts";
+import { listOneOffTasks } from "../one-off/one-off-task.ts";
+import { rollBackAutomatically, type UpdateFailure } from "./automatic-rollback.ts";
+import { runEndedAt } from "./jobs.ts";
+import { advanceSteps, type StepContext } from "./release-steps.ts";
+
+/** The controller's keys are service IDs. */
+export const releaseController: Controller = {
+  name: "release",
+  *keysForChange(change, view) {
+    yield* dependentServiceIds(change, view);
+    if (change.table === "services") {
+      if (change.after && (change.after.release || change.before?.release)) yield change.after.id;
+    } else if (change.table === "tasks") {
+      const id = (change.after ?? change.before)?.serviceId ?? "";
+      if (view.table("services").get(id)?.release != null) yield id;
+    } else if (change.table === "nodes" || change.table === "volumes") {
+      for (const { serviceId } of view.table("tasks").by("one-off", "all")) {
+        if (view.table("services").get(serviceId)?.release != null) yield serviceId;
+      }
+    }
+  },
+  keysAtStart: (view) =>
+    [...view.table("services").all()]
+      .filter((service) => service.release !== undefined || hasDependencies(service))
+      .map(({ id }) => id),
+  reconcile(key, view, now, random) {
+    const service = view.table("services").get(key);
+    if (service === undefined) return noChange;
+    const context = { service, view, now, random, builder: new DecisionBuilder() };
+    const { release } = service;
+    for (const task of listOneOffTasks(view, key, "step")) {
+      if (task.desired !== "ready" || task.id === release?.task?.id) continue;
+      context.builder.add([setDesiredState(task, "remove", now)]);
+    }
+    const dependencyFailure = findDependencyFailure(context);
+    if (dependencyFailure !== null) takeBack(context, dependencyFailure);
+    else if (release?.phase === "steps") {
+      const failure = advanceSteps(context, release);
+      if (failure !== null) takeBack(context, failure);
+    }
+    return context.builder.decision();
+  },
+};
+
+/** Restores the previous spec. Without one, the version stays held until the next deployment. */
+function takeBack(context: StepContext, failure: UpdateFailure): void {
+  const { service, builder } = context;
+  const rollback = rollBackAutomatically(context, failure, { wasHeld: true });
+  if (typeof rollback !== "string") builder.add([rollback]);
+  else if (service.release != null) {
+    const remark = service.previousSpec === null ? "" : `: ${rollback}`;
+    const message = `update paused ${failure.cause}${remark}`;
+    const release = { ...service.release, phase: "failed", task: null, failure: message } as const;
+    builder.add([updateRow("services", service, { release })]);
+  }
+}
+
+function findDependencyFailure({ service, view }: StepContext): UpdateFailure | null {
+  const { spec, release, updateStatus: status } = service;
+  if (!hasDependencies(service) || release?.phase === "failed") return null;
+  const fail = (cause: string) => ({ cause: `due to ${cause}`, error: cause });
+  const failed = listDependencies(service, view).find((one) => hasFailedSteps(one, service));
+  if (failed !== undefined && (isJob(spec) || isHeld(service, view))) {
+    return fail(`failure of the release of service ${failed.spec.name}`);
+  }
+  if (spec.update?.failureAction !== "rollback" || status?.reason?.kind !== "waiting") return null;
+  // The Docker CLI writes the services in any order, so an earlier failure may be about to be retried.
+  const job = listAwaitedJobs(service, view).find(
+    (one) =>
+      isJob(one.spec) &&
+      one.release == null &&
+      !hasCompleted(one, view) &&
+      (runEndedAt(one, view) ?? 0) > status.startedAt,
+  );
+  return job === undefined ? null : fail(`failure of job ${job.spec.name}`);
+}

@@ -1,0 +1,32 @@
+/** What a new version of a service waits for before it may start or replace a task. */
+import type { InstantMs } from "../lib/clock.ts";
+
+export type ReleasePhase =
+  /** An atomic deployment has not reached the steps yet. */
+  | "queued"
+  | "steps"
+  /** An atomic deployment waits for the steps of other services. */
+  | "prepared"
+  /** The version must not start, and no earlier spec could be restored. */
+  | "failed";
+
+export interface Release {
+  readonly phase: ReleasePhase;
+  /** True if the latest revision of the service's stack decides when the version starts. */
+  readonly isAtomic: boolean;
+  /** The index of the first release step that has not succeeded, or null if none is due. */
+  readonly nextStep: number | null;
+  /** The task of that step. Once it has been told to start, it is never replaced. */
+  readonly task: { readonly id: string; readonly isStarted: boolean } | null;
+  /** The step of an earlier version that was running when this one was requested. */
+  readonly earlierTaskId: string | null;
+  /** The time from which the steps' timeout counts. */
+  readonly startedAt: InstantMs;
+  /** The Raft index that the request has read. */
+  readonly requestedVersion: number;
+  /** The message of the update in the phase `failed`. */
+  readonly failure?: string;
+}
+
+/** @limit Stacks and revisions: Release steps of a service without `shoal.job.timeout`, in milliseconds. */
+export const defaultStepsTimeoutMs: number = 30 * 60_000;
