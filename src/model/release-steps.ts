@@ -39,6 +39,11 @@ export const releaseSteps: LabelParser<readonly ReleaseStep[]> = {
   },
 };
 
+/** Returns the text of the label. The order of the keys is fixed, so equal steps give equal text. */
+export function formatReleaseSteps(steps: readonly ReleaseStep[]): string {
+  return JSON.stringify(steps, [...expectedValues.keys()]);
+}
+
 /** Returns the steps, or a clause that says why they are invalid. */
 function readSteps(text: string): readonly ReleaseStep[] | string {
   let steps: unknown;

@@ -48,6 +48,28 @@ export const composeCases: readonly ComposeCase[] = [
   variable("5@ @(date)", "5@@ @@(date)"),
   variable('@{UNSET:-{"a": 1}}', '{"a": 1}'),
   variable("@{COMPOSE_PROJECT_NAME}", "st"),
+  merge(
+    "release steps",
+    "pre_start: [{image: b}, {image: c}, {image: b}]",
+    "pre_start: [{image: d, command: x 'y z', environment: [A=1]}, {image: c}]",
+    "pre_start: [{image: b}, {image: c}, {image: b}, {image: d, command: [x, y z], environment: {A: 1}}]",
+  ),
+  merge(
+    "release steps with !override",
+    "pre_start: [{image: b}]",
+    "pre_start: !override [{image: c}]",
+    "pre_start: [{image: c}]",
+  ),
+  merge("release steps with !reset", "pre_start: [{image: b}]", "pre_start: !reset []", ""),
+  {
+    title: "extends release steps",
+    files: {
+      "a.yml": web("extends: {file: c.yml, service: web}, pre_start: [{image: '@SET'}]"),
+      "c.yml": web("pre_start: [{image: b}]"),
+    },
+    env: { SET: "x" },
+    expected: web("pre_start: [{image: b}, {image: x}]"),
+  },
   dotenv("A=plain text # comment\n", "plain text"),
   dotenv("A=a#b", "a#b"),
   dotenv("# comment\n\n  export A = 'single @SET' # comment\r\n", "single @@SET"),

@@ -131,6 +131,32 @@ test.each<[Project["files"], string]>([
     { "a.yml": `${web}    mem_limit: 1g` },
     "a.yml:4: services.web.mem_limit: Compose file contains",
   ],
+  ...[
+    ["- user: a", "6: services.web.pre_start.1: a release step needs a command or an image"],
+    ["- command: ''", "6: services.web.pre_start.1: a release step needs a command or an image"],
+    ["- image: b\n        privileged: true", "7: services.web.pre_start.1.privileged: a release"],
+    ["- image: b\n        per_replica: true", "7: services.web.pre_start.1.per_replica: a release"],
+    ["- image: B", "6: services.web.pre_start.1.image: invalid image reference"],
+    ["- command: a 'b", "6: services.web.pre_start.1.command: "],
+    ["- {image: b, volumes: []}", "6: services.web.pre_start.1.volumes: "],
+    ["- {image: b, environment: [=1]}", "6: services.web.pre_start.1.environment: a variable"],
+    [
+      "- image: b\n      ".repeat(20),
+      "4: services.web.pre_start: the service has 21 release steps",
+    ],
+    ["\n    deploy: {mode: global-job}", "4: services.web.pre_start: a job cannot have"],
+    [
+      "\n    deploy: {labels: ['shoal.pre_start=[]']}",
+      "4: services.web.pre_start: the service also",
+    ],
+    ["\n    post_start: []", "7: services.web.post_start: Compose file contains unsupported"],
+    ["\n    pre_stop: []", "7: services.web.pre_stop: Compose file contains unsupported"],
+  ].flatMap(([rest, message]) =>
+    ["", "\nname: st"].map((name): [Project["files"], string] => [
+      { "a.yml": `${web}    pre_start:\n      - command: a\n      ${rest}${name}` },
+      `a.yml:${message}`,
+    ]),
+  ),
   [{ "a.yml": `${web}   user: a` }, "a.yml:4: yaml: line 4"],
   [
     { "a.yml": "services:\n  web:\n    image: A" },

@@ -1,5 +1,6 @@
 /** Merges definitions by the rules of Docker Compose. Services must be in the long syntax. */
 import { getMergeTags } from "../../../lib/yaml-scalars.ts";
+import { mergeSteps } from "./release-steps.ts";
 import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
 const fileTarget = (directory: string) => (entry: YamlNode) => {
@@ -63,6 +64,7 @@ function mergeLists(
   override: readonly unknown[],
   path: string,
 ): unknown[] {
+  if (path === "pre_start") return mergeSteps(base, override);
   const getKey = Object.hasOwn(entryKeys, path) ? entryKeys[path] : undefined;
   const entries = [...base, ...override].map(
     (entry) => [getKey?.(new YamlNode(entry, path)) ?? entry, entry] as const,

@@ -8,6 +8,7 @@ import type { ServiceSpec, UpdateConfig } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { ContainerSpec, FileReference, Mount } from "../../../model/task.ts";
 import { isSameReference } from "../../../specs/image/reference.ts";
+import { describeSteps } from "./release-steps.ts";
 import { imageLabel, stackLabel } from "./stack.ts";
 import { type Dict, isDict } from "./yaml-node.ts";
 
@@ -43,9 +44,12 @@ export class StackExport {
         driver_opts: driverOptions,
       }),
     ]);
+    const steps = describeSteps(spec.labels);
+    const { [shoalLabels.preStart.key]: _steps, ...otherLabels } = spec.labels;
     const service = compact({
       image: spellImage(spec),
       ...describeContainer(container),
+      pre_start: steps,
       ports: spec.ports.map(({ target, published, protocol, mode }) =>
         compact({ target, published: published || null, protocol, mode }),
       ),
@@ -54,7 +58,7 @@ export class StackExport {
       secrets: container.secrets.map((reference) => this.#describeFile("secrets", reference)),
       configs: container.configs.map((reference) => this.#describeFile("configs", reference)),
       logging: logDriver && compact({ driver: logDriver.name, options: logDriver.options }),
-      deploy: describeDeploy(spec),
+      deploy: describeDeploy(steps === null ? spec : { ...spec, labels: otherLabels }),
     });
     this.#services.set(key, service);
     return key;

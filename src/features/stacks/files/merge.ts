@@ -1,4 +1,5 @@
 /** Merges the definitions of a service from two stack files. Both are in the long syntax. */
+import { mergeSteps } from "./release-steps.ts";
 import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
 /**
@@ -30,6 +31,7 @@ function merge(base: unknown, override: unknown, path: string): unknown {
   if (getEntryKey !== undefined) return mergeEntries([base, override ?? []].flat(), getEntryKey);
   if (override === undefined || override === null || override === "") return base;
   if (Array.isArray(base) && Array.isArray(override)) {
+    if (path === "pre_start") return mergeSteps(base, override);
     if (!replacedLists.test(path)) return [...base, ...override];
     return override.length > 0 ? override : base;
   }

@@ -158,6 +158,19 @@ const attachment = record({
   ipv6_address: string,
 });
 
+const releaseStep = record(
+  {
+    command: nullable(command),
+    environment: listOrMap,
+    image: string,
+    per_replica: castableBoolean,
+    privileged: castableBoolean,
+    user: string,
+    working_dir: string,
+  },
+  { others: "extensions" },
+);
+
 /** Keys of a service that are valid but have no effect in a swarm. */
 export const unsupportedKeys: Readonly<Record<string, Schema>> = {
   build: either(string, record({}, { others: "free" })),
@@ -218,6 +231,7 @@ const serviceKeys: Record<string, Schema> = {
   networks: either(strings, mapByName(nullable(attachment))),
   oom_score_adj: since(13, integer),
   ports: uniqueList(either({ kinds: ["number", "string"] }, port)),
+  pre_start: list(releaseStep),
   read_only: castableBoolean,
   restart: string,
   runtime: string,

@@ -19,6 +19,7 @@ import {
 } from "../../../specs/service-values.ts";
 import { nanoCpus } from "../../../specs/values.ts";
 import { toMount } from "./mounts.ts";
+import { releaseStepLabels } from "./release-steps.ts";
 import { runtimeLabels } from "./runtime-labels.ts";
 import { externalName, imageLabel, type Stack } from "./stack.ts";
 import { YamlNode } from "./yaml-node.ts";
@@ -37,6 +38,7 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
     Labels: {
       ...dependencyLabels(service),
       ...runtimeLabels(service),
+      ...releaseStepLabels(service),
       ...stack.labels(deploy.child("labels").map()),
       [imageLabel]: image,
     },

@@ -7,6 +7,7 @@ import { orderServices } from "./dependencies.ts";
 import { mergeService } from "./merge.ts";
 import { expandVolume } from "./mounts.ts";
 import { expandPort } from "./ports.ts";
+import { readStep } from "./release-steps.ts";
 import { unsupportedKeys } from "./schema.ts";
 import { type StackFile, sections } from "./stack.ts";
 import { type Environment, getVariable } from "./substitute.ts";
@@ -22,6 +23,8 @@ const portsMax = 2 * 65_536;
 const forbiddenKeys: ReadonlyMap<string, string> = new Map([
   ["volume_driver", "Define a volume with its driver under the top-level `volumes`."],
   ["volumes_from", "Define a volume under the top-level `volumes`, and name it in each service."],
+  ["post_start", "Use `pre_start`, or run the command in the service's entrypoint."],
+  ["pre_stop", "Run the command when the service receives its `stop_signal`."],
   ...["cpu_quota", "cpu_shares", "cpuset", "mem_limit", "memswap_limit"].map(
     (key): [string, string] => [key, "Set resource limits using deploy.resources"],
   ),
@@ -142,6 +145,7 @@ export function normalizeService(service: YamlNode, context: LoadContext): Dict 
     labels: (node) => node.map(),
     networks: listToMapping,
     ports: (node) => node.list().flatMap((port) => toLongSyntaxPorts(port, context)),
+    pre_start: (node) => node.list().map((step) => readStep(step, context.environment)),
     secrets: references,
     sysctls: (node) => node.map(),
     volumes: (node) =>
