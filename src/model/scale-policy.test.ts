@@ -91,8 +91,6 @@ test.each<readonly [string, ServiceSpec]>([
   ["requires shoal.scale.per-task", scaled("1-4", { queue: queue.queue }, onOverlay)],
   ["requires shoal.scale.queue", scaled("1-4", { ...cpu, "per-task": "3" })],
   ["cannot wake", scaled("0-4", queue, onOverlay)],
-  ["begins with 0", scaled("1-4", { ...cpu, idle: "1h" })],
-  ["no effect", scaled("0-1", cpu)],
   ["would write to volume data", scaled("1-4", cpu, withVolume("data"))],
   ["shoal.exclusive protects", scaled("1-4", cpu, exclusive)],
 ])("a refusal says: %s", (reason, spec) => {
@@ -105,4 +103,14 @@ test.each([
   ["70", [expect.stringContaining("write 70%")]],
 ])("the warnings for the CPU target %s", (text, warnings) => {
   expect(scaleWarnings(scaled("1-4", { cpu: text }))).toEqual(warnings);
+});
+
+test.each([
+  ["0-4", []],
+  ["1-4", ["shoal.scale.idle has no effect while the minimum of shoal.scale is above 0"]],
+  ["0-1", ["shoal.scale.cpu has no effect while the maximum of shoal.scale is 1"]],
+])("the same labels are accepted with the range %s", (range, warnings) => {
+  const spec = scaled(range, { ...cpu, idle: "1h" }, onOverlay);
+  expect(() => validateServiceSpec(spec)).not.toThrow();
+  expect(scaleWarnings(spec)).toEqual(warnings);
 });

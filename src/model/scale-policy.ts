@@ -72,7 +72,24 @@ export function validateScalePolicy(spec: ServiceSpec): void {
   throw invalidLabel(labelKey(label, spec.labels), labelText(label, spec.labels) ?? "", reason);
 }
 
-export function scaleWarnings({ labels }: ServiceSpec): string[] {
+export function scaleWarnings(spec: ServiceSpec): string[] {
+  return [...rangeWarnings(spec), ...cpuWarnings(spec)];
+}
+
+/** One stack file can take its range from a variable, so a label that the range disables is no error. */
+function rangeWarnings(spec: ServiceSpec): string[] {
+  const range = readLabel(scale, spec.labels);
+  if (range === null || range.min === range.max) return [];
+  const warn = (labels: readonly LabelDefinition[], condition: string) =>
+    labels
+      .filter((label) => isSet(spec, label))
+      .map((label) => `${labelKey(label, spec.labels)} has no effect while ${condition}`);
+  if (range.min > 0) return warn(sleepLabels, `the minimum of ${scale.key} is above 0`);
+  if (range.max > 1) return [];
+  return warn([...metricLabels, scaleDownAfter], `the maximum of ${scale.key} is 1`);
+}
+
+function cpuWarnings({ labels }: ServiceSpec): string[] {
   const cpu = readLabel(scaleCpu, labels);
   if (cpu === null || cpu.isPercent || cpu.value < unlikelyCoresMin) return [];
   return [
@@ -151,13 +168,11 @@ function findRangeConflict(spec: ServiceSpec, { min, max }: ScaleRange): Conflic
     const keys = metricLabels.map(({ key }) => key).join(", ");
     return [scale, `the count needs a metric; add one of the labels ${keys}`];
   }
-  if (min > 0) return refuse(spec, sleepLabels, `it applies only if ${scale.key} begins with 0`);
-  if (isSet(spec, scaleQueue)) {
+  if (min === 0 && isSet(spec, scaleQueue)) {
     const advice = `set the minimum of ${scale.key} to 1`;
     return [scaleQueue, `the queue is read from a running task, so it cannot wake one; ${advice}`];
   }
-  const reason = `it has no effect while the maximum of ${scale.key} is 1`;
-  return max === 1 ? refuse(spec, [...metricLabels, scaleDownAfter], reason) : null;
+  return null;
 }
 
 function findZeroConflict(spec: ServiceSpec): Conflict | null {
