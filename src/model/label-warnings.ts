@@ -90,9 +90,12 @@ export function nearestLabel(key: string): LabelDefinition {
     .flatMap((definition) => definition.spellings.map((spelling) => ({ definition, spelling })))
     .map(({ definition, spelling }) => {
       const normalizedKey = normalized(spelling);
-      // A truncated key, such as shoal.restart, matches the label that starts with it, unless
-      // another label differs by only one letter.
-      const distanceMax = normalizedKey.startsWith(input) ? 1.5 : Number.POSITIVE_INFINITY;
+      // A truncated key, such as shoal.restart, matches the label that starts with it. If it ends
+      // within a word, a label that differs by only one letter is closer.
+      const prefixDistance = spelling.startsWith(`${key}.`) ? 0.5 : 1.5;
+      const distanceMax = normalizedKey.startsWith(input)
+        ? prefixDistance
+        : Number.POSITIVE_INFINITY;
       return { definition, distance: Math.min(distanceMax, editDistance(input, normalizedKey)) };
     });
   return scored.reduce((best, candidate) => (candidate.distance < best.distance ? candidate : best))
