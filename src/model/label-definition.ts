@@ -60,6 +60,8 @@ interface LabelDeclaration<T> {
    * - `checked`: A rule in features/access/control/label-rules.ts decides. Without one, only admins.
    */
   readonly access: "free" | "admin" | "checked";
+  /** The value can contain commands and variables, so viewers, plans and errors do not show it. */
+  readonly isConfidential?: true;
   /** The flag of `shoal swarm update` that sets the label on the swarm. */
   readonly flag?: string;
   /** A value that any replicated service can have without further setup. The soak test uses it. */

@@ -78,9 +78,14 @@ export function validateLabelValues(target: LabelTarget, labels: Labels): void {
   }
 }
 
+export const confidentialKeys: readonly string[] = allLabels.flatMap(
+  ({ isConfidential, spellings }) => (isConfidential ? spellings : []),
+);
+
 const shownLengthMax = 500;
 
 export function invalidLabel(key: string, text: string, reason: string): ShoalError {
+  if (confidentialKeys.includes(key)) return failure("invalid", `invalid label ${key}: ${reason}`);
   // Errors are printed on terminals, so control characters are escaped.
   const shown = (
     text.length > shownLengthMax ? `${text.slice(0, shownLengthMax)}...` : text

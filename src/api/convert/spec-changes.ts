@@ -2,6 +2,7 @@
 
 import type { FieldChangeJson } from "../../features/stacks/model/stack-plan.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
+import { confidentialKeys, readLabel, shoalLabels } from "../../model/labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { writeServiceSpec } from "./service-spec.ts";
 
@@ -36,11 +37,15 @@ export function listSpecChanges(
     )
     .sort()
     .map((Field) => {
-      const Hidden = !showValues && sensitiveField.test(Field);
+      const Hidden = !showValues && isSensitive(Field);
       const show = (value: string | undefined) =>
         value === undefined ? null : Hidden ? hiddenValue : value;
       return { Field, Old: show(oldFields.get(Field)), New: show(newFields.get(Field)), Hidden };
     });
+}
+
+function isSensitive(field: string): boolean {
+  return sensitiveField.test(field) || confidentialKeys.some((key) => field === `Labels.${key}`);
 }
 
 function flattenSpec(spec: ServiceSpec): ReadonlyMap<string, string> {
@@ -61,6 +66,10 @@ function flattenSpec(spec: ServiceSpec): ReadonlyMap<string, string> {
     else for (const item of value) visit(item, `${path}[${getItemKey(item)}]`, "");
   };
   for (const [key, value] of Object.entries(writeServiceSpec(spec, true))) visit(value, key, key);
+  // The label is hidden, and a moved tag can be its only change.
+  for (const [index, { image }] of (readLabel(shoalLabels.preStart, spec.labels) ?? []).entries()) {
+    if (image !== undefined) fields.set(`ReleaseSteps[${index + 1}].Image`, image);
+  }
   return fields;
 }
 

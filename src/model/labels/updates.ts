@@ -115,7 +115,10 @@ export const preStart: LabelDefinition<readonly ReleaseStep[] | null> = label({
   default: null,
   change: "replaces-task",
   level: featureLevels.releases,
-  access: "checked",
+  // A deployer may choose every image, command and user. A step inherits its other settings from
+  // the service, whose whole spec is checked.
+  access: "free",
+  isConfidential: true,
   values: 'a JSON list of steps, such as `[{"command":["./migrate"]}]`',
   effect:
     "Runs [release steps](../operate/updates.md#release-steps) once, before an update replaces a task.",

@@ -2,14 +2,17 @@
  * Reduced copies of rows for callers that may discover objects but not read their configuration.
  * Each copy is built from a list of allowed fields, so a field that is added later stays hidden.
  * IDs, names, labels, images, modes, states, addresses, networks and ports are kept. Environment
- * variables, commands, mounts, secrets, configs and health check commands are not.
+ * variables, commands, mounts, secrets, configs and health check commands are not, nor are the
+ * labels that contain them.
  */
 
 import type { Container } from "../../../model/container.ts";
 import type { EngineEvent } from "../../../model/event.ts";
+import { confidentialKeys } from "../../../model/labels.ts";
 import type { Network } from "../../../model/network.ts";
 import type { Secret } from "../../../model/secret.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
+import type { Labels } from "../../../model/stored.ts";
 import type { ContainerSpec, Task, TaskSpec } from "../../../model/task.ts";
 
 /** Replaces the error that a node reported, which can quote a command or a path. */
@@ -41,7 +44,7 @@ export function toLimitedTask(task: Task): Task {
     meta: task.meta,
     serviceId: task.serviceId,
     serviceName: task.serviceName,
-    serviceLabels: task.serviceLabels,
+    serviceLabels: toLimitedLabels(task.serviceLabels),
     slot: task.slot,
     ...(task.jobIteration !== undefined && { jobIteration: task.jobIteration }),
     nodeId: task.nodeId,
@@ -140,7 +143,7 @@ export function isLimitedEvent({ type, action, scope }: EngineEvent): boolean {
 function toLimitedServiceSpec(spec: ServiceSpec): ServiceSpec {
   return {
     name: spec.name,
-    labels: spec.labels,
+    labels: toLimitedLabels(spec.labels),
     mode: spec.mode,
     task: toLimitedTaskSpec(spec.task),
     ...(spec.hasLegacyNetworks && { hasLegacyNetworks: true }),
@@ -149,6 +152,13 @@ function toLimitedServiceSpec(spec: ServiceSpec): ServiceSpec {
     endpointMode: spec.endpointMode ?? "vip",
     ports: spec.ports,
   };
+}
+
+function toLimitedLabels(labels: Labels): Labels {
+  if (confidentialKeys.every((key) => labels[key] === undefined)) return labels;
+  return Object.fromEntries(
+    Object.entries(labels).filter(([key]) => !confidentialKeys.includes(key)),
+  );
 }
 
 function toLimitedTaskSpec({ container, networks }: TaskSpec): TaskSpec {
