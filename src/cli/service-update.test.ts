@@ -74,6 +74,15 @@ it.for([
   expect(await update(flags)).toMatchObject({ TaskTemplate: { ContainerSpec } });
 });
 
+it.for([
+  ["", "busybox:2@sha256:ab"],
+  [" --no-resolve-image", "busybox:2"],
+] as const)("a new release step%s has the image %s", async ([flag, image]) => {
+  expect(await update(`--label-add shoal.pre_start=[{"image":"busybox:2"}]${flag}`)).toMatchObject({
+    Labels: { "shoal.pre_start": JSON.stringify([{ image }]) },
+  });
+});
+
 it("--replicas and --max-concurrent change a replicated job", async () => {
   expect(await update("--replicas 6 --max-concurrent 2")).toMatchObject({
     Mode: { ReplicatedJob: { MaxConcurrent: 2, TotalCompletions: 6 } },

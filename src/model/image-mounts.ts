@@ -10,7 +10,7 @@ import type { ContainerSpec, Mount } from "./task.ts";
  */
 const imageMountsMax = 32;
 /** The characters of an image name. A template is not one, because managers must know every image. */
-const referencePattern = /^[\w[][\w.:/@[\]-]{0,511}$/;
+export const referencePattern: RegExp = /^[\w[][\w.:/@[\]-]{0,511}$/;
 
 type Images = Pick<ContainerSpec, "image" | "mounts">;
 
@@ -20,15 +20,24 @@ export function listImages({ image, mounts }: Images): readonly string[] {
   return mounted.length === 0 ? [image] : [...new Set([image, ...mounted])];
 }
 
-/** Returns the images to fetch. The credentials are sent only to the registry that they are for. */
+/** Returns the images to fetch, each with the credentials that are for its registry. */
 export function listImagePulls(
   container: Images & Pick<ContainerSpec, "registryAuth">,
 ): readonly Pick<ContainerSpec, "image" | "registryAuth">[] {
-  const host = getRegistryHost(container.image);
   return listImages(container).map((image) => ({
     image,
-    registryAuth: getRegistryHost(image) === host ? container.registryAuth : null,
+    registryAuth: selectRegistryAuth(container, image),
   }));
+}
+
+/** Returns the container's credentials if `image` is in the registry of its own image, and otherwise null. */
+export function selectRegistryAuth(
+  container: Pick<ContainerSpec, "image" | "registryAuth">,
+  image: string,
+): ContainerSpec["registryAuth"] {
+  return getRegistryHost(image) === getRegistryHost(container.image)
+    ? container.registryAuth
+    : null;
 }
 
 export function getRegistryHost(image: string): string {

@@ -1,4 +1,5 @@
 /** The release steps of a service, which are Compose's `pre_start`. The label stores them as JSON. */
+import { referencePattern } from "./image-mounts.ts";
 import type { LabelParser } from "./label-parsers.ts";
 
 /** @limit Stacks and revisions: Release steps of a service. */
@@ -17,13 +18,16 @@ export interface ReleaseStep {
 const isText = (value: unknown) => typeof value === "string" && value !== "";
 const isList = (value: unknown) =>
   Array.isArray(value) && value.every((item) => typeof item === "string");
+const isImage = (value: unknown) => typeof value === "string" && referencePattern.test(value);
+const isVariableList = (value: unknown) =>
+  Array.isArray(value) && value.every((item) => typeof item === "string" && item.indexOf("=") > 0);
 const expectedValues: ReadonlyMap<string, readonly [(value: unknown) => boolean, string]> = new Map(
   [
     ["command", [isList, "a list of strings"]],
-    ["image", [isText, "a string"]],
+    ["image", [isImage, "the name of an image"]],
     ["user", [isText, "a string"]],
     ["working_dir", [isText, "a string"]],
-    ["environment", [isList, 'a list of strings such as "NAME=value"']],
+    ["environment", [isVariableList, 'a list of strings such as "NAME=value"']],
   ],
 );
 

@@ -12,6 +12,8 @@ import {
   restoreServiceRevision,
   serviceHistory,
 } from "../../features/stacks/cli/revisions.ts";
+import { getStepImages } from "../../features/stacks/files/deploy/step-images.ts";
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type {
   ExplanationJson,
@@ -51,7 +53,7 @@ import { goJson, parseTemplate } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
 import { serviceCreateFlags, serviceUpdateFlags } from "../service-flags.ts";
-import { lookUpIds, pinImage } from "../service-lookup.ts";
+import { lookUpIds, pinImage, pinStepImages, warnAboutStepRegistries } from "../service-lookup.ts";
 import { createSpec } from "../service-spec.ts";
 import { updateSpec } from "../service-update.ts";
 import { rebalance } from "./rebalance.ts";
@@ -75,6 +77,7 @@ const create: CommandSpec = {
     const spec = createSpec(image, command, flags, context);
     const headers = authHeaders(cli, flags, spec);
     if (!flags.isEnabled("no-resolve-image")) await pinImage(cli, spec, headers);
+    await prepareSteps(cli, flags, spec);
     if (flags.isEnabled("dry-run")) return await showDryRun(cli, spec);
     const created = await cli
       .engine()
@@ -300,6 +303,7 @@ const update: CommandSpec = {
       if (conflictingFlags.length > 0)
         throw failure("invalid", "other flags may not be combined with --rollback");
     }
+    const storedStepImages = getStepImages(service.Spec);
     const spec = updateSpec(service.Spec, flags, {
       ids: await lookUpIds(cli, flags),
       env: cli.env,
@@ -308,6 +312,8 @@ const update: CommandSpec = {
     if (flags.has("image") && !flags.isEnabled("no-resolve-image")) {
       await pinImage(cli, spec, headers);
     }
+    // A digest would change the label, and so run steps that the command has not changed.
+    if (!isDeepEqual(getStepImages(spec), storedStepImages)) await prepareSteps(cli, flags, spec);
     if (flags.isEnabled("dry-run")) {
       return await showUpdatePlan(cli, service, spec, flags.isEnabled("rollback"));
     }
@@ -497,6 +503,12 @@ async function postUpdate(
 function authHeaders(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Record<string, string> {
   if (!flags.isEnabled("with-registry-auth")) return {};
   return registryAuthHeader(cli.env, spec.TaskTemplate.ContainerSpec?.Image ?? "");
+}
+
+async function prepareSteps(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Promise<void> {
+  const withRegistryAuth = flags.isEnabled("with-registry-auth");
+  if (withRegistryAuth) warnAboutStepRegistries(cli, spec);
+  if (!flags.isEnabled("no-resolve-image")) await pinStepImages(cli, spec, withRegistryAuth);
 }
 
 function printWarnings(cli: Cli, warnings: readonly string[] | null | undefined): void {

@@ -8,9 +8,9 @@ import { pinnedImage } from "./pinned-images.ts";
 
 test("a tag resolves to the digest of the most recently updated service", () => {
   const store = createStore(controlFeatures);
-  const put = (index: number, id: string, image: string) => {
+  const put = (index: number, id: string, image: string, labels = {}) => {
     const task = aTaskSpec({ container: { ...aTaskSpec().container, image } });
-    const row = testService(id, aServiceSpec(id, { task }));
+    const row = testService(id, aServiceSpec(id, { task, labels }));
     store.apply(index, {
       proposalId: id,
       at: 0 as Parameters<typeof store.apply>[1]["at"],
@@ -23,4 +23,6 @@ test("a tag resolves to the digest of the most recently updated service", () => 
   put(4, "d", "shop:10@sha256:other");
   expect(pinnedImage(store.view(), "shop:1")).toEqual({ digest: "sha256:new", platforms: [] });
   expect(pinnedImage(store.view(), "shop:2")).toBeNull();
+  put(5, "e", "other", { "shoal.pre_start": '[{"image":"shop:1@sha256:step"}]' });
+  expect(pinnedImage(store.view(), "shop:1")).toEqual({ digest: "sha256:step", platforms: [] });
 });

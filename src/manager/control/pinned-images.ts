@@ -3,6 +3,7 @@
  * registry can resolve the tag.
  */
 import type { Service } from "../../model/service.ts";
+import { listStepImages } from "../../model/service-images.ts";
 import type { View } from "../../store/types.ts";
 
 export interface PinnedImage {
@@ -11,17 +12,21 @@ export interface PinnedImage {
 }
 
 /**
- * Returns the digest of `name:tag` in the most recently updated service, or null if no service pins
- * it.
+ * Returns the digest of `name:tag` in the most recently updated service, or null if no service or
+ * release step pins it.
  */
 export function pinnedImage(view: View, name: string): PinnedImage | null {
   const prefix = `${name}@`;
-  let newest: Service | null = null;
+  let newest: { readonly service: Service; readonly image: string } | null = null;
   for (const service of view.table("services").all()) {
-    if (!service.spec.task.container.image.startsWith(prefix)) continue;
-    if (newest === null || service.specVersion > newest.specVersion) newest = service;
+    if (newest !== null && service.specVersion <= newest.service.specVersion) continue;
+    const images = [service.spec.task.container.image, ...listStepImages(service.spec)];
+    const image = images.find((candidate) => candidate.startsWith(prefix));
+    if (image !== undefined) newest = { service, image };
   }
   if (newest === null) return null;
-  const { container, placement } = newest.spec.task;
-  return { digest: container.image.slice(prefix.length), platforms: placement?.platforms ?? [] };
+  const { container, placement } = newest.service.spec.task;
+  // A service records only the platforms of its own image.
+  const platforms = newest.image === container.image ? (placement?.platforms ?? []) : [];
+  return { digest: newest.image.slice(prefix.length), platforms };
 }

@@ -35,6 +35,19 @@ test("the mounted images of the current spec and of a rollback are kept", () => 
   expect([...used]).toEqual(["r.example/app", "data:2", "data:1"]);
 });
 
+test("the images of release steps are kept for the current spec and for a rollback", () => {
+  const withStep = (image: string) => ({
+    ...mounting(),
+    labels: { "shoal.pre_start": JSON.stringify([{ command: ["a"] }, { image }]) },
+  });
+  const service = rows.aService("s", {
+    spec: withStep("tools:2"),
+    previousSpec: withStep("tools:1"),
+  });
+  const used = runToCompletion(listUsedImages(viewOf([insertRow("services", service)])));
+  expect([...used]).toEqual(["r.example/app", "tools:2", "tools:1"]);
+});
+
 test("a service's credentials are not sent to the registry of a mounted image", () => {
   expect(listImagePulls(mounting("r.example/data", "other.example/data").task.container)).toEqual([
     { image: "r.example/app", registryAuth: "key" },

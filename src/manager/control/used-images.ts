@@ -2,7 +2,8 @@
 
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import { listImages } from "../../model/image-mounts.ts";
-import type { TaskSpec } from "../../model/task.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import { listServiceImages } from "../../model/service-images.ts";
 import type { View } from "../../store/types.ts";
 
 /** The images of each service's tasks, by their stamp. Every node asks for them regularly. */
@@ -12,8 +13,8 @@ const taskImages = new WeakMap<object, ReadonlySet<string>>();
 export function* listCurrentImages(view: View): Steps<Set<string>> {
   const references = new Set<string>();
   for (const { id, spec, canary } of view.table("services").all()) {
-    addImages(references, spec.task);
-    if (canary?.stableSpec) addImages(references, canary.stableSpec.task);
+    addImages(references, spec);
+    if (canary?.stableSpec) addImages(references, canary.stableSpec);
     for (const image of yield* listTaskImages(view, id)) references.add(image);
     yield;
   }
@@ -26,7 +27,8 @@ function* listTaskImages(view: View, serviceId: string): Steps<ReadonlySet<strin
   if (cached !== undefined) return cached;
   const references = new Set<string>();
   yield* eachInSteps(view.table("tasks").by("service", serviceId), ({ spec, desired }) => {
-    if (desired !== "shutdown" && desired !== "remove") addImages(references, spec);
+    if (desired === "shutdown" || desired === "remove") return;
+    for (const image of listImages(spec.container)) references.add(image);
   });
   taskImages.set(stamp, references);
   return references;
@@ -36,18 +38,18 @@ function* listTaskImages(view: View, serviceId: string): Steps<ReadonlySet<strin
 export function* listUsedImages(view: View): Steps<ReadonlySet<string>> {
   const references = yield* listCurrentImages(view);
   yield* eachInSteps(view.table("services").all(), ({ previousSpec }) => {
-    if (previousSpec) addImages(references, previousSpec.task);
+    if (previousSpec) addImages(references, previousSpec);
   });
   yield* eachInSteps(view.table("serviceRevisions").all(), ({ spec }) =>
-    addImages(references, spec.task),
+    addImages(references, spec),
   );
   for (const { services } of view.table("stackRevisions").all()) {
-    for (const spec of services ?? []) addImages(references, spec.task);
+    for (const spec of services ?? []) addImages(references, spec);
     yield;
   }
   return references;
 }
 
-function addImages(references: Set<string>, { container }: TaskSpec): void {
-  for (const image of listImages(container)) references.add(image);
+function addImages(references: Set<string>, spec: ServiceSpec): void {
+  for (const image of listServiceImages(spec)) references.add(image);
 }

@@ -4,6 +4,7 @@ import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
+import { warnAboutStepRegistries } from "../../../cli/service-lookup.ts";
 import { failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import {
@@ -13,6 +14,7 @@ import {
   toStackRequest,
 } from "../files/deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
+import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 
@@ -96,10 +98,12 @@ export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): 
 /** Resolves the images, and builds the request for the manager. */
 async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
   // Credentials are read first, so that a broken credential helper fails before the first change.
-  const images = new Set(options.withRegistryAuth ? stack.services.map(getImage) : []);
+  const services = options.withRegistryAuth ? stack.services : [];
+  const images = new Set(services.flatMap((spec) => [getImage(spec), ...getStepImages(spec)]));
   const credentials = new Map(
     [...images].map((image) => [withoutDigest(image), registryAuthHeader(cli.env, image)]),
   );
+  for (const spec of services) warnAboutStepRegistries(cli, spec);
   const getHeaders = (image: string) => credentials.get(withoutDigest(image)) ?? {};
   const client: DeployClient = {
     request: (method, path, { image = "", ...request } = {}) =>

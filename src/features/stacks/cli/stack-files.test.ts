@@ -359,4 +359,37 @@ describe("--with-registry-auth", () => {
       ["/services/create", sent],
     ]);
   });
+
+  test.each(["stack", "service"])(
+    "%s: a step's image is pinned with its own credentials",
+    async (kind) => {
+      const auths = { "reg.test": { auth }, "tools.test": { auth } };
+      writeFileSync(join(directory, "config.json"), JSON.stringify({ auths }));
+      await engine.close();
+      const lookup = "/distribution/tools.test/b:1/json";
+      engine = await FixtureEngine.open({
+        ...routes,
+        [`GET ${lookup}`]: { json: { Descriptor: { digest } } },
+      });
+      const steps = '[{"image":"tools.test/b:1"}]';
+      const words =
+        kind === "stack"
+          ? commandOf(file(`services: {a: {image: reg.test/a:1, pre_start: ${steps}}}`)).words
+          : ["service", "create", "-d", "--label", `shoal.pre_start=${steps}`, "reg.test/a:1"];
+      const { err } = await engine.run(
+        "--config",
+        directory,
+        ...words.toSpliced(2, 0, "--with-registry-auth"),
+      );
+      expect(err).toContain("needs credentials for tools.test");
+      expect(Object.fromEntries(engine.registryAuth)).toEqual({
+        "/distribution/reg.test/a:1/json": { ...me, serveraddress: "reg.test" },
+        [lookup]: { ...me, serveraddress: "tools.test" },
+        "/services/create": { ...me, serveraddress: "reg.test" },
+      });
+      expect(engine.requests.find(({ path }) => path === "/services/create")?.body).toMatchObject({
+        Labels: { "shoal.pre_start": `[{"image":"tools.test/b:1@${digest}"}]` },
+      });
+    },
+  );
 });

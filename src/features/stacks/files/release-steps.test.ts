@@ -19,14 +19,17 @@ test.each([
   ["[]", undefined],
   ["[{command: [a, b c]}]", '[{"command":["a","b c"]}]'],
   [`[{command: "a 'b c' $SET $$HOME"}]`, '[{"command":["a","b c","x","$HOME"]}]'],
-  ["[{image: b, command: null, privileged: false, per_replica: false, x-a: 1}]", '[{"image":"b"}]'],
+  [
+    "[{image: b, command: null, privileged: false, per_replica: false, x-a: 1}]",
+    '[{"image":"b:latest"}]',
+  ],
   [
     "[{working_dir: /w, user: u, image: b}, {command: c}]",
-    '[{"image":"b","user":"u","working_dir":"/w"},{"command":["c"]}]',
+    '[{"image":"b:latest","user":"u","working_dir":"/w"},{"command":["c"]}]',
   ],
   ...["{Z: 1, A: '', SET: null, UNSET: null}", "[Z=0, Z=1, A=, SET, UNSET]"].map((variables) => [
     `[{image: b, environment: ${variables}}]`,
-    '[{"image":"b","environment":["A=","SET=x","Z=1"]}]',
+    '[{"image":"b:latest","environment":["A=","SET=x","Z=1"]}]',
   ]),
 ])("pre_start: %s becomes the label %s", (steps, label) => {
   expect(toLabel(file(`pre_start: ${steps}`))).toBe(label);
@@ -35,7 +38,7 @@ test.each([
 test("a later file appends the steps that are new", () => {
   const files = ["[{image: b}, {image: c}]", "[{image: d}, {image: b}]"];
   expect(toLabel(...files.map((steps) => file(`pre_start: ${steps}`)))).toBe(
-    '[{"image":"b"},{"image":"c"},{"image":"d"}]',
+    '[{"image":"b:latest"},{"image":"c:latest"},{"image":"d:latest"}]',
   );
 });
 
@@ -51,7 +54,7 @@ test("an export has the key instead of the label", () => {
   const web = exportService("pre_start: [{command: a $$B, environment: [C=d=e]}, {image: f}]");
   expect(web["pre_start"]).toEqual([
     { command: ["a", "$$B"], environment: { C: "d=e" } },
-    { image: "f" },
+    { image: "f:latest" },
   ]);
   expect(web["deploy"]).not.toHaveProperty("labels");
 });

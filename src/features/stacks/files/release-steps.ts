@@ -9,6 +9,7 @@ import {
 } from "../../../model/release-steps.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
+import { normalizeImageReference } from "../../../specs/service-values.ts";
 import { type Environment, getVariable } from "./substitute.ts";
 import { type Dict, YamlNode } from "./yaml-node.ts";
 
@@ -56,7 +57,7 @@ function readImage(node: YamlNode): string {
   } catch (error) {
     throw node.invalid(`: invalid image reference: ${errorMessage(error)}`);
   }
-  return image;
+  return normalizeImageReference(image);
 }
 
 /** A variable without a value takes the caller's value. If there is none, the service's applies. */

@@ -106,3 +106,34 @@ networks: { edge: { external: true }, local: { external: true }, host: { externa
     ],
   });
 });
+
+test.each([
+  ["always", "tools:latest@sha256:old", "tools:latest@sha256:new"],
+  ["changed", "tools:latest@sha256:old", "tools:latest@sha256:old"],
+  ["changed", "tools:1@sha256:old", "tools:latest@sha256:new"],
+  ["never", "tools:latest@sha256:old", "tools:latest@sha256:old"],
+  ["never", "tools:1@sha256:old", "tools:latest"],
+  ["unless-unpinned", "tools:latest", "tools:latest"],
+  ["unless-unpinned", "tools:latest@sha256:old", "tools:latest@sha256:new"],
+] as const)("--resolve-image %s changes a step's image %s to %s", (resolveImage, stored, image) => {
+  const id = "1".repeat(64);
+  const withSteps = parse(
+    `services: {web: {image: nginx, pre_start: [{image: tools, user: u}, {image: '${id}'}]}}`,
+  );
+  const service = aService("shop_web");
+  const Labels = { "shoal.pre_start": JSON.stringify([{ image: stored }]) };
+  const services = [{ ...service, Spec: { ...service.Spec, Labels } }];
+  const options = { ...defaults, resolveImage };
+  const images = new Map(
+    listImagesToResolve(withSteps, services, options).map((name) => [
+      name,
+      { image: `${name}@sha256:new`, platforms: [] },
+    ]),
+  );
+  expect(images.has("tools:latest")).toBe(image.endsWith(":new"));
+  expect(
+    planDeploy(withSteps, { ...deployed, services, images }, options).steps.at(-1),
+  ).toMatchObject({
+    spec: { Labels: { "shoal.pre_start": JSON.stringify([{ image, user: "u" }, { image: id }]) } },
+  });
+});

@@ -1,6 +1,7 @@
 /**
  * Computes the steps that deploy a stack, from the stack and the state of the cluster. The CLI and
- * the dashboard's page both use it. The page loads this file directly, so it imports only types.
+ * the dashboard's page both use it. The page loads this file directly, so it imports only types and
+ * the files beside it.
  */
 import type {
   Platform,
@@ -9,6 +10,7 @@ import type {
   Version,
 } from "../../../../specs/engine-types.ts";
 import type { DesiredStack } from "../desired-stack.ts";
+import { getStepImages, isTag, withStepImages } from "./step-images.ts";
 
 /** The values of `--resolve-image`, which controls when an image's digest is looked up. */
 export const resolveModes = ["always", "changed", "never"] as const;
@@ -134,9 +136,15 @@ export function listImagesToResolve(
   options: DeployOptions,
 ): readonly string[] {
   if (options.resolveImage === "never") return [];
-  const images = stack.services
-    .filter((spec) => !keepsPinnedImage(spec, findService(services, spec), options))
-    .map(getImage);
+  const images = stack.services.flatMap((spec) => {
+    const existing = findService(services, spec);
+    return [
+      ...(keepsPinnedImage(spec, existing, options) ? [] : [getImage(spec)]),
+      ...getStepImages(spec).filter(
+        (image) => isTag(image) && findKeptStepImage(image, existing, options) === undefined,
+      ),
+    ];
+  });
   return [...new Set(images)].filter((image) => !image.includes("@"));
 }
 
@@ -167,7 +175,7 @@ function findNetworkProblems(stack: DesiredStack, state: ClusterState): string[]
 }
 
 /**
- * Adds the values that are not in the stack file: the pinned image, and the IDs of secrets and
+ * Adds the values that are not in the stack file: the pinned images, and the IDs of secrets and
  * configs.
  */
 function completeSpec(
@@ -186,8 +194,10 @@ function completeSpec(
         }
       : (state.images.get(getImage(spec)) ?? { image: getImage(spec), platforms: [] });
   const findId = (kind: SecretOrConfig, name: string) => findFile(state, kind, name)?.ID ?? "";
+  const pinStepImage = (name: string) =>
+    findKeptStepImage(name, existing, options) ?? state.images.get(name)?.image ?? name;
   return {
-    ...spec,
+    ...withStepImages(spec, pinStepImage),
     TaskTemplate: {
       ...template,
       ContainerSpec: {
@@ -231,6 +241,19 @@ function keepsPinnedImage(
     return !image.includes("@") && [image, `${image}:latest`].includes(getImage(spec));
   }
   return existing.Spec.Labels?.[imageLabel] === spec.Labels?.[imageLabel];
+}
+
+/** Returns the reference that a release step keeps, by the rules of `keepsPinnedImage`. */
+function findKeptStepImage(
+  image: string,
+  existing: ServiceJson | null,
+  { resolveImage }: DeployOptions,
+): string | undefined {
+  if (existing === null || resolveImage === "always") return undefined;
+  const keepsDigest = resolveImage !== "unless-unpinned";
+  return getStepImages(existing.Spec).find(
+    (stored) => stored === image || (keepsDigest && stored.startsWith(`${image}@`)),
+  );
 }
 
 export function getImage(spec: ServiceSpecJson): string {
