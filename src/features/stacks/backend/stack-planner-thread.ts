@@ -10,7 +10,7 @@ import { parseStackRequest } from "./stack-request.ts";
  * The maximum length of an error message, in characters. Messages may quote long values from the
  * file.
  */
-const messageLengthMax = 4_096;
+const messageLengthMax = 32_768;
 
 function reply(): PlannerReply {
   try {

@@ -1,22 +1,23 @@
 /** Parses the stack file that a user pastes or uploads in the dashboard. The page then plans its deployment. */
 
-import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { errorMessage, failure } from "../../../lib/errors.ts";
 import { parseLimitedJson } from "../../../lib/json-limits.ts";
 import { decodeYaml } from "../../../lib/yaml-text.ts";
-import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 import {
   type ComposeFileSystem,
   readProject,
   usesComposeFeatures,
 } from "../files/compose-project.ts";
 import { type DesiredStack, toDesiredStack } from "../files/desired-stack.ts";
-import { locateError } from "../files/error-location.ts";
+import { locateProblem } from "../files/error-location.ts";
 import { bodyLabelWarnings } from "../files/label-warnings.ts";
+import { ProblemList } from "../files/problems.ts";
 import { createStack } from "../files/stack.ts";
 import { readStack } from "../files/stack-file.ts";
 import { YamlError } from "../files/yaml-error.ts";
 import { isDict, type YamlNode } from "../files/yaml-node.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
+import { findSpecProblems } from "./spec-problems.ts";
 
 export interface StackSource {
   readonly name: string;
@@ -29,8 +30,6 @@ export interface StackConverters {
   readYaml(text: string, warn: (message: string) => void): unknown;
   /** Returns the line of each key, by its dotted path. */
   readKeyLines(text: string): ReadonlyMap<string, number>;
-  /** Throws if the API would reject the spec. */
-  validateSpec(spec: ServiceSpecJson): void;
 }
 
 export interface ParsedStack {
@@ -90,7 +89,7 @@ function findStackFile(files: StackSource["files"]): string {
   return decodeYaml(stackFile.bytes, stackFile.name);
 }
 
-/** Parses a stack file. Throws "invalid" with the offending key and its line. */
+/** Parses a stack file. Throws "invalid" with all problems and their lines. */
 export function parseStack(source: StackSource, converters: StackConverters): ParsedStack {
   if (!/^[a-zA-Z0-9][\w-]*$/.test(source.name)) {
     throw failure(
@@ -98,20 +97,30 @@ export function parseStack(source: StackSource, converters: StackConverters): Pa
       "the stack name must start with a letter or digit and contain only letters, digits, - and _",
     );
   }
-  try {
-    return convertStack(source, converters);
-  } catch (error) {
-    if (!(error instanceof ShoalError) || error instanceof YamlError) throw error;
-    const location = locateError(error.message, converters.readKeyLines(source.text));
-    if (location === null) throw error;
-    throw failure(error.code, `line ${location.line}: ${error.message}`, error);
-  }
+  const problems = new ProblemList();
+  const parsed = problems.collect(() => convertStack(source, converters, problems));
+  if (parsed !== undefined && problems.all.length === 0) return parsed;
+  // The parser has refused the text, so its aliases are not known to be bounded.
+  const [first] = problems.all;
+  if (first?.error instanceof YamlError) throw first.error;
+  const lines = converters.readKeyLines(source.text);
+  throw problems.toError((problem) => {
+    const { error } = problem;
+    const line = locateProblem(problem, [lines])?.line;
+    if (line === undefined) return { position: [0, 0], error };
+    return {
+      position: [0, line],
+      error: failure(error.code, `line ${line}: ${error.message}`, error),
+    };
+  });
 }
 
 function convertStack(
   { name, text, files }: StackSource,
-  { readYaml, validateSpec }: StackConverters,
+  { readYaml }: StackConverters,
+  problems: ProblemList,
 ): ParsedStack {
+  const { report } = problems;
   const yamlWarnings: string[] = [];
   const document = readYaml(text, (message) => yamlWarnings.push(message));
   const { file, ignored, warnings } = usesComposeFeatures(document)
@@ -120,15 +129,16 @@ function convertStack(
         environment: null,
         profiles: [],
         files: noFiles,
+        report,
       })
-    : readStack([document], null, noFiles.readText);
-  if (Object.keys(file.services).length === 0) {
+    : readStack([document], null, noFiles.readText, (_index, work) => work(report));
+  if (Object.keys(file.services).length === 0 && problems.all.length === 0) {
     throw failure("invalid", "services: the stack file defines no services");
   }
-  const definition = createStack(name, { file, path: requireAbsolutePath });
+  const definition = createStack(name, { file, path: requireAbsolutePath }, report);
   const stack = toDesiredStack(name, definition, createUploadReader(files));
   checkLength(stack);
-  for (const spec of stack.services) validateSpec(spec);
+  for (const problem of findSpecProblems(stack, problems.all)) report(problem);
   const serviceWarnings = stack.services.flatMap((spec) => [
     ...bodyLabelWarnings("service", spec.Name ?? "", spec),
     ...bodyLabelWarnings("container", spec.Name ?? "", spec.TaskTemplate.ContainerSpec ?? {}),
@@ -158,7 +168,6 @@ function checkLength({ networks, files, services }: DesiredStack): void {
 const noFiles = {
   resolve: (_directory, path) => path,
   exists: () => true,
-  withLocation: (_path, work) => work(),
   readText(path): never {
     throw failure(
       "invalid",

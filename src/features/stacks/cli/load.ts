@@ -1,13 +1,15 @@
-/** Reads the files of a stack, and adds the file and the line to errors about them. */
+/** Reads the files of a stack, and reports their problems with the file and the line. */
 import { existsSync } from "node:fs";
 import { dirname, isAbsolute, relative, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { readEnvFile } from "../../../cli/env-file.ts";
 import type { Flags } from "../../../cli/flag.ts";
+import { escapeLine } from "../../../cli/output/escape.ts";
 import { readUserFile } from "../../../cli/user-file.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { decodeYaml } from "../../../lib/yaml-text.ts";
+import { findSpecProblems } from "../backend/spec-problems.ts";
 import { readKeyLines, readYaml } from "../files/adapters/yaml.ts";
 import {
   type ComposeFile,
@@ -17,16 +19,25 @@ import {
   usesComposeFeatures,
 } from "../files/compose-project.ts";
 import { type DesiredStack, toDesiredStack } from "../files/desired-stack.ts";
-import { findObjectKey, type KeyLocation, locateError } from "../files/error-location.ts";
+import { findObjectKey, type KeyLines, locateProblem } from "../files/error-location.ts";
+import {
+  attempt,
+  type LocatedProblem,
+  type Problem,
+  ProblemList,
+  type Report,
+  StopReading,
+} from "../files/problems.ts";
 import { createStack } from "../files/stack.ts";
 import { type LoadedStack, readStack } from "../files/stack-file.ts";
 import { YamlError } from "../files/yaml-error.ts";
+import type { YamlNode } from "../files/yaml-node.ts";
 
 export interface StackInput {
   readonly stack: DesiredStack;
   /** The text of the file, if it defines the stack without variables, profiles and other files. */
   readonly file: string | null;
-  /** Adds the location in the files to an error from the manager. */
+  /** Adds the location in the files, and their other problems, to an error from the manager. */
   locate(error: unknown): unknown;
 }
 
@@ -41,61 +52,101 @@ export async function loadStack(
   const [first] = paths;
   if (first === undefined) throw failure("invalid", "Specify a Compose file (with --compose-file)");
   const sources = new SourceFiles(cli);
+  const problems = new ProblemList();
   const files: ComposeFile[] = [];
   for (const input of paths) {
     const path = resolve(input);
-    files.push({
-      path,
-      document: sources.readYaml(path, input === "-" ? await buffer(cli.input()) : undefined),
-    });
+    const bytes = input === "-" ? await buffer(cli.input()) : undefined;
+    problems.collect(() => files.push({ path, document: sources.readYaml(path, bytes) }));
   }
-  const toAbsolute = (path: string) => sources.resolve(dirname(resolve(first)), path);
   const [envFiles, profiles] = [flags.list("env-file"), flags.list("profile")];
   const hasComposeFlags = envFiles.length > 0 || profiles.length > 0;
+  const { report } = problems;
+  const toAbsolute = (path: string) => sources.resolve(dirname(resolve(first)), path);
   const read = (): LoadedStack & { readonly name: string | null } => {
     const documents = files.map(({ document }) => document);
     if (hasComposeFlags || documents.some(usesComposeFeatures)) {
       const environment = readEnvFiles(envFiles, cli.env, sources, (text) => warn(cli, text));
-      return readProject(files, { name: argument, environment, profiles, files: sources });
+      return readProject(files, { name: argument, environment, profiles, files: sources, report });
     }
-    const withLocation = <T>(index: number, work: () => T) =>
-      sources.withLocation(files[index]?.path ?? "", work);
-    const loaded = readStack(
-      documents,
-      cli.env,
-      (path) => readEnvFile(toAbsolute(path)),
-      withLocation,
-    );
+    const readVariables = (path: string) => readEnvFile(toAbsolute(path));
+    const loaded = readStack(documents, cli.env, readVariables, (index, work) => {
+      const path = files[index]?.path ?? "";
+      const reportInFile: Report = (problem) => report({ path, ...problem });
+      const isRead = attempt(reportInFile, "", () => {
+        work(reportInFile);
+        return true;
+      });
+      if (isRead === undefined) throw new StopReading();
+    });
     return { ...loaded, name: argument };
   };
-  const { name, file, ignored, warnings } = sources.withLocation(null, read);
-  if (name === null) {
-    throw failure(
-      "invalid",
-      "specify the name of the stack, as an argument or with the key name in the Compose file",
+  const readFile = (path: string, definition: YamlNode) => {
+    try {
+      return readUserFile(toAbsolute(path)).toString("base64");
+    } catch (error) {
+      throw definition.child("file").invalid(`: ${(error as Error).message}`);
+    }
+  };
+  const convert = (): DesiredStack => {
+    const { name, file, ignored, warnings } = read();
+    if (name === null) {
+      throw failure(
+        "invalid",
+        "specify the name of the stack, as an argument or with the key name in the Compose file",
+      );
+    }
+    checkStackName(name);
+    const stack = toDesiredStack(
+      name,
+      createStack(name, { file, path: toAbsolute }, report),
+      readFile,
     );
+    // The omission of an invalid value can cause false warnings.
+    if (problems.all.length > 0) return stack;
+    for (const warning of warnings) warn(cli, warning);
+    if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
+    return stack;
+  };
+  const stack = problems.all.length === 0 ? problems.collect(convert) : undefined;
+  if (stack === undefined || problems.all.length > 0) {
+    problems.collect(() => {
+      for (const problem of stack ? findSpecProblems(stack, problems.all) : []) report(problem);
+    });
+    throw problems.toError((problem) => sources.locate(problem));
   }
-  checkStackName(name);
-  for (const warning of warnings) warn(cli, warning);
-  const stack = sources.withLocation(null, () =>
-    toDesiredStack(name, createStack(name, { file, path: toAbsolute }), (path, definition) => {
-      try {
-        return readUserFile(toAbsolute(path)).toString("base64");
-      } catch (error) {
-        throw definition.child("file").invalid(`: ${(error as Error).message}`);
-      }
-    }),
-  );
-  // This comes after the conversion, which refuses some values of these keys.
-  if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
   return {
     stack,
     file: hasComposeFlags ? null : sources.findCompleteText(),
     locate: (error) =>
-      error instanceof ShoalError
-        ? sources.addLocation(error, null, findObjectKey(error.message, name) ?? "")
-        : error,
+      error instanceof ShoalError ? describeRefusal(error, stack, sources) : error,
   };
+}
+
+/**
+ * Locates the refusal of an object, and adds the other problems of the services. These never refuse
+ * a file by themselves, because a manager of a later release may accept more values.
+ */
+function describeRefusal(error: ShoalError, stack: DesiredStack, sources: SourceFiles): ShoalError {
+  if (findObjectKey(error.message, stack.name) === null) return error;
+  const problems = new ProblemList();
+  // The CLI's own checks of external objects give one line for each.
+  const messages = error.message.split("\n");
+  const errors =
+    messages.length === 1 ? [error] : messages.map((text) => failure(error.code, text));
+  problems.collect(() => {
+    const others = new Set(findSpecProblems(stack, []));
+    for (const refusal of errors) {
+      const key = findObjectKey(refusal.message, stack.name) ?? "";
+      const same = [...others].find(
+        (other) => other.key === key && refusal.message.includes(escapeLine(other.reason)),
+      );
+      if (same !== undefined) others.delete(same);
+      problems.report({ ...same, error: refusal, key });
+    }
+    for (const other of others) problems.report(other);
+  });
+  return problems.toError((problem) => sources.locate(problem));
 }
 
 function checkStackName(name: string): void {
@@ -108,7 +159,10 @@ class LocatedError extends ShoalError {}
 
 class SourceFiles implements ComposeFileSystem {
   readonly #cli: Cli;
-  readonly #parsed = new Map<string, { readonly text: string; readonly document: unknown }>();
+  readonly #parsed = new Map<
+    string,
+    { readonly text: string; readonly document: unknown; lines?: KeyLines }
+  >();
 
   constructor(cli: Cli) {
     this.#cli = cli;
@@ -143,30 +197,21 @@ class SourceFiles implements ComposeFileSystem {
     }
   }
 
-  /** If `path` is null, the error is attributed to the last file that has its key. */
-  withLocation<T>(path: string | null, work: () => T): T {
-    try {
-      return work();
-    } catch (error) {
-      throw error instanceof ShoalError ? this.addLocation(error, path, error.message) : error;
-    }
-  }
-
-  addLocation(error: ShoalError, path: string | null, subject: string): ShoalError {
-    if (error instanceof LocatedError || subject === "") return error;
-    let best: (KeyLocation & { readonly path: string }) | null = null;
-    for (const [candidate, { text }] of this.#parsed) {
-      const found =
-        path === null || path === candidate ? locateError(subject, readKeyLines(text)) : null;
-      if (found !== null && found.key.length >= (best?.key.length ?? 0))
-        best = { ...found, path: candidate };
-    }
-    if (best === null) return error;
-    const key = error.message.includes(best.key) ? "" : `${best.key}: `;
-    return new LocatedError(
-      error.code,
-      `${formatPath(best.path)}:${best.line}: ${key}${error.message}`,
-    );
+  /** Adds the file, the line and the key to the message of a problem. */
+  locate(problem: Problem): LocatedProblem {
+    const { error, path } = problem;
+    const files = [...this.#parsed];
+    const keyLines = files.map(([candidate, file]) => {
+      if (path !== undefined && path !== candidate) return new Map();
+      file.lines ??= readKeyLines(file.text);
+      return file.lines;
+    });
+    const found = error instanceof LocatedError ? null : locateProblem(problem, keyLines);
+    if (found === null) return { position: [files.length, 0], error };
+    const { file, line } = found;
+    const key = error.message.includes(found.key) ? "" : `${found.key}: `;
+    const message = `${formatPath(files[file]?.[0] ?? "")}:${line}: ${key}${error.message}`;
+    return { position: [file, line], error: failure(error.code, message) };
   }
 
   /** Returns the text of the only file, unless its meaning depends on where it is deployed from. */

@@ -7,13 +7,14 @@ import { getMergeTags } from "../../../lib/yaml-scalars.ts";
 import { mergeDefinitions, withoutTaggedKeys } from "./compose-merge.ts";
 import { parseDotenv, substituteCompose } from "./compose-variables.ts";
 import { orderServices } from "./dependencies.ts";
+import { attempt, type Report, StopReading } from "./problems.ts";
+import { placeholderDefinition, placeholderService } from "./schema.ts";
 import { type StackFile, sections } from "./stack.ts";
 import {
-  checkDefinition,
+  isValidDefinition,
   type LoadContext,
   type LoadedStack,
   normalizeService,
-  refuseForbiddenKeys,
 } from "./stack-file.ts";
 import { type Environment, getVariable } from "./substitute.ts";
 import { validateComposeDocument } from "./validate.ts";
@@ -36,8 +37,6 @@ export interface ComposeFileSystem {
   readYaml(path: string): unknown;
   readText(path: string): string;
   exists(path: string): boolean;
-  /** Runs `work`, and adds the location in this file to its error. */
-  withLocation<T>(path: string, work: () => T): T;
 }
 
 export interface ProjectOptions {
@@ -46,6 +45,7 @@ export interface ProjectOptions {
   readonly environment: Environment;
   readonly profiles: readonly string[];
   readonly files: ComposeFileSystem;
+  readonly report: Report;
 }
 
 /** The directory and the variables that apply to a group of files. */
@@ -103,7 +103,12 @@ class ProjectLoader {
     const project = this.#loadFiles(files, { directory, environment, chain: [] });
     const all = new YamlNode(project.services, "services").entries();
     const enabled = all.filter(([, service]) => this.#isEnabled(service));
-    const services = enabled.map(([key, service]) => [key, this.#applyEnvFiles(service)]);
+    const services = enabled.map(([key, service]) => [
+      key,
+      attempt(this.#options.report, service.child("env_file").keyPath, () =>
+        this.#applyEnvFiles(service),
+      ) ?? service.value,
+    ]);
     // A secret that only disabled services use is not created, so its file need not exist.
     const withoutDisabled = (section: "secrets" | "configs") => {
       const [used, needed] = [listSources(all, section), listSources(enabled, section)];
@@ -142,9 +147,10 @@ class ProjectLoader {
   #loadFiles(files: readonly ComposeFile[], scope: Scope): StackFile {
     let merged = Object.fromEntries(sections.map((section) => [section, {}])) as StackFile;
     for (const { path, document } of files) {
-      const own = this.#options.files.withLocation(path, () =>
+      const own = attempt(this.#reportIn(path), "", () =>
         this.#loadFile({ path, document }, { ...scope, chain: [...scope.chain, path] }),
       );
+      if (own === undefined) throw new StopReading();
       const base = new YamlNode(withoutTaggedKeys(merged, document), "");
       const mergeSection = (section: (typeof sections)[number]) => {
         const definitions = new Map(Object.entries(base.child(section).value ?? {}));
@@ -161,8 +167,7 @@ class ProjectLoader {
   #loadFile(file: ComposeFile, scope: Scope): StackFile {
     const { document } = file;
     if (!isDict(document)) throw failure("invalid", "top-level object must be a mapping");
-    refuseForbiddenKeys(document["services"]);
-    const validated = validateComposeDocument(document, this.#createContext(scope));
+    const validated = validateComposeDocument(document, this.#createContext(file.path, scope));
     const included = new YamlNode(validated["include"], "include")
       .list()
       .map((entry) => this.#include(entry, scope));
@@ -184,7 +189,7 @@ class ProjectLoader {
         const definition =
           section === "services"
             ? this.#loadService(file, key, scope)
-            : this.#loadDefinition(section, key, node, scope);
+            : this.#loadDefinition(section, key, node, scope, this.#reportIn(file.path));
         definitions.set(key, mergeDefinitions(definitions.get(key), definition, source));
       }
       return [section, Object.fromEntries(definitions)];
@@ -197,8 +202,9 @@ class ProjectLoader {
     key: string,
     definition: YamlNode,
     { directory }: Scope,
+    report: Report,
   ): unknown {
-    checkDefinition(section.slice(0, -1), key, definition);
+    if (!isValidDefinition(section, key, definition, report)) return placeholderDefinition;
     if (!isDict(definition.value)) return definition.value;
     const [file, labels] = [definition.child("file").text(), definition.child("labels")];
     return {
@@ -235,15 +241,25 @@ class ProjectLoader {
   }
 
   /** Returns a service in the long syntax, merged with the service that it extends. */
-  #loadService({ path, document }: ComposeFile, key: string, scope: Scope): Dict {
-    const { files } = this.#options;
-    const source = new YamlNode(document, "").child("services").child(key).value;
-    const context = this.#createContext(scope);
+  #loadService(file: ComposeFile, key: string, scope: Scope): Dict {
+    const source = new YamlNode(file.document, "").child("services").child(key).value;
+    const context = this.#createContext(file.path, scope);
     const validated = validateComposeDocument({ services: { [key]: source } }, context);
     const node = new YamlNode(validated["services"], "services").child(key);
     const service = this.#normalize(node, context, scope);
+    if (!isDict(source) || !Object.hasOwn(source, "extends")) return service;
+    // The validation has removed the reference if it is invalid.
     const reference = node.child("extends");
-    if (!reference.isSet) return service;
+    const base = reference.isSet
+      ? attempt(context.report, reference.keyPath, () =>
+          this.#loadBase(file, key, reference, scope),
+        )
+      : undefined;
+    return mergeDefinitions(base ?? placeholderService, service, source) as Dict;
+  }
+
+  #loadBase({ path, document }: ComposeFile, key: string, reference: YamlNode, scope: Scope): Dict {
+    const { files } = this.#options;
     const baseKey = (isDict(reference.value) ? reference.child("service") : reference).text();
     const relativePath = reference.child("file").text();
     const basePath = relativePath === "" ? path : files.resolve(scope.directory, relativePath);
@@ -257,14 +273,8 @@ class ProjectLoader {
       );
     }
     const directory = basePath === path ? scope.directory : files.resolve(basePath, "..");
-    const base = files.withLocation(basePath, () =>
-      this.#loadService({ path: basePath, document: baseDocument }, baseKey, {
-        ...scope,
-        directory,
-        chain,
-      }),
-    );
-    return mergeDefinitions(base, service, source) as Dict;
+    const baseFile = { path: basePath, document: baseDocument };
+    return this.#loadService(baseFile, baseKey, { ...scope, directory, chain });
   }
 
   /** Makes paths absolute. Env files are read later, because `environment` of any file overrides them. */
@@ -303,15 +313,20 @@ class ProjectLoader {
     return { ...settings, environment: { ...variables, ...(inline as Dict) } };
   }
 
-  #createContext({ environment }: Scope): LoadContext {
+  #reportIn(path: string): Report {
+    return (problem) => this.#options.report({ path, ...problem });
+  }
+
+  #createContext(path: string, { environment }: Scope): LoadContext {
     const ignore = (key: string) => void this.#ignored.add(key);
     return {
       environment,
       isCompose: true,
       readEnvFile: () => [],
-      portCount: 0,
+      ports: { count: 0 },
       ignore,
       warn: this.#warn,
+      report: this.#reportIn(path),
     };
   }
 }

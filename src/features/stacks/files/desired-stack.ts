@@ -4,6 +4,7 @@
  */
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 import { bodyLabelWarnings } from "./label-warnings.ts";
+import { attempt } from "./problems.ts";
 import { fileBody, networkBody } from "./request-bodies.ts";
 import { dependencyLabels, getObjectName, networkNames, serviceSpec } from "./services.ts";
 import { externalName, type Stack } from "./stack.ts";
@@ -43,7 +44,7 @@ export interface DesiredStack {
 
 /**
  * Converts a stack to API objects. `readFile` returns the base64 content of a secret or config
- * file, given its path in the stack file. Throws "invalid" with the offending key.
+ * file, given its path in the stack file. Problems go to `stack.report`.
  */
 export function toDesiredStack(
   name: string,
@@ -55,11 +56,12 @@ export function toDesiredStack(
       if (externalName(definition, key) !== null) return [];
       const path = definition.child("file").text();
       const hasDriver = definition.child("driver").text() !== "";
-      if (path === "" && !hasDriver) {
-        throw definition.invalid(": specify a file, or set external to true");
-      }
+      const readData = () => {
+        if (path === "") throw definition.invalid(": specify a file, or set external to true");
+        return readFile(path, definition);
+      };
       const fileName = getObjectName(stack, definition, key);
-      const data = hasDriver ? "" : readFile(path, definition);
+      const data = hasDriver ? "" : (attempt(stack.report, definition.keyPath, readData) ?? "");
       return [{ kind, name: fileName, body: fileBody(stack, definition, fileName, data) }];
     }),
   );

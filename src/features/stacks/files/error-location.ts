@@ -1,4 +1,5 @@
 /** Finds the key of a stack file that an error message is about. */
+import type { Problem } from "./problems.ts";
 
 /** The messages that name an object in the Docker CLI's words, and the key paths that they mean. */
 const keyPatterns: readonly (readonly [RegExp, string])[] = [
@@ -12,37 +13,43 @@ const keyPatterns: readonly (readonly [RegExp, string])[] = [
   [/^(?:invalid interpolation format for|error while interpolating) (.*)/s, "$1"],
 ];
 
-export interface KeyLocation {
-  readonly key: string;
+export interface ProblemLocation {
+  /** The index of the file in `files`. */
+  readonly file: number;
   readonly line: number;
+  readonly key: string;
 }
 
-/** Returns the deepest key of `lines` that the message names. `lines` maps key paths to line numbers. */
-export function locateError(
-  message: string,
-  lines: ReadonlyMap<string, number>,
-): KeyLocation | null {
-  const forbiddenKey = /^Compose file contains unsupported options:\s+(\w+):/.exec(message)?.[1];
+/** The line of each key of a file, by its dotted path. */
+export type KeyLines = ReadonlyMap<string, number>;
+
+/** Returns the deepest key that a problem concerns. Among equal keys, that of the last file wins. */
+export function locateProblem(
+  { error: { message }, key, lineKey }: Problem,
+  files: readonly KeyLines[],
+): ProblemLocation | null {
   const [pattern, replacement = ""] =
     keyPatterns.find(([candidate]) => candidate.test(message)) ?? [];
   const subject = pattern === undefined ? message : message.replace(pattern, replacement);
-  let found: KeyLocation | null = null;
-  for (const [key, line] of lines) {
-    if (
-      forbiddenKey !== undefined &&
-      key.startsWith("services.") &&
-      key.endsWith(`.${forbiddenKey}`)
-    ) {
-      return { key, line };
+  const isNamed = (text: string, candidate: string) =>
+    text.startsWith(candidate) && /^[.: ]?$/.test(text.charAt(candidate.length));
+  let found: ProblemLocation | null = null;
+  let exact: Pick<ProblemLocation, "file" | "line"> | null = null;
+  for (const [file, lines] of files.entries()) {
+    for (const [candidate, line] of lines) {
+      // The path of a label in a list ends with its value.
+      if (candidate.split("=", 1)[0] === lineKey) exact = { file, line };
+      if (!isNamed(subject, candidate) && !isNamed(key, candidate)) continue;
+      if (candidate.length >= (found?.key.length ?? 1)) found = { file, line, key: candidate };
     }
-    const isNamed = subject.startsWith(key) && /^[.: ]?$/.test(subject.charAt(key.length));
-    if (isNamed && key.length > (found?.key.length ?? 0)) found = { key, line };
   }
-  return found;
+  return found && { ...found, ...exact };
 }
 
 /** Returns the key path of the object that an error from the manager names, or null. */
 export function findObjectKey(message: string, stack: string): string | null {
+  const external = /^network "(.*)" is declared as external/.exec(message)?.[1];
+  if (external !== undefined) return `networks.${external}`;
   const [, kind, name = ""] =
     /(?:failed to \w+ |invalid |^)(service|network|secret|config) (\S+?):/.exec(message) ?? [];
   if (kind === undefined) return null;

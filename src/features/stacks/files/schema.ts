@@ -28,7 +28,16 @@ export interface Schema {
    * `ignored` reports unknown keys as ignored, and `free` permits any key.
    */
   readonly others?: "extensions" | "ignored" | "free";
+  /** The advice with which the key is refused, whatever its value is. */
+  readonly refusal?: string;
+  /** Replaces an invalid value while other problems are searched for, so that it causes no false ones. */
+  readonly placeholder?: unknown;
+  /** The search for other problems ends if the value is invalid. */
+  readonly isEssential?: true;
 }
+
+export const placeholderService: { readonly image: string } = { image: "invalid" };
+export const placeholderDefinition: { readonly external: true } = { external: true };
 
 const string: Schema = { kinds: ["string"] };
 const boolean: Schema = { kinds: ["boolean"] };
@@ -57,6 +66,9 @@ const either = (first: Schema, second: Schema): Schema => ({
   kinds: [...first.kinds, ...second.kinds],
 });
 const nullable = (schema: Schema): Schema => either(schema, { kinds: ["null"] });
+
+const essential = (schema: Schema): Schema => ({ ...schema, isEssential: true });
+const refused = (refusal: string): Schema => ({ kinds: [], refusal });
 
 const stringified: Schema = { kinds: ["string", "number"], isStringified: true };
 const strings = uniqueList(string);
@@ -193,8 +205,25 @@ export const unsupportedKeys: Readonly<Record<string, Schema>> = {
   userns_mode: string,
 };
 
+const resourceLimit = refused("Set resource limits using deploy.resources");
+
+const refusedKeys: Readonly<Record<string, Schema>> = {
+  cpu_quota: resourceLimit,
+  cpu_shares: resourceLimit,
+  cpuset: resourceLimit,
+  mem_limit: resourceLimit,
+  memswap_limit: resourceLimit,
+  post_start: refused("Use `pre_start`, or run the command in the service's entrypoint."),
+  pre_stop: refused("Run the command when the service receives its `stop_signal`."),
+  volume_driver: refused("Define a volume with its driver under the top-level `volumes`."),
+  volumes_from: refused(
+    "Define a volume under the top-level `volumes`, and name it in each service.",
+  ),
+};
+
 const serviceKeys: Record<string, Schema> = {
   ...unsupportedKeys,
+  ...refusedKeys,
   cap_add: strings,
   cap_drop: strings,
   command,
@@ -223,7 +252,7 @@ const serviceKeys: Record<string, Schema> = {
     start_interval: since(12, duration),
   }),
   hostname: string,
-  image: string,
+  image: { ...string, placeholder: placeholderService.image },
   init: since(7, boolean),
   isolation: since(5, string),
   labels: listOrMap,
@@ -252,7 +281,16 @@ const serviceKeys: Record<string, Schema> = {
 
 const extensible = (keys: Record<string, Schema>): Schema => record(keys, { others: "extensions" });
 
-const network = extensible({
+const service = (keys: Record<string, Schema>): Schema => ({
+  ...extensible(keys),
+  placeholder: placeholderService,
+});
+const definition = (keys: Record<string, Schema>): Schema => ({
+  ...extensible(keys),
+  placeholder: placeholderDefinition,
+});
+
+const network = definition({
   name: since(5, string),
   driver: string,
   driver_opts: map(stringified),
@@ -263,7 +301,7 @@ const network = extensible({
   labels: listOrMap,
 });
 
-const volume = extensible({
+const volume = definition({
   name: since(4, string),
   driver: string,
   driver_opts: map(stringified),
@@ -288,11 +326,11 @@ export const newestMinorVersion = 13;
 
 export const stackFileSchema: Schema = extensible({
   version: string,
-  services: mapByName(extensible(serviceKeys)),
-  networks: map(nullable(network)),
-  volumes: mapByName(nullable(volume)),
-  secrets: since(1, mapByName(extensible(secretKeys))),
-  configs: since(3, mapByName(extensible(configKeys))),
+  services: essential(mapByName(service(serviceKeys))),
+  networks: essential(map(nullable(network))),
+  volumes: essential(mapByName(nullable(volume))),
+  secrets: essential(since(1, mapByName(definition(secretKeys)))),
+  configs: essential(since(3, mapByName(definition(configKeys)))),
 });
 
 const envFile = record({ path: string, required: castableBoolean }, { required: ["path"] });
@@ -307,15 +345,20 @@ const includedProject = record(
 export const composeFileSchema: Schema = extensible({
   ...stackFileSchema.keys,
   name: string,
-  include: list(either(string, includedProject)),
-  services: mapByName(
-    extensible({
-      ...serviceKeys,
-      profiles: strings,
-      extends: either(string, record({ service: string, file: string }, { required: ["service"] })),
-      env_file: either(string, list(either(string, envFile))),
-      depends_on: either(strings, mapByName(nullable(dependency))),
-      ports: list(either({ kinds: ["number", "string"] }, composePort)),
-    }),
+  include: essential(list(either(string, includedProject))),
+  services: essential(
+    mapByName(
+      service({
+        ...serviceKeys,
+        profiles: strings,
+        extends: either(
+          string,
+          record({ service: string, file: string }, { required: ["service"] }),
+        ),
+        env_file: either(string, list(either(string, envFile))),
+        depends_on: either(strings, mapByName(nullable(dependency))),
+        ports: list(either({ kinds: ["number", "string"] }, composePort)),
+      }),
+    ),
   ),
 });

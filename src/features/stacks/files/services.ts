@@ -19,32 +19,36 @@ import {
 } from "../../../specs/service-values.ts";
 import { nanoCpus } from "../../../specs/values.ts";
 import { toMount } from "./mounts.ts";
+import { attempt, attemptEach } from "./problems.ts";
 import { releaseStepLabels } from "./release-steps.ts";
 import { runtimeLabels } from "./runtime-labels.ts";
+import { placeholderService } from "./schema.ts";
 import { externalName, imageLabel, type Stack } from "./stack.ts";
 import { YamlNode } from "./yaml-node.ts";
 
-/** Builds the spec for the service `name`. Throws `invalid`. */
+/** Builds the spec for the service `name`. It omits the settings that it reports as invalid. */
 export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
   const service = new YamlNode(stack.file.services, "services").child(name);
   const deploy = service.child("deploy");
-  const image = parseImage(service, name);
+  const read = <T>(key: string, convert: () => T) =>
+    attempt(stack.report, `${service.keyPath}.${key}`, convert);
+  const image = read("image", () => parseImage(service, name)) ?? placeholderService.image;
   const placement = deploy.child("placement");
   const logging = service.child("logging");
-  const restart = restartPolicy(service);
+  const restart = read("restart", () => restartPolicy(service)) ?? null;
   const [update, rollback] = [deploy.child("update_config"), deploy.child("rollback_config")];
   return {
     Name: stack.scopedName(name),
     Labels: {
       ...dependencyLabels(service),
-      ...runtimeLabels(service),
-      ...releaseStepLabels(service),
+      ...read("deploy", () => runtimeLabels(service)),
+      ...read("pre_start", () => releaseStepLabels(service)),
       ...stack.labels(deploy.child("labels").map()),
       [imageLabel]: image,
     },
     TaskTemplate: {
       ContainerSpec: { Image: normalizeImageReference(image), ...containerSpec(stack, service) },
-      Resources: resources(deploy.child("resources")),
+      Resources: read("deploy.resources", () => resources(deploy.child("resources"))) ?? {},
       ...(restart !== null && { RestartPolicy: restart }),
       Placement: omitEmpty({
         Constraints: placement.child("constraints").stringList(),
@@ -63,7 +67,7 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
       }),
       ForceUpdate: 0,
     },
-    Mode: parseMode(deploy),
+    Mode: read("deploy", () => parseMode(deploy)) ?? {},
     ...(update.isSet && { UpdateConfig: updateConfig(update) }),
     ...(rollback.isSet && { RollbackConfig: updateConfig(rollback) }),
     EndpointSpec: omitEmpty({
@@ -125,7 +129,8 @@ export function dependencyLabels(service: YamlNode): Record<string, string> {
 function containerSpec(stack: Stack, service: YamlNode): ContainerSpecJson {
   const gracePeriodNs = service.child("stop_grace_period").durationNs();
   const init = service.child("init");
-  const health = healthcheck(service.child("healthcheck"));
+  const check = service.child("healthcheck");
+  const health = attempt(stack.report, check.keyPath, () => healthcheck(check)) ?? null;
   const dns = omitEmpty({
     Nameservers: service.child("dns").stringList(),
     Search: service.child("dns_search").stringList(),
@@ -152,10 +157,9 @@ function containerSpec(stack: Stack, service: YamlNode): ContainerSpecJson {
       TTY: service.child("tty").boolean(),
       OpenStdin: service.child("stdin_open").boolean(),
       ReadOnly: service.child("read_only").boolean(),
-      Mounts: service
-        .child("volumes")
-        .list()
-        .map((volume) => toMount(stack, volume)),
+      Mounts: attemptEach(stack.report, service.child("volumes"), (volume) =>
+        toMount(stack, volume),
+      ),
       Hosts: service.child("extra_hosts").stringList(),
       Privileges: omitEmpty({ CredentialSpec: credentialSpec }),
       DNSConfig: dns,
@@ -210,7 +214,7 @@ function healthcheck(check: YamlNode): NonNullable<ContainerSpecJson["Healthchec
 
 function fileReferences(stack: Stack, node: YamlNode, kind: "secrets" | "configs") {
   const objectType = kind === "secrets" ? "secret" : "config";
-  const references = node.list().map((item) => {
+  const references = attemptEach(stack.report, node, (item) => {
     const source = item.child("source").text();
     if (!Object.hasOwn(stack.file[kind], source)) {
       throw item.invalid(`: undefined ${objectType} ${JSON.stringify(source)}`);
@@ -353,15 +357,20 @@ function networks(
   service: YamlNode,
   name: string,
 ): NonNullable<TaskTemplateJson["Networks"]> {
-  refuseNetworkMode(service.child("network_mode"));
+  const mode = service.child("network_mode");
+  attempt(stack.report, mode.keyPath, () => refuseNetworkMode(mode));
   const definitions = new YamlNode(stack.file.networks, "networks");
   return networkNames(service)
     .map((key) => {
+      const attachment = service.child("networks").child(key);
       if (key !== "default" && !Object.hasOwn(stack.file.networks, key)) {
-        throw failure("invalid", `service ${name}: undefined network ${JSON.stringify(key)}`);
+        const error = failure(
+          "invalid",
+          `service ${name}: undefined network ${JSON.stringify(key)}`,
+        );
+        stack.report({ error, key: attachment.keyPath });
       }
       const target = getObjectName(stack, definitions.child(key), key);
-      const attachment = service.child("networks").child(key);
       // The predefined networks have no service discovery.
       const isPredefined = ["host", "bridge", "none"].includes(target);
       const aliases = [

@@ -7,8 +7,9 @@ import { orderServices } from "./dependencies.ts";
 import { mergeService } from "./merge.ts";
 import { expandVolume } from "./mounts.ts";
 import { expandPort } from "./ports.ts";
+import { attempt, attemptEach, type Report, StopReading, throwProblem } from "./problems.ts";
 import { readStep } from "./release-steps.ts";
-import { unsupportedKeys } from "./schema.ts";
+import { placeholderDefinition, unsupportedKeys } from "./schema.ts";
 import { type StackFile, sections } from "./stack.ts";
 import { type Environment, getVariable } from "./substitute.ts";
 import { parseVersion, type ValidationContext, validateDocument } from "./validate.ts";
@@ -20,16 +21,6 @@ import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
  */
 const portsMax = 2 * 65_536;
 
-const forbiddenKeys: ReadonlyMap<string, string> = new Map([
-  ["volume_driver", "Define a volume with its driver under the top-level `volumes`."],
-  ["volumes_from", "Define a volume under the top-level `volumes`, and name it in each service."],
-  ["post_start", "Use `pre_start`, or run the command in the service's entrypoint."],
-  ["pre_stop", "Run the command when the service receives its `stop_signal`."],
-  ...["cpu_quota", "cpu_shares", "cpuset", "mem_limit", "memswap_limit"].map(
-    (key): [string, string] => [key, "Set resource limits using deploy.resources"],
-  ),
-]);
-
 export interface LoadedStack {
   readonly file: StackFile;
   /** The keys that are valid but have no effect in a swarm. */
@@ -39,27 +30,31 @@ export interface LoadedStack {
 
 export interface LoadContext extends ValidationContext {
   readEnvFile(path: string): readonly string[];
-  portCount: number;
+  readonly ports: { count: number };
 }
 
-/** Loads parsed YAML documents; later ones override earlier ones. Throws `invalid`. */
+/**
+ * Loads parsed YAML documents; later ones override earlier ones. `inDocument` runs the work for
+ * one document, with the function that reports its problems. Throws `invalid`.
+ */
 export function readStack(
   documents: readonly unknown[],
   environment: Environment,
   readEnvFile: (path: string) => readonly string[],
-  withLocation: <T>(documentIndex: number, work: () => T) => T = (_index, work) => work(),
+  inDocument: (index: number, work: (report: Report) => void) => void = (_index, work) =>
+    work(throwProblem),
 ): LoadedStack {
   const [ignored, warnings] = [new Set<string>(), new Set<string>()];
-  const context: LoadContext = {
+  const shared = {
     environment,
     readEnvFile,
-    portCount: 0,
-    ignore: (key) => void ignored.add(key),
-    warn: (message) => void warnings.add(message),
+    ports: { count: 0 },
+    ignore: (key: string) => void ignored.add(key),
+    warn: (message: string) => void warnings.add(message),
   };
   const merged = new Map(sections.map((section) => [section, new Map<string, unknown>()]));
   let firstVersion: string | undefined;
-  const addDocument = (document: unknown): void => {
+  const addDocument = (document: unknown, context: LoadContext): void => {
     if (!isDict(document)) throw failure("invalid", "top-level object must be a mapping");
     const version = parseVersion(document);
     firstVersion ??= version;
@@ -67,7 +62,6 @@ export function readStack(
       const versions = `${firstVersion} and ${version}`;
       throw failure("invalid", `version mismatched between two composefiles : ${versions}`);
     }
-    refuseForbiddenKeys(document["services"]);
     const validated = validateDocument(document, context);
     for (const [section, definitions] of merged) {
       for (const [name, definition] of new YamlNode(validated[section], section).entries()) {
@@ -75,34 +69,38 @@ export function readStack(
           const [base, service] = [definitions.get(name), normalizeService(definition, context)];
           definitions.set(name, isDict(base) ? mergeService(base, service) : service);
         } else {
-          checkDefinition(section.slice(0, -1), name, definition);
-          definitions.set(name, definition.value);
+          const isValid = isValidDefinition(section, name, definition, context.report);
+          definitions.set(name, isValid ? definition.value : placeholderDefinition);
         }
       }
     }
   };
   for (const [index, document] of documents.entries()) {
-    withLocation(index, () => addDocument(document));
+    inDocument(index, (report) => addDocument(document, { ...shared, report }));
   }
   const file = Object.fromEntries(
     [...merged].map(([section, definitions]) => [section, Object.fromEntries(definitions)]),
   ) as StackFile;
-  const services = orderServices(file.services, context.warn);
+  const services = orderServices(file.services, shared.warn);
   return { file: { ...file, services }, ignored: [...ignored].sort(), warnings: [...warnings] };
 }
 
-export function refuseForbiddenKeys(services: unknown): void {
-  const definitions = isDict(services) ? Object.values(services).filter(isDict) : [];
-  const lines = [...forbiddenKeys]
-    .filter(([key]) => definitions.some((service) => Object.hasOwn(service, key)))
-    .map(([key, advice]) => `${key}: ${advice}`);
-  if (lines.length === 0) return;
-  const list = lines.sort().join("\n\n");
-  throw failure("invalid", `Compose file contains unsupported options:\n\n${list}\n`);
+/** Returns false for a network, volume, secret or config that it has reported as invalid. */
+export function isValidDefinition(
+  section: string,
+  name: string,
+  definition: YamlNode,
+  report: Report,
+): boolean {
+  const check = () => {
+    checkDefinition(section.slice(0, -1), name, definition);
+    return true;
+  };
+  return attempt(report, definition.keyPath, check) ?? false;
 }
 
 /** Rejects conflicting keys in a network, volume, secret or config definition. */
-export function checkDefinition(kind: string, name: string, definition: YamlNode): void {
+function checkDefinition(kind: string, name: string, definition: YamlNode): void {
   const hasValue = (key: string) => Object.keys(definition.child(key).value ?? "").length > 0;
   const conflict = (first: string, second: string, preferred: string) =>
     failure(
@@ -127,6 +125,7 @@ export function checkDefinition(kind: string, name: string, definition: YamlNode
 export function normalizeService(service: YamlNode, context: LoadContext): Dict {
   for (const [key] of service.entries())
     if (Object.hasOwn(unsupportedKeys, key)) context.ignore(key);
+  const { report } = context;
   const listToMapping = (node: YamlNode) =>
     Array.isArray(node.value)
       ? Object.fromEntries(node.stringList().map((name) => [name, null]))
@@ -144,30 +143,35 @@ export function normalizeService(service: YamlNode, context: LoadContext): Dict 
     extra_hosts: (node) => hostLines(node, context),
     labels: (node) => node.map(),
     networks: listToMapping,
-    ports: (node) => node.list().flatMap((port) => toLongSyntaxPorts(port, context)),
-    pre_start: (node) => node.list().map((step) => readStep(step, context.environment)),
+    ports: (node) => attemptEach(report, node, (port) => toLongSyntaxPorts(port, context)).flat(),
+    pre_start: (node) => attemptEach(report, node, (step) => readStep(step, context.environment)),
     secrets: references,
     sysctls: (node) => node.map(),
     volumes: (node) =>
-      node.list().map((item) => (isDict(item.value) ? item.value : expandVolume(item))),
+      attemptEach(report, node, (item) => (isDict(item.value) ? item.value : expandVolume(item))),
   };
-  const entries = service
-    .entries()
-    .map(([key, node]) => [key, normalizers[key]?.(node) ?? node.value]);
+  const entries = service.entries().flatMap(([key, node]) => {
+    const value = attempt(report, node.keyPath, () => normalizers[key]?.(node) ?? node.value);
+    return value === undefined ? [] : [[key, value]];
+  });
   const normalized: Dict = Object.fromEntries(entries);
   for (const [, network] of new YamlNode(normalized["networks"], "").entries()) {
     for (const key of ["ipv4_address", "ipv6_address"])
       if (network.child(key).isSet) context.ignore(key);
   }
-  return { ...normalized, environment: resolveEnvironment(service, context) };
+  const environment = attempt(report, service.child("env_file").keyPath, () =>
+    resolveEnvironment(service, context),
+  );
+  return { ...normalized, environment: environment ?? {} };
 }
 
 function toLongSyntaxPorts(port: YamlNode, context: LoadContext): Dict[] {
   const ports = isDict(port.value) ? [port.value] : expandPort(port, context.warn);
-  context.portCount += ports.length;
-  if (context.portCount > portsMax)
-    throw port.invalid(`: a stack can publish at most ${portsMax} ports`);
-  return ports;
+  context.ports.count += ports.length;
+  if (context.ports.count <= portsMax) return ports;
+  const error = port.invalid(`: a stack can publish at most ${portsMax} ports`);
+  context.report({ error, key: port.keyPath });
+  throw new StopReading();
 }
 
 /** Returns `extra_hosts` as lines of /etc/hosts. */

@@ -1,4 +1,5 @@
 /** A stack, which combines a stack file with the name that prefixes its objects in the swarm. */
+import { type Report, throwProblem } from "./problems.ts";
 import type { Dict, YamlNode } from "./yaml-node.ts";
 
 export const sections = ["services", "networks", "volumes", "secrets", "configs"] as const;
@@ -13,13 +14,19 @@ export interface Stack {
   readonly file: StackFile;
   /** Resolves a path from the stack file to an absolute path. */
   readonly path: (path: string) => string;
+  readonly report: Report;
   scopedName(name: string): string;
   labels(labels: Readonly<Record<string, string>>): Record<string, string>;
 }
 
-export function createStack(name: string, source: Pick<Stack, "file" | "path">): Stack {
+export function createStack(
+  name: string,
+  source: Pick<Stack, "file" | "path">,
+  report: Report = throwProblem,
+): Stack {
   return {
     ...source,
+    report,
     scopedName: (key) => `${name}_${key}`,
     labels: (labels) => ({ ...labels, [stackLabel]: name }),
   };

@@ -1,12 +1,14 @@
 /** Interpolates one stack file and validates it against the schema, with the Docker CLI's messages. */
-import { failure } from "../../../lib/errors.ts";
+import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { goDurationNs } from "../../../lib/go-duration.ts";
 import { resolvePlainScalar, YamlTimestamp } from "../../../lib/yaml-scalars.ts";
 import { parseByteSize } from "../../../specs/values.ts";
 import { substituteCompose } from "./compose-variables.ts";
+import { attempt, type Report, StopReading } from "./problems.ts";
 import {
   composeFileSchema,
   newestMinorVersion,
+  placeholderDefinition,
   type Schema,
   stackFileSchema,
   type ValueKind,
@@ -21,6 +23,7 @@ export interface ValidationContext {
   /** Called with the path of each key that is accepted but has no effect. */
   ignore(key: string): void;
   warn(message: string): void;
+  readonly report: Report;
 }
 interface Context extends ValidationContext {
   readonly minorVersion: number;
@@ -33,7 +36,10 @@ export function parseVersion({ version = "" }: Dict): string {
   return version === "" || version === "3" ? `3.${newestMinorVersion}` : version;
 }
 
-/** Returns the document with its variables replaced and without `x-` keys. Throws `invalid`. */
+/**
+ * Returns the document with its variables replaced, and without `x-` keys and the values that it
+ * has reported as invalid. Throws `invalid` for the version.
+ */
 export function validateDocument(document: Dict, context: ValidationContext): Dict {
   const version = parseVersion(document);
   const minorVersion = Number(/^3\.(0|[1-9]\d*)$/.exec(version)?.[1]);
@@ -50,8 +56,26 @@ export function validateComposeDocument(document: Dict, context: ValidationConte
   return validateValue(rest, composeFileSchema, "", { ...context, minorVersion }) as Dict;
 }
 
-function validationError(path: string, problem: string): Error {
+function validationError(path: string, problem: string): ShoalError {
   return failure("invalid", `${path || "(root)"} ${problem}`);
+}
+
+/** Returns undefined if the value is invalid, after it has reported why. */
+function readValue(rawValue: unknown, schema: Schema, path: string, context: Context): unknown {
+  let isValid = true;
+  const report: Report = (problem) => {
+    isValid = false;
+    context.report(problem);
+  };
+  const value = attempt(report, path, () =>
+    validateValue(rawValue, schema, path, { ...context, report }),
+  );
+  // Other mappings are still useful without their invalid keys.
+  const isIndivisible =
+    Array.isArray(rawValue) ||
+    schema.required !== undefined ||
+    schema.placeholder === placeholderDefinition;
+  return isValid || !isIndivisible ? value : undefined;
 }
 
 function validateValue(rawValue: unknown, schema: Schema, path: string, context: Context): unknown {
@@ -149,8 +173,8 @@ function validateList(
 ): unknown[] {
   const firstIndexByItem = new Map<string, number>();
   return list.map((rawValue, index) => {
-    const item = validateValue(rawValue, schema.items ?? schema, `${path}.${index}`, context);
-    if (!schema.unique) return item;
+    const item = readValue(rawValue, schema.items ?? schema, `${path}.${index}`, context);
+    if (!schema.unique || item === undefined) return item;
     const identity = JSON.stringify(item, (_key, value: unknown) => {
       if (isDict(value))
         return Object.entries(value)
@@ -159,40 +183,64 @@ function validateList(
       return typeof value === "bigint" ? [String(value)] : value;
     });
     const first = firstIndexByItem.get(identity);
-    if (first !== undefined)
-      throw validationError(path, `array items[${first},${index}] must be unique`);
-    firstIndexByItem.set(identity, index);
+    if (first === undefined) firstIndexByItem.set(identity, index);
+    else {
+      const error = validationError(path, `array items[${first},${index}] must be unique`);
+      context.report({ error, key: path });
+    }
     return item;
   });
 }
 
 function validateMapping(mapping: Dict, schema: Schema, path: string, context: Context): Dict {
-  const requiresVersion = (minorVersion: number) => `requires version "3.${minorVersion}" or later`;
   if ((schema.mappingSince ?? 0) > context.minorVersion) {
     throw validationError(
       path,
       `must be a string; the long syntax ${requiresVersion(schema.mappingSince ?? 0)}`,
     );
   }
-  const entries = Object.entries(mapping).flatMap(([key, value]): [string, unknown][] => {
+  const entries = Object.entries(mapping).flatMap(([key, rawValue]): [string, unknown][] => {
     const childPath = path === "" ? key : `${path}.${key}`;
     const keySchema = findKeySchema(schema, key);
-    const notAllowed = `Additional property ${key} is not allowed`;
+    const error = findKeyError(schema, key, path, context);
+    if (error !== null) context.report({ error, key: childPath, isUnknownKey: true });
     if (keySchema !== undefined) {
-      if ((keySchema.since ?? 0) <= context.minorVersion)
-        return [[key, validateValue(value, keySchema, childPath, context)]];
-      throw validationError(path, `${notAllowed}; it ${requiresVersion(keySchema.since ?? 0)}`);
-    }
-    if (schema.others === undefined || (schema.others === "extensions" && !key.startsWith("x-"))) {
-      throw validationError(path, notAllowed);
+      const value = error === null ? readValue(rawValue, keySchema, childPath, context) : undefined;
+      if (value !== undefined) return [[key, value]];
+      if (keySchema.isEssential) throw new StopReading();
+      return keySchema.placeholder === undefined ? [] : [[key, keySchema.placeholder]];
     }
     if (schema.others === "ignored") context.ignore(childPath);
-    if (!context.isCompose) checkVariables(value, childPath, context.environment ?? {});
+    if (error === null && !context.isCompose) {
+      attempt(context.report, childPath, () =>
+        checkVariables(rawValue, childPath, context.environment ?? {}),
+      );
+    }
     return [];
   });
   const missing = schema.required?.find((key) => !Object.hasOwn(mapping, key));
   if (missing !== undefined) throw validationError(path, `${missing} is required`);
   return Object.fromEntries(entries);
+}
+
+/** Returns the reason why a mapping cannot have a key, or null. */
+function findKeyError(schema: Schema, key: string, path: string, context: Context) {
+  const keySchema = findKeySchema(schema, key);
+  const notAllowed = `Additional property ${key} is not allowed`;
+  if (keySchema === undefined) {
+    const isAllowed = schema.others === "extensions" ? key.startsWith("x-") : schema.others;
+    return isAllowed ? null : validationError(path, notAllowed);
+  }
+  const { refusal, since = 0 } = keySchema;
+  if (refusal !== undefined) {
+    return failure("invalid", `Compose file contains unsupported options:\n\n${key}: ${refusal}\n`);
+  }
+  if (since <= context.minorVersion) return null;
+  return validationError(path, `${notAllowed}; it ${requiresVersion(since)}`);
+}
+
+function requiresVersion(minorVersion: number): string {
+  return `requires version "3.${minorVersion}" or later`;
 }
 
 function findKeySchema({ keys = {}, names, values }: Schema, key: string): Schema | undefined {
