@@ -15,7 +15,7 @@ function convert(...documents: unknown[]) {
 }
 const toLabel = (...documents: unknown[]) => convert(...documents).Labels?.["shoal.pre_start"];
 
-test.each([
+test.each<[string, string | undefined]>([
   ["[]", undefined],
   ["[{command: [a, b c]}]", '[{"command":["a","b c"]}]'],
   [`[{command: "a 'b c' $SET $$HOME"}]`, '[{"command":["a","b c","x","$HOME"]}]'],
@@ -27,10 +27,12 @@ test.each([
     "[{working_dir: /w, user: u, image: b}, {command: c}]",
     '[{"image":"b:latest","user":"u","working_dir":"/w"},{"command":["c"]}]',
   ],
-  ...["{Z: 1, A: '', SET: null, UNSET: null}", "[Z=0, Z=1, A=, SET, UNSET]"].map((variables) => [
-    `[{image: b, environment: ${variables}}]`,
-    '[{"image":"b:latest","environment":["A=","SET=x","Z=1"]}]',
-  ]),
+  ...["{Z: 1, A: '', SET: null, UNSET: null}", "[Z=0, Z=1, A=, SET, UNSET]"].map(
+    (variables): [string, string] => [
+      `[{image: b, environment: ${variables}}]`,
+      '[{"image":"b:latest","environment":["A=","SET=x","Z=1"]}]',
+    ],
+  ),
 ])("pre_start: %s becomes the label %s", (steps, label) => {
   expect(toLabel(file(`pre_start: ${steps}`))).toBe(label);
 });
