@@ -36,6 +36,8 @@ export interface DeploymentOptions {
   readonly message: string;
   /** The text of the stack file, to store with the revision. */
   readonly file: string | null;
+  /** Makes the leader deploy all services or none. It can back up the stack's volumes first. */
+  readonly atomic?: { readonly wantsBackup: boolean } | undefined;
 }
 
 /** A revision of null selects the last one that succeeded. */

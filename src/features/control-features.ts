@@ -1,4 +1,5 @@
 /** The features that join the control plane (manager/hooks.ts). Their hooks run in this order. */
+
 import type { ControlFeature } from "../manager/hooks.ts";
 import { accessFeature } from "./access/control/feature.ts";
 import { alertsFeature } from "./alerts/control/feature.ts";
@@ -10,6 +11,7 @@ import { meshFeature } from "./mesh/control/feature.ts";
 import { policyFeature } from "./policy/control/feature.ts";
 import { scalingFeature } from "./scaling/control/feature.ts";
 import { sleepFeature } from "./sleep/control/feature.ts";
+import { stacksFeature } from "./stacks/control/feature.ts";
 import { swarmBackupsFeature } from "./swarm-backups/control/feature.ts";
 import { volumesFeature } from "./volumes/control/feature.ts";
 
@@ -25,5 +27,6 @@ export const controlFeatures: readonly ControlFeature[] = [
   scalingFeature,
   sleepFeature,
   maintenanceFeature,
+  stacksFeature,
   alertsFeature,
 ];

@@ -286,6 +286,8 @@ export interface Service extends Stored {
   readonly updateStatus: UpdateStatus | null;
   /** Set until the current spec may start tasks. */
   readonly release?: Release | null;
+  /** The spec version whose images an atomic deployment has pulled on the nodes of the old tasks. */
+  readonly pulledVersion?: number;
   /** Set while an update has canaries. */
   readonly canary?: CanaryState | null;
   /** True while a user has paused the update. */

@@ -364,7 +364,7 @@ export interface Task extends Stored {
     | "volume-switch"
     | "sleep"
     | null;
-  /** The node of the task that ran before the service slept. It has the image, so it is preferred. */
+  /** The node of the task before a sleep or an atomic deployment. It has the image, so it is preferred. */
   readonly lastNodeId?: string;
   /** The nodes from which the preceding tasks of the slot were withdrawn before they started. */
   readonly withdrawnFrom?: readonly string[];

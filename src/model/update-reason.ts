@@ -73,6 +73,8 @@ export function pausedByUser(service: string): UpdateMessage {
   return hold("paused-by-user", "update held by a user", `"shoal service resume ${service}"`);
 }
 
+export const waitsForDeployment = "waits for the deployment of stack";
+
 /** `cause` begins with "waits for". */
 export function updateWaits(cause: string): UpdateMessage {
   return updateMessage(`update ${cause}`, { kind: "waiting" });

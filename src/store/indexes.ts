@@ -3,6 +3,7 @@
 import { getStack } from "../features/access/model/user.ts";
 import { listRestorableHosts } from "../features/http/model/restorable-hosts.ts";
 import { listHttpSecrets } from "../features/http/model/secrets.ts";
+import { isActivePhase } from "../features/stacks/model/rollout.ts";
 import { involvedNodeIds, type ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { listCandidateNames, parseDependencies } from "../model/depends-on.ts";
@@ -244,6 +245,11 @@ export const tableIndexes: TableIndexes = {
     service: { unique: null, indexValues: ({ serviceId }) => [serviceId] },
   },
   stackRevisions: {
+    // The only value is "yes", for the atomic deployments that the leader is driving.
+    active: {
+      unique: null,
+      indexValues: ({ rollout }) => (isActivePhase(rollout?.phase) ? ["yes"] : []),
+    },
     stack: { unique: null, indexValues: ({ stack }) => [stack] },
   },
   quotas: {

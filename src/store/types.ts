@@ -135,7 +135,7 @@ export interface Indexes {
   users: "name" | "certificate";
   quotas: "stack";
   serviceRevisions: "service";
-  stackRevisions: "stack";
+  stackRevisions: "stack" | "active";
   /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
   registryLogins: "key" | "host" | "stack";
   reboots: never;

@@ -57,3 +57,5 @@ export const clockSkewMsMax = 10_000;
 export const trafficHoldMs = 20_000;
 /** @limit Stacks and revisions: Time for which a release step, or a task of an atomic deployment, may fit on no node. */
 export const unplaceableMsMax = 60_000;
+/** An update that has waited this long for a service to run is reported as held. */
+export const dependencyToleranceMs = 60_000;

@@ -1,10 +1,12 @@
 /** Decides whether a service's current version must wait before it starts or replaces any task. */
+
 import { getStack } from "../../features/access/model/user.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Release } from "../../model/release.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { waitsForDeployment } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
 import { dependencyWaitReason, hasVersionStarted, taskWaitReason } from "./dependencies.ts";
 import { isDirty } from "./dirty.ts";
@@ -49,7 +51,7 @@ export function yieldsVolumeToStep(service: Service, view: View): boolean {
 
 function describeRelease(service: Service, release: Release, view: View): string {
   const { labels } = service.spec;
-  if (release.phase !== "steps") return `waits for the deployment of stack ${getStack(labels)}`;
+  if (release.phase !== "steps") return `${waitsForDeployment} ${getStack(labels)}`;
   const task = view.table("tasks").get(release.task?.id ?? "");
   if (task === undefined && findRunningStep(view, service.id) !== undefined) {
     return "waits for the release step of an earlier deployment to end";

@@ -5,6 +5,7 @@ import { reachableAt } from "../../features/mesh/model/addresses.ts";
 import { isStandbyCopy } from "../../features/volumes/model/copies.ts";
 import { listImages } from "../../model/image-mounts.ts";
 import type { Node } from "../../model/node.ts";
+import { listServiceImages } from "../../model/service-images.ts";
 import type { View } from "../../store/types.ts";
 import { withOneOffTasks } from "../common/all-tasks.ts";
 import { findVolume, serviceVolumes } from "../common/task-volumes.ts";
@@ -45,10 +46,13 @@ function listHolders(view: View, image: string, isAllowed: (node: Node) => boole
   };
   let searchedCount = 0;
   for (const service of view.table("services").all()) {
-    if (!listImages(service.spec.task.container).includes(image)) continue;
+    // The previous version heals while an update is held, and returns with a rollback.
+    const specs = service.previousSpec ? [service.spec, service.previousSpec] : [service.spec];
+    if (!specs.flatMap(listServiceImages).includes(image)) continue;
     for (const task of withOneOffTasks(view, service.id)) {
       if (++searchedCount > searchedTasksMax || addresses.size >= holdersMax) return [...addresses];
-      if (task.runningAt == null || !listImages(task.spec.container).includes(image)) continue;
+      const hasPulled = task.runningAt != null || (task.oneOff && task.status.state === "ready");
+      if (!hasPulled || !listImages(task.spec.container).includes(image)) continue;
       add(task.nodeId);
     }
     for (const { name } of serviceVolumes(service, view)) {

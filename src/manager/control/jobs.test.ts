@@ -46,13 +46,13 @@ function runJobLifecycle(labels: ServiceSpec["labels"]): readonly Service[] {
   return seen;
 }
 
-test("every update starts a new run, and never a rolling update that could be paused", () => {
+test("every update but a rollback starts a new run, and never a rolling update that could be paused", () => {
   const seen = runJobLifecycle({});
   expect(seen.map(({ job }) => job)).toEqual([
     { iteration: 0, startedAt: 1_000 },
     { iteration: 1, startedAt: 2_000 },
     { iteration: 2, startedAt: 3_000 },
-    { iteration: 3, startedAt: 4_000 },
+    { iteration: 2, startedAt: 3_000, restoredAt: 4_000 },
   ]);
   expect(seen.every(({ updateStatus }) => updateStatus === null)).toBe(true);
 });

@@ -61,7 +61,7 @@ export function newRelease(view: View, service: Service | null, now: InstantMs):
 }
 
 /** Returns whether two specs run the same program in the same way. A restart or a move is no new version. */
-export function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
+function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
   const { forceUpdate, placement } = a.task;
   return (
     isSameTaskVersion(a.task, { ...b.task, forceUpdate, placement }) &&
@@ -69,6 +69,6 @@ export function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
   );
 }
 
-function hasReleaseSteps({ labels }: ServiceSpec): boolean {
+export function hasReleaseSteps({ labels }: ServiceSpec): boolean {
   return (readLabel(shoalLabels.preStart, labels) ?? []).length > 0;
 }

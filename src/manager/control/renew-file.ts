@@ -10,7 +10,7 @@ import type { FileReference, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import { selectRollbackSpec } from "./rollback-target.ts";
+import { hasNeverStarted, selectRollbackSpec } from "./rollback-target.ts";
 
 /** The two tables, whose rows have the same shape. */
 export type FileTable = "secrets" | "configs";
@@ -36,7 +36,7 @@ export function renewFile(
 ): ActionGroup {
   const id = random.id();
   const { name } = row.spec;
-  const retiredName = `${name.slice(0, keptNameLengthMax)}.${row.id.slice(0, idPartLength)}`;
+  const retiredName = toRetiredName(row);
   const retiredRows = [...view.table(table).all()].filter(({ contentOf }) => contentOf === name);
   const oldIds = new Set([row.id, ...retiredRows.map((retiredRow) => retiredRow.id)]);
   const affectedServices = [...view.table("services").all()].filter(({ spec: { task } }) =>
@@ -58,6 +58,10 @@ export function renewFile(
   ];
 }
 
+export function toRetiredName({ id, spec }: Secret): string {
+  return `${spec.name.slice(0, keptNameLengthMax)}.${id.slice(0, idPartLength)}`;
+}
+
 function updateServiceFiles(
   view: View,
   service: Service,
@@ -72,10 +76,9 @@ function updateServiceFiles(
   return updateRow("services", service, {
     spec: nextSpec,
     specVersion: specVersionOfThisWrite,
-    previousSpec: {
-      ...previous,
-      task: mapFileReferences(previous.task, table, toRetiredReference),
-    },
+    previousSpec: hasNeverStarted(service)
+      ? null
+      : { ...previous, task: mapFileReferences(previous.task, table, toRetiredReference) },
     previousSpecVersion: service.specVersion,
     updateStatus: null,
     renewedAt: now,

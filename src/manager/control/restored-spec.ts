@@ -1,4 +1,5 @@
 /** Restores an earlier spec of a service. Every rollback, abort and revision goes through it. */
+
 import { keepDecidedCount } from "../../features/scaling/model/count.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
@@ -19,6 +20,8 @@ import { managersHaveLevel } from "../common/feature-levels.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { hooksOf } from "../hooks.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
+import { hasReleaseSteps } from "./next-release.ts";
+import { hasNeverStarted } from "./rollback-target.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
@@ -62,10 +65,19 @@ export function restoreSpec(
     specVersion: specVersionOfThisWrite,
     endpoint: keepsEndpoint ? service.endpoint : planEndpoint(view, { ...service, spec }),
     renewedAt: null,
-    ...(service.release != null && { release: null }),
+    ...endRelease(service, spec),
     ...restoredJobStatus(view, spec, service, now),
   };
   return { changes, checks: [...checks, ...fileChecks], keepsNewPorts };
+}
+
+/** A rollback runs no steps, so a service whose steps have never succeeded stays held. */
+function endRelease(service: Service, spec: ServiceSpec): Pick<Service, "release"> {
+  const { release = null } = service;
+  if (release === null) return {};
+  const lacksSteps = hasNeverStarted(service) && release.nextStep !== null && hasReleaseSteps(spec);
+  const failure = "update paused, because no version has passed its release steps; deploy it again";
+  return { release: lacksSteps ? { ...release, phase: "failed", task: null, failure } : null };
 }
 
 /** Keeps the services that wait for the steps of a rejected version from starting without them. */

@@ -36,6 +36,11 @@ export function isUnaccepted(view: View, service: Service): boolean {
   return canary === null && expectsCanaries && hasOutdatedTasks(view, service);
 }
 
+/** Returns true until the first version of a service has passed its release. No rollback may select such a version. */
+export function hasNeverStarted({ release, previousSpec }: Service): boolean {
+  return release != null && previousSpec === null;
+}
+
 /** Returns whether a task that should run has an earlier spec. */
 export function hasOutdatedTasks(view: View, service: Service): boolean {
   for (const task of view.table("tasks").by("service", service.id)) {

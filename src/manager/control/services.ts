@@ -33,6 +33,7 @@ import { checkReleaseSteps, nextRelease } from "./next-release.ts";
 import { markFailedSteps, restoredJobStatus, restoreSpec } from "./restored-spec.ts";
 import {
   differsOnlyInScale,
+  hasNeverStarted,
   hasOutdatedTasks,
   isUnaccepted,
   selectRollbackSpec,
@@ -184,6 +185,7 @@ function rollbackTarget(
   now: InstantMs,
 ): Pick<Service, "previousSpec" | "previousSpecVersion"> {
   const { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null } = service;
+  if (hasNeverStarted(service)) return { previousSpec: null, previousSpecVersion: null };
   const isSameDeployment = renewedAt !== null && after(renewedAt, sameDeploymentMsMax) > now;
   const target = (isSameDeployment && previousSpec) || selectRollbackSpec(view, service, next);
   return {

@@ -22,6 +22,7 @@ import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { describeAbsentData } from "./absent-data.ts";
 import { adviseOnCondition } from "./condition-advice.ts";
+import { judgeFailedRelease, judgeWaitingUpdate } from "./held-updates.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
@@ -140,6 +141,7 @@ function judgeService(
     return { state: "sleeping", summary: `asleep since ${formatMinute(sleep.since)}; ${outlook}` };
   }
   const update = service.updateStatus;
+  if (service.release?.phase === "failed") return judgeFailedRelease(service, count);
   if (update?.state === "paused" || update?.state === "rollback_paused") {
     const subject = update.state === "paused" ? "update" : "rollback";
     const { previousSpec } = service;
@@ -177,6 +179,7 @@ function judgeService(
         advice: hold.commands === null ? null : `Run ${hold.commands}.`,
       };
     }
+    if (update.reason?.kind === "waiting") return judgeWaitingUpdate(service, count, view, now);
     const canary = survey.blockedCanary?.status;
     if (canary !== undefined && !isRecent(canary, now)) {
       return {
@@ -215,11 +218,12 @@ function judgeService(
 }
 
 function judgeJob(
-  { spec, job }: Service,
+  service: Service,
   survey: TaskSurvey,
   nextRunAt: InstantMs | null,
   now: InstantMs,
 ): Judgement {
+  const { spec, job, release } = service;
   const { live, completed, abandoned, abandonedSlots } = survey;
   const total =
     spec.mode.kind === "replicated-job"
@@ -229,6 +233,18 @@ function judgeJob(
   const isScheduled = job?.scheduledAt !== undefined;
   const nextRun =
     nextRunAt === null ? "no run in the next month" : `next run ${formatMinute(nextRunAt)}`;
+  if (release?.phase === "failed") return judgeFailedRelease(service, count);
+  if (release != null && !isScheduled) {
+    return { state: "starting", summary: "the job waits for the deployment of its stack" };
+  }
+  if (job?.restoredAt !== undefined && !isScheduled && live === 0 && completed < total) {
+    const advice = `"docker service update --force ${spec.name}" runs the job.`;
+    return {
+      state: "completed",
+      summary: "a rollback has restored the job without running it",
+      advice,
+    };
+  }
   if (isScheduled && job.startedAt === null) return { state: "scheduled", summary: nextRun };
   if (live > 0 || completed + abandonedSlots < total) {
     return findTrouble(spec.name, survey, count, now) ?? { state: "running", summary: count };
@@ -322,7 +338,7 @@ function formatMinutes(minutes: number): string {
 }
 
 function describeRollback(status: UpdateStatus): string {
-  if (status.reason?.kind === "canaries-aborted") return status.message;
+  if (status.reason?.kind === "canaries-aborted" || status.wasHeld) return status.message;
   const errors = readRollbackErrors(status);
   return `the last update was rolled back${errors === null ? "" : ` ${describeHttpErrors(errors)}`}`;
 }

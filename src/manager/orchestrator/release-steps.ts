@@ -4,7 +4,7 @@
  */
 import { after, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
-import { getRegistryHost } from "../../model/image-mounts.ts";
+import { selectRegistryAuth } from "../../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { defaultStepsTimeoutMs, type Release } from "../../model/release.ts";
 import type { ReleaseStep } from "../../model/release-steps.ts";
@@ -165,7 +165,6 @@ function readTimeoutMs({ spec }: Service): number {
 /** The service's entrypoint, user and directory belong to its image, and its credentials to its registry. */
 function toContainer(step: ReleaseStep, service: ContainerSpec): Partial<ContainerSpec> {
   const { image = service.image, command = [], environment: env = [] } = step;
-  const isSameRegistry = getRegistryHost(image) === getRegistryHost(service.image);
   return {
     ...(image !== service.image && {
       image,
@@ -173,7 +172,7 @@ function toContainer(step: ReleaseStep, service: ContainerSpec): Partial<Contain
       ignoresEntrypoint: false,
       user: null,
       dir: null,
-      registryAuth: isSameRegistry ? service.registryAuth : null,
+      registryAuth: selectRegistryAuth(service, image),
     }),
     args: command,
     env,

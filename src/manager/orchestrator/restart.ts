@@ -88,7 +88,7 @@ export function stepSlot(context: ReconcileContext, slot: Slot, mayReplace: bool
 export function createSuccessor(
   context: ReconcileContext,
   slot: Slot | undefined,
-  target: Pick<NewTask, "slot" | "nodeId" | "replaces" | "withdrawnFrom">,
+  target: Pick<NewTask, "slot" | "nodeId" | "replaces" | "withdrawnFrom" | "lastNodeId">,
   alsoStopping: readonly Task[],
   startNotBefore: InstantMs | null,
 ): Action {
@@ -104,6 +104,8 @@ export function createSuccessor(
     dependencyWaitReason(context.service, view) !== null;
   const home =
     target.replaces === undefined ? homeNodeId(context.service, target.slot, view) : null;
+  const data = dataLocation(context.service, target.slot, view);
+  const preferredNodeId = data === null ? (target.lastNodeId ?? null) : null;
   const task = {
     ...target,
     nodeId: target.nodeId ?? home,
@@ -112,8 +114,8 @@ export function createSuccessor(
     waitsFor,
     pastFailures: inheritedFailures(slot?.newest ?? null, context),
     failingSince: findFailingSince(slot?.newest ?? null, context),
-    data: dataLocation(context.service, target.slot, view),
-    lastNodeId: slot?.newest?.stopReason === "sleep" ? slot.newest.nodeId : null,
+    data,
+    lastNodeId: slot?.newest?.stopReason === "sleep" ? slot.newest.nodeId : preferredNodeId,
     isCanary: context.isCanary,
     isAdmitted: hasDependencies(context.service) && isVersionAdmitted(context.service, view),
   } as const;

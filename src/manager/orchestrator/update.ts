@@ -235,10 +235,12 @@ export function replaceSlotTasks(context: ReconcileContext, slot: Slot): void {
   const stopped = slot.live.filter((task) => task !== kept);
   const anyTask = slot.live[0] ?? slot.newest;
   const nodeId = slot.number > 0 ? null : (anyTask?.nodeId ?? null);
+  const hasImages = service.pulledVersion === service.specVersion && slot.number > 0;
+  const lastNodeId = hasImages ? (anyTask?.nodeId ?? null) : null;
   context.builder.add([
     checkRow("services", service),
     ...stopped.map((task) => setDesiredState(task, "shutdown", context.now)),
-    createSuccessor(context, slot, { slot: slot.number, nodeId }, stopped, now),
+    createSuccessor(context, slot, { slot: slot.number, nodeId, lastNodeId }, stopped, now),
   ]);
 }
 

@@ -21,24 +21,23 @@ export function recordAuthor(
   return isAbort || isUpdate ? { updatedBy } : {};
 }
 
-/** Returns why the leader must not restore `spec` on behalf of the update's author, or null. */
-export function findMissingRight(view: View, service: Service, spec: ServiceSpec): string | null {
-  const name = service.updatedBy ?? null;
+/** Returns the rights with which the leader acts for the author of a change, or null for an admin. */
+export function findAuthorRights(view: View, name: string | null, stack: string): UserSpec | null {
   if (name === null) return null;
   const [user] = view.table("users").by("name", name);
   if (user?.spec.role === "admin") return null;
   // The update of a user who has been removed since can still restore ordinary settings.
-  const rights = user?.spec ?? {
-    name,
-    role: "deployer",
-    stacks: [],
-    shares: [],
-    ports: [],
-    grants: [],
-  };
-  const stacks = [...rights.stacks, getStack(service.spec.labels) ?? ""];
+  const rights = user?.spec ?? { name, stacks: [], shares: [], ports: [], grants: [] };
+  return { ...rights, role: "deployer", stacks: [...rights.stacks, stack] };
+}
+
+/** Returns why the leader must not restore `spec` on behalf of the update's author, or null. */
+export function findMissingRight(view: View, service: Service, spec: ServiceSpec): string | null {
+  const name = service.updatedBy ?? null;
+  const rights = findAuthorRights(view, name, getStack(service.spec.labels) ?? "");
+  if (rights === null) return null;
   try {
-    checkRestoredSettings({ ...rights, stacks }, view, service.spec, spec);
+    checkRestoredSettings(rights, view, service.spec, spec);
     return null;
   } catch (error) {
     if (!(error instanceof AccessDenied)) throw error;

@@ -11,10 +11,11 @@ import type { HealthState, ServiceHealth } from "../../../model/service-health.t
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
+import { adviseOnStack, findUndoneDeployment } from "../../stacks/control/left-behind.ts";
 import { serviceVolumes } from "../../volumes/control/lookup.ts";
 import { isClosed } from "../../volumes/model/managed-volume.ts";
 import type { Subject } from "../model/alert.ts";
-import type { RuleName } from "../model/rules.ts";
+import { alertRules, fillName, type RuleName } from "../model/rules.ts";
 import { findLastNodeId, findOutage, isExempt } from "./down-services.ts";
 import { findNodeCause } from "./node-troubles.ts";
 import { findRouteTrouble } from "./route-troubles.ts";
@@ -36,6 +37,14 @@ const rulesByState: { readonly [S in HealthState]?: RuleName } = {
   waiting: "SwarmServiceShort",
   "not-ready": "SwarmServiceShort",
 };
+/** The states that a failed deployment can explain. */
+const deploymentStates: readonly HealthState[] = [
+  "held",
+  "update-failed",
+  "crash-loop",
+  "given-up",
+  "failed",
+];
 /** The states that the absence of a node can explain. */
 const nodeStates: readonly HealthState[] = [
   "waiting",
@@ -58,7 +67,7 @@ export function* findServiceTroubles(
   const health = yield* assessService(service, view, now);
   const outage = yield* findOutage(service, health, view);
   if (outage !== null) findings.outages.push(outage);
-  const failure = findRollbackCause(service, now);
+  const failure = findRollbackCause(service, view, now);
   const rules = selectRules(service, health);
   // Only its end shows whether a run or an update has corrected the trouble.
   if (health.state === "running" || health.state === "updating") findings.undecided.add(key);
@@ -73,13 +82,16 @@ export function* findServiceTroubles(
     stack: getStack(spec.labels) ?? "",
   };
   const hide = (text: string) => scrub(text, listValues(service, view));
+  const withStackAdvice = (advice: string | null) =>
+    [adviseOnStack(view, subject.stack, now), advice].filter(Boolean).join(" ") || null;
   if (route !== null) findings.add(key, [{ ...route, subject, specVersion }]);
   if (missingMetric !== null) {
     const describe = () => ({ cause: `the metric ${missingMetric} is missing` });
     findings.add(key, [{ rule: "SwarmScaleMetricMissing", subject, specVersion, describe }]);
   }
   if (failure !== null) {
-    const describe = () => ({ cause: hide(failure) });
+    const own = fillName(alertRules.SwarmUpdateRolledBack.advice, spec.name);
+    const describe = () => ({ cause: hide(failure), advice: withStackAdvice(own) });
     findings.add(key, [{ rule: "SwarmUpdateRolledBack", subject, specVersion, describe }]);
   }
   const describe = () => {
@@ -87,7 +99,9 @@ export function* findServiceTroubles(
     return {
       summary: health.state === "failed" ? `Job ${spec.name} has failed` : null,
       cause: health.error ? `${hide(health.error)} (${summary})` : summary,
-      advice: health.advice,
+      advice: deploymentStates.includes(health.state)
+        ? withStackAdvice(health.advice)
+        : health.advice,
     };
   };
   const cause = nodeStates.includes(health.state) ? yield* findCause(service, view) : null;
@@ -106,7 +120,10 @@ function selectRules({ spec }: Service, health: ServiceHealth): RuleName[] {
   return running === 0 ? [...rules, "SwarmServiceDown"] : [...rules];
 }
 
-function findRollbackCause({ updateStatus: status }: Service, now: InstantMs): string | null {
+function findRollbackCause(service: Service, view: View, now: InstantMs): string | null {
+  const undone = findUndoneDeployment(view, service);
+  if (undone !== null && Math.abs(now - undone.at) < rollbackNoticeMs) return undone.cause;
+  const { updateStatus: status } = service;
   if (status?.failure === undefined || status.state === "rollback_paused") return null;
   const ageMs = Math.abs(now - (status.completedAt ?? now));
   return status.state.startsWith("rollback") && ageMs < rollbackNoticeMs ? status.failure : null;

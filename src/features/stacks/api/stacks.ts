@@ -172,7 +172,9 @@ async function readStackRequest(
     prune: fields.flag("Prune"),
     servicesWithDependsOn: fields.strings("ServicesWithDependsOn"),
   };
-  const options = { ...readDeploymentOptions(fields), file: fields.textOrNull("File") };
+  const [isAtomic, wantsBackup] = [fields.flag("Atomic"), fields.flag("Backup")];
+  const atomic = isAtomic || wantsBackup ? { wantsBackup } : undefined;
+  const options = { ...readDeploymentOptions(fields), file: fields.textOrNull("File"), atomic };
   fields.rejectUnknownFields();
   return { stack, options };
 }

@@ -1,6 +1,7 @@
 /** Plans and executes the steps of a deployment. It writes nothing until all steps have been rehearsed. */
-import { createHmac } from "node:crypto";
+
 import { listSpecChanges } from "../../../api/convert/spec-changes.ts";
+import { formatTime } from "../../../api/convert/time.ts";
 import type { NetworkBackend } from "../../../backend/networks.ts";
 import type { DeploymentOptions, PlanOptions, StackDefinition } from "../../../backend/stacks.ts";
 import { type LocalNetworks, refuseLocalNetworks } from "../../../daemon/common/local-networks.ts";
@@ -12,11 +13,11 @@ import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { managersHaveLevel, requireLevel } from "../../../manager/common/feature-levels.ts";
-import { requireCluster } from "../../../manager/common/lookup.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { AccessDenied } from "../../access/model/user.ts";
+import { holdForRollout, planRollout } from "../control/atomic/begin.ts";
 import {
   type DeploymentStep,
   decideStep,
@@ -31,6 +32,7 @@ import {
   rehearseSteps,
   ScratchStore,
 } from "../control/rehearsal.ts";
+import { restoreFileNames } from "../control/restored-names.ts";
 import {
   beginStackRevision,
   finishStackRevision,
@@ -38,9 +40,10 @@ import {
   listStackRevisions,
 } from "../control/stack-revisions.ts";
 import { stackFileBytesMax } from "../model/revision.ts";
+import { isActivePhase, type Rollout } from "../model/rollout.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+import { computeToken, tokenLength } from "./plan-token.ts";
 
-const tokenLength = 32;
 /** Each rehearsal holds a copy of the store, so all requests of the daemon share this limit. */
 const rehearsals = new Semaphore(2);
 
@@ -66,6 +69,8 @@ interface Selection {
   readonly file: string | null;
   readonly isAbort?: true;
   readonly warnings?: readonly string[];
+  /** What the response says about the data that a rollback leaves as it is. */
+  readonly remarks?: Pick<DeploymentJson, "Snapshots" | "KeptEffects">;
 }
 
 interface PreparedDeployment extends Selection {
@@ -77,6 +82,9 @@ interface PreparedDeployment extends Selection {
   readonly specVersions: ReadonlyMap<string, number | undefined>;
   readonly latestRevision: number | null;
   readonly recordsRevision: boolean;
+  /** True if the same atomic deployment is in progress, so that nothing is written. */
+  readonly joinsRollout: boolean;
+  readonly rollout: Rollout | null;
   readonly warnings: readonly string[];
 }
 
@@ -126,17 +134,32 @@ export class StackDeployer {
     const prepared = await rehearsals.run(() =>
       store.readAll((view) => this.#prepare(view, stack, select(view), options)),
     );
-    const { message, rollbackTo, latestRevision, file, isAbort } = prepared;
+    const { message, rollbackTo, latestRevision, file, isAbort, rollout } = prepared;
     const now = this.#options.clock.now();
     const warnings = [...prepared.warnings, ...(await prepared.review(now))];
-    const result = { RollbackTo: rollbackTo, Warnings: warnings };
+    const atomic = (rollout !== null || prepared.joinsRollout) && ({ IsAtomic: true } as const);
+    const result = {
+      RollbackTo: rollbackTo,
+      Warnings: warnings,
+      StartedAt: formatTime(now),
+      ...atomic,
+      ...prepared.remarks,
+    };
     if (!prepared.recordsRevision) {
       return { ...result, Revision: latestRevision, Steps: await this.#execute(prepared) };
     }
     const number = (latestRevision ?? 0) + 1;
-    const source = { user: store.userName, message, rollbackTo, ...(isAbort && { isAbort }) };
+    const source = {
+      user: store.userName,
+      message,
+      rollbackTo,
+      ...(isAbort && { isAbort }),
+      ...(rollout && { rollout }),
+    };
     const record = (written: Parameters<typeof finishStackRevision>[3]) =>
-      store.change(stack, (view) => finishStackRevision(view, stack, number, written));
+      store.change(stack, (view) =>
+        finishStackRevision(view, stack, number, written, this.#options.clock.now()),
+      );
     await store.change(stack, (view) => ({
       group: beginStackRevision(view, stack, number, source, this.#options.clock.now()),
     }));
@@ -145,6 +168,13 @@ export class StackDeployer {
       await record(null).catch(() => {});
       throw error;
     });
+    if (rollbackTo !== null || isAbort) {
+      const restoreNames = (view: View) => restoreFileNames(view, stack, this.createContext(stack));
+      const { view } = await store.linearizedState();
+      const names = restoreNames(view);
+      const made = names.group.length === 0 ? names : await store.change(stack, restoreNames);
+      warnings.push(...made.warnings);
+    }
     const { isRestorable } = await record({ names: listServiceNames(prepared.steps), file });
     const tooLarge = `revision ${number} cannot be restored, because its services are too large to store`;
     const Warnings = [...warnings, ...(isRestorable ? [] : [tooLarge])];
@@ -155,7 +185,7 @@ export class StackDeployer {
     view: View,
     stack: string,
     selection: Selection,
-    { ifUnchanged, message }: Omit<DeploymentOptions, "file">,
+    { ifUnchanged, message, atomic }: Omit<DeploymentOptions, "file">,
   ): Steps<PreparedDeployment> {
     const { steps, rollbackTo } = selection;
     if (ifUnchanged !== null && ifUnchanged !== (yield* computeToken(view, stack, steps))) {
@@ -169,7 +199,7 @@ export class StackDeployer {
     // Only quotas depend on the tasks.
     const hasQuota = view.table("quotas").by("stack", stack).next().done !== true;
     const scratch = yield* ScratchStore.copy(view, context.now, hasQuota);
-    const rehearsed = yield* rehearseSteps(scratch, steps, context);
+    const rehearsed = yield* (atomic ? rehearseAtomically : rehearseSteps)(scratch, steps, context);
     const names = listServiceNames(steps);
     const latest = listStackRevisions(view, stack).at(-1);
     const isFileStored = Buffer.byteLength(JSON.stringify(selection.file)) <= stackFileBytesMax;
@@ -181,14 +211,30 @@ export class StackDeployer {
       message === "" &&
       rollbackTo === null &&
       selection.isAbort !== true &&
-      rehearsed.every(({ action }) => action === "none") &&
+      rehearsed.every(
+        ({ id, action }) => action === "none" || latest.rollout?.removals.includes(id) === true,
+      ) &&
       !hasDrifted(view, latest);
+    const phase = latest?.rollout?.phase;
+    const isInProgress = isActivePhase(phase) && phase !== "failing" && phase !== "restoring";
+    const hasBackups = (latest?.rollout?.backups.length ?? 0) > 0;
+    const joinsRollout = repeatsLatest && isInProgress && (hasBackups || !atomic?.wantsBackup);
+    const followsFailure = phase === "failing" || phase === "failed";
+    const request = { stack, rehearsed, followsFailure, wantsBackup: atomic?.wantsBackup === true };
+    const planned =
+      atomic && !joinsRollout ? planRollout(view, scratch.view(), request, context) : null;
+    const hasWork = planned !== null && (request.wantsBackup || planned.rollout.watched.length > 0);
+    const isNew = !repeatsLatest || followsFailure || hasWork;
+    const recordsRevision =
+      managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && isNew;
     return {
       ...selection,
       file,
       stack,
       message,
-      rehearsed,
+      rehearsed: joinsRollout ? rehearsed.map((one) => ({ ...one, group: [] })) : rehearsed,
+      joinsRollout,
+      rollout: recordsRevision ? (planned?.rollout ?? null) : null,
       review: this.#options.review(
         scratch.view(),
         view,
@@ -196,9 +242,9 @@ export class StackDeployer {
       ),
       specVersions: ifUnchanged === null ? new Map() : listSpecVersions(view, stack, rehearsed),
       latestRevision: latest?.number ?? null,
-      recordsRevision:
-        managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && !repeatsLatest,
+      recordsRevision,
       warnings: [
+        ...(planned?.warnings ?? []),
         ...(selection.warnings ?? []),
         ...(yield* collectWarnings(view, scratch.view(), rehearsed)),
       ],
@@ -211,8 +257,10 @@ export class StackDeployer {
     let writeCount = 0;
     for (const { step, id, action, group } of deployment.rehearsed) {
       const Kind = step.kind === "remove-service" ? "service" : step.kind;
+      const isDeferred = action === "remove" && (!!deployment.rollout || deployment.joinsRollout);
       try {
-        const ID = group.length === 0 ? id : await this.#write(step, deployment, serviceIds);
+        const ID =
+          group.length === 0 || isDeferred ? id : await this.#write(step, deployment, serviceIds);
         const runsAgain = action === "none" && group.length > 0 && isUnscheduledJob(step);
         results.push({
           Kind,
@@ -220,10 +268,11 @@ export class StackDeployer {
           ID,
           Action: action,
           ...(runsAgain && { RunsAgain: true }),
+          ...(isDeferred && { IsDeferred: true }),
         });
         if (group.length > 0) writeCount += 1;
       } catch (error) {
-        throw await this.#describeFailure(error, step, deployment.stack, writeCount);
+        throw await this.#describeFailure(error, step, deployment, writeCount);
       }
     }
     return results.map((result) =>
@@ -252,8 +301,14 @@ export class StackDeployer {
         const subject = name === step.name ? "the service" : `service ${name}`;
         throw failure("conflict", `${subject} has changed since the plan`);
       }
-      const decision = decideStep(view, step, this.createContext(stack));
-      return { ...decision, revisionSource: { message, rollbackTo: null } };
+      const context = this.createContext(stack);
+      const decision = decideStep(view, step, context);
+      const revision = { stack, number: (deployment.latestRevision ?? 0) + 1 };
+      const isHeld = deployment.rollout !== null && step.kind === "service";
+      const group = isHeld
+        ? holdForRollout(view, decision.group, revision, context.now)
+        : decision.group;
+      return { ...decision, group, revisionSource: { message, rollbackTo: null } };
     });
     for (const action of group) {
       if (action.table !== "services" || action.kind !== "put") continue;
@@ -265,7 +320,7 @@ export class StackDeployer {
   async #describeFailure(
     error: unknown,
     step: DeploymentStep,
-    stack: string,
+    { stack, rollout }: PreparedDeployment,
     writeCount: number,
   ): Promise<unknown> {
     const state = await this.#options.store.linearizedState().catch(() => null);
@@ -278,10 +333,30 @@ export class StackDeployer {
     ) {
       return described;
     }
-    return failure(
-      described.code,
-      `${described.message}; stack ${stack} is partly deployed, so deploy it again or roll it back`,
-    );
+    const outlook =
+      rollout === null
+        ? `stack ${stack} is partly deployed, so deploy it again or roll it back`
+        : `the managers undo the deployment; see "shoal stack history ${stack}"`;
+    return failure(described.code, `${described.message}; ${outlook}`);
+  }
+}
+
+/** An atomic deployment prunes last, so its services cannot take the ports or the quota of those. */
+function* rehearseAtomically(
+  scratch: ScratchStore,
+  steps: readonly DeploymentStep[],
+  context: StepContext,
+): Steps<readonly RehearsedStep[]> {
+  const removals = steps.filter(({ kind }) => kind === "remove-service");
+  const others = steps.filter(({ kind }) => kind !== "remove-service");
+  try {
+    const written = yield* rehearseSteps(scratch, others, context);
+    return [...written, ...(yield* rehearseSteps(scratch, removals, context))];
+  } catch (error) {
+    const pruned = removals.find(({ name }) => String(error).includes(name));
+    if (!(error instanceof ShoalError) || pruned === undefined) throw error;
+    const remark = `--atomic removes service ${pruned.name} only after the others work, so remove it first, or deploy without --atomic`;
+    throw failure(error.code, `${error.message}; ${remark}`);
   }
 }
 
@@ -303,38 +378,4 @@ function listSpecVersions(view: View, stack: string, rehearsed: readonly Rehears
     }
   }
   return versions;
-}
-
-/**
- * Hashes the steps and the versions of the objects that they concern. The hash has a key, because
- * tokens appear in logs and would otherwise allow guessing the values of secrets.
- */
-function* computeToken(
-  view: View,
-  stack: string | null,
-  steps: readonly DeploymentStep[],
-): Steps<string> {
-  const hash = createHmac("sha256", requireCluster(view).joinTokens.manager);
-  const add = (value: unknown) =>
-    hash.update(JSON.stringify(value, (key, item) => (key === "registryAuth" ? null : item)));
-  const findRow = (table: "secrets" | "configs" | "networks", name: string) =>
-    view.table(table).by("name", name.toLowerCase()).next().value;
-  add([stack, listStackRevisions(view, stack ?? "").at(-1)?.number]);
-  for (const { id, specVersion } of view.table("services").by("stack", stack ?? "")) {
-    add([id, specVersion]);
-  }
-  for (const step of steps) {
-    add(step);
-    if (step.kind === "service") {
-      const { container, networks } = step.spec.task;
-      add(findStackService(view, stack, step.name)?.specVersion ?? null);
-      add(networks.map(({ target }) => findRow("networks", target)?.id));
-      add(container.secrets.map(({ name }) => findRow("secrets", name)?.id));
-      add(container.configs.map(({ name }) => findRow("configs", name)?.id));
-    } else if (step.kind === "secret" || step.kind === "config") {
-      add(findRow(`${step.kind}s`, step.name)?.meta.version ?? null);
-    }
-    yield;
-  }
-  return hash.digest("hex").slice(0, tokenLength);
 }

@@ -12,6 +12,7 @@ import type { View } from "../../../store/types.ts";
 import { restrictView } from "../../access/control/visibility.ts";
 import { notFoundError, ownsStack } from "../../access/model/user.ts";
 import { decideStep, listSteps, visibleRows } from "../control/deployment-steps.ts";
+import { adviseOnStack } from "../control/left-behind.ts";
 import { describeStepError } from "../control/rehearsal.ts";
 import {
   computeOutcome,
@@ -25,6 +26,7 @@ import { hasDrifted, listStackRevisions } from "../control/stack-revisions.ts";
 import { planStackAbort, planStackRollback, wasEdited } from "../control/stack-rollback.ts";
 import type { RevisionOutcome, ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { RevisionJson } from "../model/stack-plan.ts";
+import { describeKeptData, writeRollout } from "./rollout-json.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 import { exportStack } from "./stack-export.ts";
 
@@ -40,7 +42,8 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
     lookUp(user === null ? view : restrictView(view, user), "services", reference);
   const selectRollback = (name: string, revision: number | null) => (view: View) => {
     const { target, ...rest } = planStackRollback(view, name, revision, clock.now());
-    return { ...rest, rollbackTo: target?.number ?? null, file: target?.file ?? null };
+    const remarks = describeKeptData(view, name, rest.steps, target);
+    return { ...rest, rollbackTo: target?.number ?? null, file: target?.file ?? null, remarks };
   };
 
   return {
@@ -76,7 +79,8 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
         requireLevel(view, featureLevels.teams, "shoal stack abort");
         const { target, steps } = planStackAbort(view, name, clock.now());
         const [rollbackTo, file] = [target?.number ?? null, target?.file ?? null];
-        return { steps, rollbackTo, file, isAbort: true } as const;
+        const remarks = describeKeptData(view, name, steps, target);
+        return { steps, rollbackTo, file, remarks, isAbort: true } as const;
       };
       return await deployer.deploy(name, select, deploymentOptions);
     },
@@ -97,8 +101,11 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
       return revisions.map((revision, index) => {
         const judged = present(outcomes[index], "the outcome of each revision");
         const Edited = revision === revisions.at(-1) && wasEdited(view, revision);
-        const Details = describeServices(judged);
-        return { ...writeRevision(revision, judged.outcome), Details, Edited };
+        const Rollout = writeRollout(revision, view, user);
+        const Details = Rollout?.Message || describeServices(judged);
+        const Advice = revision === revisions.at(-1) && adviseOnStack(view, name, clock.now());
+        const extras = { ...(Rollout && { Rollout }), ...(Advice && { Advice }) };
+        return { ...writeRevision(revision, judged.outcome), Details, Edited, ...extras };
       });
     },
     async file(name, isExport) {

@@ -16,7 +16,7 @@ import {
 import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
 import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
-import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+import type { DeploymentJson, PlanJson, SnapshotJson } from "../model/stack-plan.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;
@@ -27,6 +27,8 @@ export interface RevisionOptions {
   readonly message: string | null;
   /** The text of the stack file, if it is complete without other files and variables. */
   readonly file: string | null;
+  readonly isAtomic: boolean;
+  readonly wantsBackup: boolean;
 }
 
 export function stackPath(name: string, operation: string): string {
@@ -54,38 +56,52 @@ export async function planStack(
   }
 }
 
-/** Returns the warnings that the manager has sent. */
+/** Returns null for a daemon that has received the objects one by one. */
 export async function deployStack(
   cli: Cli,
   stack: DesiredStack,
   options: StackOptions & RevisionOptions,
-): Promise<readonly string[]> {
-  const { ifUnchanged, message, file } = options;
+): Promise<DeploymentJson | null> {
+  const { ifUnchanged, message, file, isAtomic, wantsBackup } = options;
   const { deployment, state, body } = await prepare(cli, stack, options);
   const usesRevisions = ifUnchanged !== null || message !== null;
+  // A manager of an earlier release refuses these fields.
+  const atomic = isAtomic && { Atomic: true, Backup: wantsBackup };
   let result: DeploymentJson;
   try {
     result = await cli.engine().unversionedJson("POST", stackPath(stack.name, "deploy"), {
-      body: { ...body, IfUnchanged: ifUnchanged, Message: message, File: file },
+      body: { ...body, IfUnchanged: ifUnchanged, Message: message, File: file, ...atomic },
     });
   } catch (error) {
+    const isOldManager =
+      error instanceof DaemonError && /unknown field .*Atomic/i.test(error.message);
+    if (isAtomic && (isOldManager || isUnknownRoute(error))) throw unsupportedError("--atomic");
     if (!isUnknownRoute(error)) throw error;
     if (usesRevisions) throw unsupportedError("--if-unchanged and --message");
     // An earlier release, or dockerd, receives the objects one by one.
     for (const warning of stack.warnings) warn(cli, warning);
     await deployment.execute(state);
-    return [];
+    return null;
   }
   printDeployment(cli, result);
   if (usesRevisions && result.Revision !== null) {
     printLine(cli, `Stack ${stack.name} is at revision ${result.Revision}`);
   }
-  return result.Warnings;
+  return result;
+}
+
+/** Returns the lines that tell how to restore the data of before a deployment. */
+export function describeSnapshots(snapshots: readonly SnapshotJson[]): string[] {
+  return snapshots.flatMap(({ Volume, ID, Revision }) => [
+    `To return volume ${Volume} to its data before revision ${Revision}, without the writes since, run:`,
+    `  shoal volume restore --at ${ID.slice(0, 8)} ${Volume}`,
+  ]);
 }
 
 export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): void {
-  for (const { Kind, Name, ID, Action, RunsAgain } of Steps) {
-    if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
+  for (const { Kind, Name, ID, Action, RunsAgain, IsDeferred } of Steps) {
+    if (IsDeferred) printLine(cli, `Service ${Name} is removed once the deployment has succeeded`);
+    else if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
     else if (Action === "remove") printLine(cli, `Removing ${Kind} ${Name}`);
     else if (Kind !== "service") {
       if (Action === "update") printLine(cli, `Updating ${Kind} ${Name}`);

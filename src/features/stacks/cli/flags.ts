@@ -7,7 +7,9 @@ import { nsPerMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { resolveModes } from "../files/deploy/deploy-plan.ts";
 import type { StackOptions } from "./deploy.ts";
-import { type StackGoal, waitForStack } from "./wait.ts";
+import { type StackGoal, waitForServices } from "./wait.ts";
+import { waitForRollout } from "./wait-atomic.ts";
+import { WaitReport } from "./wait-report.ts";
 
 /** The default timeout of `--wait`. */
 const defaultWaitMs = 600_000;
@@ -93,16 +95,28 @@ export function parsePlanFormat(flags: Flags): "json" | "text" {
   throw failure("invalid", `invalid format ${JSON.stringify(format)}: expected json or text`);
 }
 
-/** Returns a function that waits for the stack if the flags request it. */
+/** An atomic deployment is followed by its revision. */
+type WaitGoal = StackGoal | { readonly kind: "atomic"; readonly revision: number };
+
+/** Returns a function that waits for the stack, or null unless the flags request it. */
 export function parseWaitFlags(
   flags: Flags,
-): (cli: Cli, stack: string, goal: StackGoal) => Promise<void> {
+): ((cli: Cli, stack: string, goal: WaitGoal) => Promise<void>) | null {
   const timeoutNs = flags.durationNs("timeout");
   const shouldWait = flags.isEnabled("wait") || timeoutNs !== null;
   if (shouldWait && flags.isEnabled("detach")) {
     throw failure("invalid", "--detach cannot be combined with --wait or --timeout");
   }
-  if (!shouldWait && (!flags.has("detach") || flags.isEnabled("detach"))) return async () => {};
+  if (!shouldWait && (!flags.has("detach") || flags.isEnabled("detach"))) return null;
   const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
-  return (cli, stack, goal) => waitForStack(cli, stack, goal, timeoutMs, flags.isEnabled("quiet"));
+  return async (cli, stack, goal) => {
+    const report = new WaitReport(cli, flags.isEnabled("quiet"));
+    const wait = { cli, stack, timeoutMs, deadline: cli.now() + timeoutMs, report };
+    try {
+      if (goal.kind === "atomic") await waitForRollout(wait, goal.revision);
+      else report.say("end", `Stack ${stack} ${await waitForServices(wait, goal)}`);
+    } finally {
+      await report.close();
+    }
+  };
 }

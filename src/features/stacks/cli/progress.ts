@@ -1,6 +1,8 @@
 /** Computes the progress of a stack's services for `stack deploy --wait`. */
+
 import { scheduleLabel } from "../../../model/schedule.ts";
 import { parseTaskReason, parseUpdateReason } from "../../../model/status-text.ts";
+import { waitsForDeployment } from "../../../model/update-reason.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 
 export interface ServiceProgress {
@@ -14,6 +16,8 @@ export interface ServiceProgress {
   readonly text: string;
   /** True if canaries wait for an operator. */
   readonly isHeld?: true;
+  /** True if the service only waits for other parts of an atomic deployment. */
+  readonly isQueued?: true;
 }
 
 /** What a wait accepts as the end of a service's update. */
@@ -43,6 +47,10 @@ export function computeProgress(
   }
   if (updateReason === "held") {
     return { name, state: acceptsHold ? "done" : "open", text: message, isHeld: true };
+  }
+  if (updateReason === "waiting") {
+    const isQueued = message.includes(waitsForDeployment) && { isQueued: true as const };
+    return { name, state: "open", text: message, ...isQueued };
   }
   if (service.Spec.Labels?.[scheduleLabel] !== undefined) {
     return { name, state: "done", text: "scheduled" };
@@ -88,8 +96,8 @@ export function computeProgress(
       ["failed", "rejected", "complete"].includes(state) && desiredState === "shutdown",
   );
   // Before a rollback reaches a slot, its newest task with the restored spec is one that has ended.
-  if (hasGivenUp && outdated.length === 0) return { name, state: "failed", text };
   const isActive = updateState === "updating" || updateState === "rollback_started";
+  if (hasGivenUp && outdated.length === 0 && !isActive) return { name, state: "failed", text };
   const isDone = converged.length >= desiredCount && oldCount === 0 && !isActive;
   return { name, state: isDone ? "done" : "open", text };
 }

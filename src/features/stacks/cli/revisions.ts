@@ -16,7 +16,7 @@ import type {
   RevisionJson,
   StackFileJson,
 } from "../model/stack-plan.ts";
-import { printDeployment, stackPath } from "./deploy.ts";
+import { describeSnapshots, printDeployment, stackPath } from "./deploy.ts";
 import {
   messageFlag,
   parsePlanFormat,
@@ -25,6 +25,7 @@ import {
   showValuesFlag,
   waitFlags,
 } from "./flags.ts";
+import type { StackGoal } from "./wait.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
 
@@ -92,7 +93,7 @@ export const stackRollback: CommandSpec = {
       },
     );
     printRollback(cli, name, result);
-    await wait(cli, name, { kind: "rollback", result });
+    await wait?.(cli, name, toRollbackGoal(result));
     return 0;
   },
 };
@@ -109,7 +110,7 @@ export const stackAbort: CommandSpec = {
     const path = stackPath(name, "abort");
     const result = await cli.engine().unversionedJson<DeploymentJson>("POST", path, { body });
     printRollback(cli, name, result);
-    await wait(cli, name, { kind: "rollback", result });
+    await wait?.(cli, name, toRollbackGoal(result));
     return 0;
   },
 };
@@ -125,7 +126,7 @@ export const stackPromote: CommandSpec = {
     const path = stackPath(name, "promote");
     const { Services } = await cli.engine().unversionedJson<PromotionJson>("POST", path);
     for (const service of Services) printLine(cli, `Promoting service ${service}`);
-    await wait(cli, name, { kind: "promote", promoted: Services });
+    await wait?.(cli, name, { kind: "promote", promoted: Services });
     return 0;
   },
 };
@@ -143,6 +144,19 @@ function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
   const target = RollbackTo === null ? "the earlier services" : `revision ${RollbackTo}`;
   printLine(cli, `Revision ${Revision} of stack ${name} restores ${target}`);
   printLine(cli, dataNotice);
+  const { KeptEffects = [], Snapshots = [] } = result;
+  if (KeptEffects.length > 0) {
+    printLine(
+      cli,
+      `The jobs and release steps of ${KeptEffects.join(", ")} are neither undone nor run again.`,
+    );
+  }
+  for (const line of describeSnapshots(Snapshots)) printLine(cli, line);
+}
+
+function toRollbackGoal({ Revision: revision, Steps }: DeploymentJson): StackGoal {
+  const names = Steps.flatMap(({ Kind, Name }) => (Kind === "service" ? Name : []));
+  return { kind: "rollback", revision, names };
 }
 
 export const stackExport: CommandSpec = {
@@ -214,6 +228,8 @@ async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Servi
     quiet: "Revision",
   };
   cli.out.write(renderList(layout, revisions, { format: flags.text("format"), quiet: false }));
+  const advice = revisions.at(-1)?.Advice;
+  if (advice !== undefined && !flags.has("format")) warn(cli, escapeLine(advice));
   return 0;
 }
 

@@ -1,17 +1,18 @@
-/** Prints the URLs of a stack that has been deployed. */
-import { type Cli, printLine, warn } from "../../../cli/cli.ts";
+/** Describes the URLs of a stack that has been deployed. */
+import type { Cli } from "../../../cli/cli.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { isRouted } from "../../../model/http-routes.ts";
 import { httpApiPath, type RouteList } from "../../http/model/status.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 
 /** `printed` has the warnings of the deployment, which are not repeated. */
-export async function printRoutes(
+export async function describeRoutes(
   cli: Cli,
   { name, services }: DesiredStack,
   printed: readonly string[],
-): Promise<void> {
-  if (!services.some(({ Labels }) => isRouted(Labels ?? {}))) return;
+): Promise<{ readonly urls: readonly string[]; readonly warnings: readonly string[] }> {
+  const [urls, warnings]: [string[], string[]] = [[], []];
+  if (!services.some(({ Labels }) => isRouted(Labels ?? {}))) return { urls, warnings };
   // The deployment has succeeded, also on dockerd, which has no routes.
   const list = await cli
     .engine()
@@ -19,10 +20,11 @@ export async function printRoutes(
     .catch(() => null);
   for (const { Stack, Port, Service, URL, Route, Host, Problems } of list?.Routes ?? []) {
     if (Stack !== name) continue;
-    if (Port !== null) printLine(cli, `Routing ${URL} to service ${Service}`);
+    if (Port !== null) urls.push(`Routing ${URL} to service ${Service}`);
     for (const { Message } of Problems.filter(({ NeedsAction }) => NeedsAction)) {
       if (printed.includes(`${Host}: ${Message}`)) continue;
-      warn(cli, escapeLine(`WARNING: ${Route}: ${Message}`));
+      warnings.push(escapeLine(`WARNING: ${Route}: ${Message}`));
     }
   }
+  return { urls, warnings };
 }

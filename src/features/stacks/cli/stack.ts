@@ -1,6 +1,6 @@
 /** The `shoal stack` commands that plan, deploy and remove a stack. */
 
-import { printLine, printLines } from "../../../cli/cli.ts";
+import { printLine, printLines, warn } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
@@ -20,7 +20,7 @@ import {
 } from "./flags.ts";
 import { loadStack } from "./load.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
-import { printRoutes } from "./routes.ts";
+import { describeRoutes } from "./routes.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
 
 const deploy: CommandSpec = {
@@ -30,6 +30,16 @@ const deploy: CommandSpec = {
   summary: "Deploy a new stack or update an existing stack",
   arguments: [0, 1],
   flags: [
+    {
+      name: "atomic",
+      kind: "bool",
+      help: "Deploy all services, or return all of them to the last good revision",
+    },
+    {
+      name: "backup",
+      kind: "bool",
+      help: "Back up the stack's volumes before the release steps run (implies --atomic)",
+    },
     ...stackFileFlags,
     {
       name: "if-unchanged",
@@ -46,17 +56,35 @@ const deploy: CommandSpec = {
     if (ifUnchanged === "") {
       throw failure("invalid", "--if-unchanged needs the token that `shoal stack plan` prints");
     }
+    const wantsBackup = flags.isEnabled("backup");
+    if (wantsBackup && flags.has("atomic") && !flags.isEnabled("atomic")) {
+      throw failure("invalid", "--backup cannot be combined with --atomic=false");
+    }
     const { stack, file, locate } = await loadStack(cli, args[0] ?? null, flags);
-    const warnings = await deployStack(cli, stack, {
+    const result = await deployStack(cli, stack, {
       ...options,
       ifUnchanged,
       message,
       file,
+      isAtomic: wantsBackup || flags.isEnabled("atomic"),
+      wantsBackup,
     }).catch((error) => {
       throw locate(error);
     });
-    await printRoutes(cli, stack, warnings);
-    await wait(cli, stack.name, { kind: "deploy" });
+    const { urls, warnings } = await describeRoutes(cli, stack, result?.Warnings ?? []);
+    for (const warning of warnings) warn(cli, warning);
+    const revision = result?.IsAtomic ? result.Revision : null;
+    const since = result?.StartedAt;
+    await wait?.(
+      cli,
+      stack.name,
+      revision ? { kind: "atomic", revision } : { kind: "deploy", since },
+    );
+    if (revision && wait === null) {
+      const command = `shoal stack history ${stack.name}`;
+      printLine(cli, `The managers deploy revision ${revision}; "${command}" shows its outcome`);
+    }
+    for (const url of urls) printLine(cli, url);
     return 0;
   },
 };

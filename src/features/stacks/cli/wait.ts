@@ -1,101 +1,117 @@
 /** Waits until all services of a stack are running, and prints their progress. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cli, printLine } from "../../../cli/cli.ts";
-import { filterQuery } from "../../../cli/client.ts";
+import { type Cli, warn } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
 import { findCheckJob } from "../../../model/canary.ts";
-import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
-import { stackLabel } from "../files/stack.ts";
-import type { DeploymentJson, RevisionJson } from "../model/stack-plan.ts";
-import { stackPath } from "./deploy.ts";
+import type { ServiceJson } from "../../../specs/engine-types.ts";
+import { stableMsMin } from "../model/rollout.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
+import { fetchHistory, fetchStack, fetchTasks, type StackState } from "./stack-state.ts";
+import { readLastLines } from "./task-output.ts";
+import type { WaitReport } from "./wait-report.ts";
 
-/** The polling interval. */
-const pollIntervalMs = 500;
-/** How long all services must stay up to count as converged. The Docker CLI uses the same value. */
-const stableMs = 5_000;
+export const pollIntervalMs = 500;
+/** How long a manager may be unable to answer, as during an election, before a wait gives up. */
+const outageMsMax = 60_000;
 
 /** The command that the wait follows. */
 export type StackGoal =
-  /** Only an operator can continue a held update, so a deployment does not wait for that. */
-  | { readonly kind: "deploy" }
+  /**
+   * Only an operator can continue a held update, so a deployment does not wait for that. `since` is
+   * the manager's time before the deployment's first write, if it has sent one.
+   */
+  | { readonly kind: "deploy"; readonly since?: string | undefined }
   | { readonly kind: "promote"; readonly promoted: readonly string[] }
-  | { readonly kind: "rollback"; readonly result: DeploymentJson };
+  | {
+      readonly kind: "rollback";
+      readonly revision: number | null;
+      /** The services that the rollback restores. */
+      readonly names: readonly string[];
+    };
+
+export interface Wait {
+  readonly cli: Cli;
+  readonly stack: string;
+  readonly timeoutMs: number;
+  readonly deadline: number;
+  readonly report: WaitReport;
+}
 
 /**
  * Throws `unavailable` on timeout, and `failed-precondition` if a service has failed permanently.
+ * Returns the word for the end: `converged` or `has a held update`.
  */
-export async function waitForStack(
-  cli: Cli,
-  stack: string,
-  goal: StackGoal,
-  timeoutMs: number,
-  quiet: boolean,
-): Promise<void> {
-  const lastPrinted = new Map<string, string>();
-  const deadline = cli.now() + timeoutMs;
+export async function waitForServices(wait: Wait, goal: StackGoal): Promise<string> {
+  const { cli, stack, report } = wait;
   let convergedAt: number | null = null;
   let acceptsRollback: ((name: string) => boolean) | undefined;
   for (;;) {
-    const { services, getTasks } = await fetchStack(cli, stack);
-    acceptsRollback ??= listExpectedRollbacks(goal, services);
-    const progress: ServiceProgress[] = [];
-    for (const service of selectServices(goal, services)) {
-      const { current, outdated } = getTasks(service);
-      progress.push(
-        computeProgress(service, current, outdated, {
-          acceptsRollback: acceptsRollback(service.Spec.Name ?? ""),
-          acceptsHold: goal.kind === "deploy",
-        }),
-      );
-    }
-    for (const { name, text } of progress) {
-      if (!quiet && lastPrinted.get(name) !== text) printLine(cli, `${name}: ${text}`);
-      lastPrinted.set(name, text);
-    }
-    if (goal.kind === "rollback") await requireRevision(cli, stack, goal.result.Revision);
+    const state = await readPatiently(wait, () => fetchStack(cli, stack));
+    const since = goal.kind === "deploy" ? goal.since : undefined;
+    if (since !== undefined)
+      await readPatiently(wait, () => report.showSteps(state.services, since));
+    acceptsRollback ??= listExpectedRollbacks(goal, state.services);
+    const progress = listProgress(state, goal, acceptsRollback);
+    report.showProgress(progress);
+    if (goal.kind === "rollback") await requireRevision(wait, goal.revision);
+    const explain = (services: readonly ServiceProgress[]) =>
+      explainProblems(wait, services, state, since);
     const failed = progress.filter(({ state }) => state === "failed");
     if (failed.length > 0) {
-      throw failure("failed-precondition", `stack ${stack} failed: ${describeProblems(failed)}`);
+      throw failure("failed-precondition", `stack ${stack} failed: ${await explain(failed)}`);
     }
     const pending = progress.filter(({ state }) => state === "open");
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
-    if (convergedAt !== null && cli.now() - convergedAt >= stableMs) {
-      const isHeld = progress.some((service) => service.isHeld);
-      if (!quiet) printLine(cli, `Stack ${stack} ${isHeld ? "has a held update" : "converged"}`);
-      return;
+    if (convergedAt !== null && cli.now() - convergedAt >= stableMsMin) {
+      return progress.some((service) => service.isHeld) ? "has a held update" : "converged";
     }
-    if (cli.now() >= deadline) {
+    if (cli.now() >= wait.deadline) {
       const details =
         pending.length > 0
-          ? describeProblems(pending)
+          ? await explain(pending)
           : "its services are running but have not been stable for long enough";
       throw failure(
         "unavailable",
-        `stack ${stack} did not converge within ${timeoutMs / 1000} s: ${details}`,
+        `stack ${stack} did not converge within ${wait.timeoutMs / 1000} s: ${details}`,
       );
     }
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
 }
 
-async function fetchStack(cli: Cli, stack: string) {
-  const label = { [`${stackLabel}=${stack}`]: true as const };
-  const list = <T>(path: string, filters: Record<string, Record<string, true>>) =>
-    cli.engine().json<T[]>("GET", path, { query: { filters: filterQuery({ label, ...filters }) } });
-  const services = await list<ServiceJson>("/services", {});
-  // A task that is created between the two requests must not appear to be outdated.
-  const live = await list<TaskJson>("/tasks", { "desired-state": { running: true } });
-  const current = await list<TaskJson>("/tasks", { "_up-to-date": { true: true } });
-  const currentIds = new Set(current.map(({ ID }) => ID));
-  const getTasks = ({ ID: id }: ServiceJson) => ({
-    current: current.filter(({ ServiceID }) => ServiceID === id),
-    outdated: live.filter(({ ServiceID, ID }) => ServiceID === id && !currentIds.has(ID)),
+export function listProgress(
+  { services, getTasks }: StackState,
+  goal: StackGoal,
+  acceptsRollback: (name: string) => boolean = () => false,
+): ServiceProgress[] {
+  return selectServices(goal, services).map((service) => {
+    const { current, outdated } = getTasks(service);
+    return computeProgress(service, current, outdated, {
+      acceptsRollback: acceptsRollback(service.Spec.Name ?? ""),
+      acceptsHold: goal.kind === "deploy",
+    });
   });
-  services.sort((a, b) => ((a.Spec.Name ?? "") < (b.Spec.Name ?? "") ? -1 : 1));
-  return { services, getTasks };
+}
+
+/** Repeats a read while the swarm has no leader, because the deployment outlasts an election. */
+export async function readPatiently<T>(
+  { cli, deadline }: Wait,
+  read: () => Promise<T>,
+): Promise<T> {
+  const giveUpAt = Math.min(deadline, cli.now() + outageMsMax);
+  for (;;) {
+    try {
+      return await read();
+    } catch (error) {
+      const isTransient =
+        error instanceof DaemonError && error.status >= 500 && error.status !== 501;
+      if (!isTransient || cli.now() >= giveUpAt) throw error;
+    }
+    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
+  }
 }
 
 /** Leaves out the services whose state says nothing about the command's success. */
@@ -114,8 +130,8 @@ function selectServices(goal: StackGoal, services: readonly ServiceJson[]): Serv
     } = service;
     if (checkJobs.includes(service)) return false;
     if (goal.kind !== "rollback") return true;
-    const step = goal.result.Steps.find((one) => one.Kind === "service" && one.Name === Name);
-    return step !== undefined && (JobStatus === undefined || step.Action !== "none");
+    // A rollback runs no job.
+    return JobStatus === undefined && goal.names.includes(Name);
   });
 }
 
@@ -128,9 +144,9 @@ function listExpectedRollbacks(goal: StackGoal, services: readonly ServiceJson[]
 }
 
 /** Throws if the stack's services no longer have the settings that the rollback gave them. */
-async function requireRevision(cli: Cli, stack: string, revision: number | null): Promise<void> {
-  const path = stackPath(stack, "history");
-  const latest = (await cli.engine().unversionedJson<RevisionJson[]>("GET", path)).at(-1);
+async function requireRevision(wait: Wait, revision: number | null): Promise<void> {
+  const { cli, stack } = wait;
+  const latest = (await readPatiently(wait, () => fetchHistory(cli, stack))).at(-1);
   if (latest?.Revision === revision && !latest.Edited) return;
   throw failure(
     "failed-precondition",
@@ -138,8 +154,31 @@ async function requireRevision(cli: Cli, stack: string, revision: number | null)
   );
 }
 
-/** Describes the services that have not converged, and advises a next step for the first. */
-function describeProblems(services: readonly ServiceProgress[]): string {
-  const states = services.map(({ name, text }) => `${name}: ${text}`).join("; ");
-  return escapeLine(`${states}; see "shoal service explain ${services[0]?.name}"`);
+/**
+ * Describes the services that have not converged, and advises a next step. It first prints the last
+ * lines of a task that has failed since the deployment began.
+ */
+async function explainProblems(
+  { cli, stack }: Wait,
+  problems: readonly ServiceProgress[],
+  { services }: StackState,
+  since: string | undefined,
+): Promise<string> {
+  const states: string[] = [];
+  let hasLines = false;
+  for (const { name, text } of problems) {
+    const service = services.find(({ Spec }) => Spec.Name === name);
+    const tasks = service && since ? await fetchTasks(cli, service, since).catch(() => []) : [];
+    const failed = tasks.findLast(({ Status }) => ["failed", "rejected"].includes(Status.State));
+    const { Err: error = "" } = failed?.Status ?? {};
+    const isKnown = text.includes(error) || text.includes("exited with code");
+    states.push(`${name}: ${text}${isKnown ? "" : ` (${error})`}`);
+    const lines: string[] = failed && !hasLines ? await readLastLines(cli, failed.ID, name) : [];
+    for (const line of lines) warn(cli, line);
+    hasLines ||= lines.length > 0;
+  }
+  // Docker's daemon has no history.
+  const advice = (await fetchHistory(cli, stack).catch(() => [])).at(-1)?.Advice;
+  const explanation = `${states.join("; ")}; see "shoal service explain ${problems[0]?.name}"`;
+  return escapeLine(advice === undefined ? explanation : `${explanation}. ${advice}`);
 }

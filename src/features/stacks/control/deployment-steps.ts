@@ -288,6 +288,7 @@ function decideService(
     (registryAuth !== null && registryAuth !== before.spec.task.container.registryAuth) ||
     // The write resumes a paused update, and clears the status of an earlier rollback.
     !["updating", "completed"].includes(updateStatus?.state ?? "completed") ||
+    before.release?.phase === "failed" ||
     isUnscheduledJob(step);
   return { id, action: "none", group: needsWrite ? group : [] };
 }

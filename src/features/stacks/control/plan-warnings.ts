@@ -3,7 +3,9 @@
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { connectionPoolWarnings } from "../../../manager/common/proxies.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
+import { slotHasOneWriter } from "../../../manager/common/writers.ts";
 import { findChangedPaths } from "../../../model/changed-paths.ts";
+import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { NetworkSpec } from "../../../model/network.ts";
 import { readScalePolicy } from "../../../model/scale-policy.ts";
 import type { Service } from "../../../model/service.ts";
@@ -164,4 +166,19 @@ export function findTrafficWarnings(before: View, after: View, id: string): read
   const spec = after.table("services").get(id)?.spec;
   if (spec === undefined) return [];
   return [...policyWarnings(spec, before, after), ...connectionPoolWarnings(after, spec)];
+}
+
+export function describeReleaseSteps(
+  view: View,
+  before: Service | null,
+  after: Service,
+): PlanWarningJson[] {
+  if (after.release?.nextStep !== 0 || after.release === before?.release) return [];
+  const count = readLabel(shoalLabels.preStart, after.spec.labels)?.length;
+  const subject = count === 1 ? "1 release step runs" : `${count} release steps run`;
+  const downtime =
+    before !== null && slotHasOneWriter(after, 1, view)
+      ? "; the service is down meanwhile, because its volume allows one writer"
+      : "";
+  return [{ Kind: "job", Message: `${subject} first${downtime}` }];
 }

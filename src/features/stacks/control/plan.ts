@@ -31,6 +31,7 @@ import {
 } from "./deployment-steps.ts";
 import { withoutImpliedChange } from "./implied-labels.ts";
 import {
+  describeReleaseSteps,
   findIgnoredNetworkChanges,
   findMovedTag,
   findReplacedVolumes,
@@ -171,6 +172,7 @@ function describeService(
     ];
     for (const Message of messages) warnings.push({ Kind: "data", Message });
   }
+  if (after !== null) warnings.push(...describeReleaseSteps(current, before, after));
   if (before !== null && after !== null) {
     warnings.push(...findMovedTag(before, after), ...findReplacedVolumes(current, before, after));
     if (context.stack !== null) warnings.push(...findUndoneScaling(current, before, after));

@@ -1,4 +1,5 @@
 /** Judges what has become of the spec that a revision gave a service. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { isDirty } from "../../../manager/common/dirty.ts";
 import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
@@ -9,9 +10,8 @@ import { isTerminal } from "../../../model/task-state.ts";
 import { isFailure } from "../../../scheduler/node-view.ts";
 import type { View } from "../../../store/types.ts";
 import type { RevisionOutcome } from "../model/revision.ts";
+import { stableMsMin } from "../model/rollout.ts";
 
-/** How long a task must run to outweigh a failure. `stack deploy --wait` waits as long. */
-const stableMsMin = 5_000;
 /** A task that fails after this time has worked, so its spec is not to blame. */
 const provenMs = 60_000;
 

@@ -1,4 +1,5 @@
 /** Judges the revisions of a stack from the outcomes of their services. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { differsOnlyInScale } from "../../../manager/control/rollback-target.ts";
 import { findCheckJob } from "../../../model/canary.ts";
@@ -11,6 +12,7 @@ import type {
   ServiceRevision,
   StackRevision,
 } from "../model/revision.ts";
+import { isActivePhase } from "../model/rollout.ts";
 import { findStackService } from "./deployment-steps.ts";
 import { computeOutcome, listServiceRevisions } from "./service-revisions.ts";
 
@@ -31,7 +33,9 @@ export function listStackOutcomes(
 ): readonly StackOutcome[] {
   return revisions.map((revision, index) => {
     const next = revisions[index + 1];
-    if (next === undefined) return judgeLatestRevision(view, revision, revisions[index - 1], now);
+    if (next === undefined) {
+      return withRollout(judgeLatestRevision(view, revision, revisions[index - 1], now), revision);
+    }
     const isLeft =
       next.rollbackTo === null ? next.isAbort === true : next.rollbackTo !== revision.number;
     if (isLeft && next.state === "written" && revision.state === "written") {
@@ -39,6 +43,13 @@ export function listStackOutcomes(
     }
     return { outcome: next.previousOutcome ?? "superseded", services: next.previousServices ?? [] };
   });
+}
+
+/** The leader's verdict on an atomic deployment can precede or outweigh those of its services. */
+function withRollout(judged: StackOutcome, { rollout }: StackRevision): StackOutcome {
+  const phase = rollout?.phase;
+  if (phase === "failing" || phase === "failed") return { ...judged, outcome: "failed" };
+  return isActivePhase(phase) ? { ...judged, outcome: "updating" } : judged;
 }
 
 function judgeLatestRevision(

@@ -15,9 +15,15 @@ import {
   stackFileBytesMax,
   stackRevisionBytesMax,
 } from "../model/revision.ts";
+import { isActivePhase, type RolloutPhase } from "../model/rollout.ts";
 import { findStackService } from "./deployment-steps.ts";
 import { archiveSpec, matchesRevision, measureJson } from "./service-revisions.ts";
 import { listStackOutcomes } from "./stack-outcome.ts";
+
+const phasesAfterWrites: { readonly [P in RolloutPhase]?: RolloutPhase } = {
+  writing: "images",
+  restoring: "succeeded",
+};
 
 /** Returns the revisions of a stack, oldest first. */
 export function listStackRevisions(view: View, stack: string): readonly StackRevision[] {
@@ -32,7 +38,8 @@ export function beginStackRevision(
   view: View,
   stack: string,
   number: number,
-  source: RevisionSource & Pick<StackRevision, "isAbort">,
+  source: RevisionSource &
+    Partial<Pick<StackRevision, "isAbort" | "rollout" | "services" | "file">>,
   now: InstantMs,
 ): ActionGroup {
   const revisions = listStackRevisions(view, stack);
@@ -45,20 +52,29 @@ export function beginStackRevision(
     ({ name, outcome }) => ({ name, outcome: toFinalOutcome(outcome) }),
   );
   return [
+    ...(latest === undefined ? [] : endRollout(latest)),
     insertRow("stackRevisions", {
+      services: null,
+      file: null,
       ...source,
       id: `${stack}/${number}`,
       stack,
       number,
       state: "incomplete",
-      services: null,
       otherServices: [],
-      file: null,
       previousOutcome: previous === undefined ? null : toFinalOutcome(previous.outcome),
       ...(previousServices.length > 0 && { previousServices }),
     }),
     ...revisions.slice(0, 1 - revisionsMax).map((row) => removeRow("stackRevisions", row)),
   ];
+}
+
+/** The write also makes the leader's next one for that revision fail. */
+function endRollout(revision: StackRevision): ActionGroup {
+  const { rollout } = revision;
+  if (rollout === undefined || !isActivePhase(rollout.phase)) return [];
+  const phase = rollout.phase === "failing" ? "failed" : "superseded";
+  return [updateRow("stackRevisions", revision, { rollout: { ...rollout, phase } })];
 }
 
 /** Returns the actions that store the result of a revision. `written` is null if a write failed. */
@@ -67,13 +83,26 @@ export function finishStackRevision(
   stack: string,
   number: number,
   written: { readonly names: ReadonlySet<string>; readonly file: string | null } | null,
+  now: InstantMs,
 ): { readonly group: ActionGroup; readonly isRestorable: boolean } {
   const row = view.table("stackRevisions").get(`${stack}/${number}`);
   if (row === undefined) return { group: [], isRestorable: false };
+  const { rollout } = row;
+  if (written === null && rollout !== undefined) {
+    const failure = { message: "one of its writes was refused" };
+    const failing = { ...rollout, phase: "failing", phaseStartedAt: now, failure } as const;
+    const group = [updateRow("stackRevisions", row, { rollout: failing })];
+    return { group: rollout.phase === "writing" ? group : [], isRestorable: false };
+  }
+  // The leader has given up waiting for these writes, and has recorded them.
+  if (row.state !== "incomplete") return { group: [], isRestorable: row.services !== null };
   if (written === null) {
     return { group: [updateRow("stackRevisions", row, { state: "failed" })], isRestorable: false };
   }
-  const specs = [...view.table("services").by("stack", stack)].map(({ spec }) => spec);
+  const specs = [...view.table("services").by("stack", stack)]
+    .filter(({ id }) => rollout?.removals.includes(id) !== true)
+    .map(({ spec }) => spec);
+  const phase = rollout && phasesAfterWrites[rollout.phase];
   const services = specs
     .filter(({ name }) => written.names.has(name))
     .map((spec) => archiveSpec(view, spec))
@@ -84,6 +113,7 @@ export function finishStackRevision(
     services: isRestorable ? services : null,
     otherServices: specs.map(({ name }) => name).filter((name) => !written.names.has(name)),
     file: measureJson(written.file) <= stackFileBytesMax ? written.file : null,
+    ...(phase && { rollout: { ...rollout, phase, phaseStartedAt: now } }),
   } as const;
   return { group: [updateRow("stackRevisions", row, changes)], isRestorable };
 }

@@ -1,13 +1,14 @@
 /** Selects what the rollback of a stack, or the abort of its deployment, restores. */
 
 import type { InstantMs } from "../../../lib/clock.ts";
-import { failure } from "../../../lib/errors.ts";
+import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { differsOnlyInScale, isOnTrial } from "../../../manager/control/rollback-target.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
 import type { Service } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
 import type { ArchivedSpec, ServiceRevision, StackRevision } from "../model/revision.ts";
+import type { SnapshotJson } from "../model/stack-plan.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
 import {
   archiveSpec,
@@ -24,6 +25,8 @@ export interface StackRollback {
   readonly target: StackRevision | null;
   readonly steps: readonly DeploymentStep[];
   readonly warnings: readonly string[];
+  /** True if no revision has succeeded, so that an abort restores one that has not worked either. */
+  readonly isPartial?: true;
 }
 
 interface History {
@@ -95,15 +98,32 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   const earlier = revisions.slice(0, -1);
   const ended = earlier.findLast((revision) => getOutcome(revision) !== "superseded") ?? earlier[0];
   const partialSteps = ended && undoRevisions(view, stack, revisions, ended, now);
-  if (partialSteps) return { target: null, steps: partialSteps, warnings: [] };
+  if (partialSteps) return { target: null, steps: partialSteps, warnings: [], isPartial: true };
   const canarySteps = [...view.table("services").by("stack", stack)].flatMap((service) => {
     const stable = findStableSpec(view, service);
     return stable === null ? [] : toRestoration(view, withScale(stable, service.spec), null);
   });
   if (canarySteps.length > 0) return { target: latest, steps: canarySteps, warnings: [] };
-  throw refuse(
-    `the stack did not run before it; deploy a corrected file, or run "shoal stack rm ${stack}"`,
+  throw neverRan(stack);
+}
+
+export function neverRan(stack: string): ShoalError {
+  return failure(
+    "failed-precondition",
+    `cannot abort the deployment of stack ${stack}: the stack did not run before it; deploy a corrected file, or run "shoal stack rm ${stack}"`,
   );
+}
+
+/** Returns the oldest snapshot of each volume that a deployment after revision `number` has taken. */
+export function listSnapshotsAfter(view: View, stack: string, number: number): SnapshotJson[] {
+  const snapshots = new Map<string, SnapshotJson>();
+  const later = listStackRevisions(view, stack).filter((revision) => revision.number > number);
+  for (const { rollout, number: Revision } of later) {
+    for (const { volume: Volume, snapshotId: ID } of rollout?.backups ?? []) {
+      if (ID !== null && !snapshots.has(Volume)) snapshots.set(Volume, { Volume, ID, Revision });
+    }
+  }
+  return [...snapshots.values()];
 }
 
 /** Returns the steps that undo the revisions after `kept`, or null if no service would remain. */

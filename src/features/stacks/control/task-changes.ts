@@ -41,6 +41,7 @@ export function* compareTasks(
   const successors = yield* findSuccessors(rehearsal);
   const createdByService = new Map<string, Task[]>();
   yield* eachInSteps(rehearsal.created.values(), (task) => {
+    if (task.oneOff !== undefined) return;
     const tasks = createdByService.get(task.serviceId) ?? [];
     createdByService.set(task.serviceId, tasks);
     tasks.push(task);

@@ -1,6 +1,8 @@
 /** The history of services and stacks. A revision never contains registry credentials or secrets. */
+
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
+import type { Rollout } from "./rollout.ts";
 
 /** @limit Stacks and revisions: Revisions of a service or a stack. The oldest one is removed. */
 export const revisionsMax = 10;
@@ -61,6 +63,8 @@ export interface StackRevision extends Stored, RevisionSource {
   readonly previousServices?: ServiceOutcomes;
   /** True if the revision undoes a deployment that had not succeeded. */
   readonly isAbort?: true;
+  /** Set for an atomic deployment, and for the revision that undoes one. */
+  readonly rollout?: Rollout;
 }
 
 export type ServiceOutcomes = readonly {

@@ -1,4 +1,5 @@
 /** The JSON responses of the API's routes for plans, deployments and revisions. */
+import type { RolloutPhase } from "./rollout.ts";
 
 export type PlanAction = "create" | "update" | "remove" | "none";
 
@@ -74,8 +75,40 @@ export interface DeploymentJson {
     readonly Action: PlanAction;
     /** True for a job that starts a new run although its settings are unchanged. */
     readonly RunsAgain?: true;
+    /** True for a removal that an atomic deployment makes once it has succeeded. */
+    readonly IsDeferred?: true;
   }[];
   readonly Warnings: readonly string[];
+  /** The tasks of the deployment are created after this time. Absent in earlier releases. */
+  readonly StartedAt?: string;
+  /** True if the leader drives the revision as an atomic deployment. */
+  readonly IsAtomic?: true;
+  /** After a rollback, the snapshots that were taken before the deployments that it undoes. */
+  readonly Snapshots?: readonly SnapshotJson[];
+  /** After a rollback, the names of the services whose jobs or release steps it does not undo. */
+  readonly KeptEffects?: readonly string[];
+}
+
+export interface SnapshotJson {
+  readonly Volume: string;
+  readonly ID: string;
+  /** The revision before whose steps the snapshot was taken. */
+  readonly Revision: number;
+}
+
+export interface RolloutJson {
+  readonly Phase: RolloutPhase;
+  /** True if the revision undoes the one before it. */
+  readonly IsRestoration: boolean;
+  /** The names of the services that the deployment changes. */
+  readonly Services: readonly string[];
+  /** The cause of a failure. It is empty otherwise. */
+  readonly Message: string;
+  /** The task whose output may explain the failure. */
+  readonly Task: { readonly ID: string; readonly Service: string } | null;
+  /** Why the stack did not return to its last good revision. It is empty otherwise. */
+  readonly RestoreError: string;
+  readonly Snapshots: readonly SnapshotJson[];
 }
 
 export interface PromotionJson {
@@ -95,6 +128,10 @@ export interface RevisionJson {
   readonly Edited: boolean;
   readonly RollbackTo: number | null;
   readonly Services: readonly { readonly Name: string; readonly Image: string }[];
+  /** Set for an atomic deployment, and for the revision with which the leader has undone one. */
+  readonly Rollout?: RolloutJson;
+  /** What to do about the latest revision of a stack, if it has left the stack between two versions. */
+  readonly Advice?: string;
 }
 
 export interface StackFileJson {

@@ -1,7 +1,9 @@
 /** A stack whose tasks behave as their image or command says, for tests of releases. */
+
 import type { Task } from "../../../../model/task.ts";
 import { updateRow } from "../../../../store/actions.ts";
-import { StackFixture } from "./stack-fixture.ts";
+import type { DeploymentJson } from "../../model/stack-plan.ts";
+import { defineStack, noOptions, StackFixture } from "./stack-fixture.ts";
 
 /**
  * A job or a step takes 2 s, or 10 min if it is `slow`, and fails if it is `broken`. Another task
@@ -39,6 +41,23 @@ export class ReleaseFixture extends StackFixture {
         else if (after.status.state === "running") this.events.push(`stop ${describe(after)}`);
       }
     });
+  }
+
+  /** Begins an atomic deployment, and does not let time pass. */
+  begin(text: string, prune = false): Promise<DeploymentJson> {
+    const options = { ...noOptions, atomic: { wantsBackup: false } };
+    return this.backend.stacks.deploy(defineStack(text, prune), options);
+  }
+
+  async deployAtomically(text: string, prune = false): Promise<void> {
+    await this.begin(text, prune);
+    await this.settle();
+    await this.settle();
+  }
+
+  /** Returns the outcomes of the stack's revisions. */
+  async outcomes(): Promise<readonly string[]> {
+    return (await this.backend.stacks.history("st")).map(({ Outcome }) => Outcome);
   }
 
   /** Returns the images of the running tasks of a service. */

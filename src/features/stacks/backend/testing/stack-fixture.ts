@@ -28,6 +28,7 @@ import { aNetwork } from "../../../../model/testing/rows.ts";
 import { insertRow } from "../../../../store/actions.ts";
 import type { UserSpec } from "../../../access/model/user.ts";
 import { httpProxyController } from "../../../http/control/proxy-tasks.ts";
+import { rolloutController } from "../../control/atomic/controller.ts";
 import { readYaml } from "../../files/adapters/yaml.ts";
 import { toDesiredStack } from "../../files/desired-stack.ts";
 import { createStack } from "../../files/stack.ts";
@@ -62,9 +63,16 @@ export class StackFixture {
   readonly cluster: ClusterFixture;
   readonly backend: ReturnType<typeof createClusterBackend>;
   readonly #options: ClusterBackendOptions;
+  /** Every read and write of the backends waits for it. */
+  linearize: () => Promise<void> = async () => {};
 
   constructor(seed = 1) {
-    const controllers = [...orchestratorControllers, httpProxyController, allocatorController];
+    const controllers = [
+      ...orchestratorControllers,
+      httpProxyController,
+      allocatorController,
+      rolloutController,
+    ];
     const cluster = createClusterFixture(controllers, seed, 5, [placementController]);
     const { store, proposer, clock } = cluster;
     for (const id of ["n1", "n2", "n3"]) {
@@ -81,7 +89,7 @@ export class StackFixture {
       store,
       raft: {
         propose: proposer.propose,
-        linearize: async () => {},
+        linearize: () => this.linearize(),
         diskStatus: () => ({ mode: "open" }),
       },
     };

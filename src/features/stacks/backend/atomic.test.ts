@@ -1,0 +1,264 @@
+/** Atomic deployments, with the real controllers. */
+import { describe, expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
+import { Findings } from "../../alerts/detection/trouble.ts";
+import { ReleaseFixture } from "./testing/release-fixture.ts";
+import { defineStack, noOptions } from "./testing/stack-fixture.ts";
+
+interface Version {
+  readonly web?: string;
+  readonly worker?: string;
+  readonly step?: string;
+  readonly labels?: string;
+  readonly rest?: string;
+}
+
+function file(image: string, version: Version = {}): string {
+  const { web = image, worker = image, step = "migrate", labels = "", rest = "" } = version;
+  return `
+services:
+  worker: {image: '${worker}'}
+  cron:
+    image: '${image}'
+    deploy: {mode: replicated-job, labels: {shoal.schedule: '@yearly'}}
+  web:
+    image: '${web}'
+    depends_on: [db]
+    pre_start: [{command: [${step}]}]
+    deploy: {replicas: 2, labels: {${labels}}}
+  db: {image: 'db:1'}
+${rest}`;
+}
+
+async function deployed(version?: Version): Promise<ReleaseFixture> {
+  const stack = new ReleaseFixture();
+  await stack.deployAtomically(file("app:1", version));
+  expect(await stack.outcomes()).toEqual(["deployed"]);
+  stack.events.length = 0;
+  stack.runs.length = 0;
+  return stack;
+}
+
+async function expectVersion(stack: ReleaseFixture, image: string): Promise<void> {
+  for (const name of ["st_web", "st_worker"]) await stack.kill(name);
+  expect([...stack.images("st_web"), ...stack.images("st_worker")]).toEqual([image, image, image]);
+  expect(stack.service("st_cron").spec.task.container.image).toBe(image);
+}
+
+function describeAlerts(stack: ReleaseFixture) {
+  const [findings, view] = [new Findings(), stack.cluster.store.view()];
+  for (const service of view.table("services").all()) {
+    runToCompletion(findServiceTroubles(findings, service, view, stack.cluster.clock.now()));
+  }
+  return findings.troubles.map(({ rule, describe }) => ({ rule, ...describe() }));
+}
+
+describe("a good release", () => {
+  test("starts a new database before the step, and the other services after it", async () => {
+    const stack = new ReleaseFixture();
+    await stack.deployAtomically(file("app:1"));
+    expect(stack.events.slice(0, 2)).toEqual(["start st_db db:1", "start st_web app:1 migrate"]);
+    await expectVersion(stack, "app:1");
+  });
+
+  test("has its images on the nodes of all new tasks, and runs its step, before a task stops", async () => {
+    const stack = await deployed();
+    const pulled = new Set<string>();
+    const started = new Set<string>();
+    stack.cluster.store.watch(({ changes }) => {
+      for (const { table, after: task } of changes) {
+        if (table !== "tasks" || task?.spec.container.image !== "app:2") continue;
+        const place = `${task.serviceName} ${task.nodeId}`;
+        if (task.oneOff?.kind === "pull" && stack.events.length === 0) pulled.add(place);
+        if (task.oneOff === undefined && task.status.state === "running") started.add(place);
+      }
+    });
+    await stack.deployAtomically(file("app:2"));
+    expect(stack.events[0]).toBe("start st_web app:2 migrate");
+    expect(started.size).toBe(3);
+    expect([...pulled]).toEqual(expect.arrayContaining([...started]));
+    expect(await stack.outcomes()).toEqual(["deployed", "deployed"]);
+    expect(stack.liveTasks().filter(({ oneOff }) => oneOff)).toEqual([]);
+    await expectVersion(stack, "app:2");
+  });
+
+  test("is joined by its repetition, and prunes last", async () => {
+    const stack = await deployed({ rest: "  old: {image: 'old:1'}" });
+    const text = file("app:2", { step: "slow" });
+    await stack.deployAtomically(text, true);
+    expect(await stack.begin(text, true)).toMatchObject({ Revision: 2, IsAtomic: true });
+    expect(stack.images("st_old")).toEqual(["old:1"]);
+    await stack.cluster.clock.advance(600_000);
+    expect(stack.runs).toEqual(["st_web app:2 slow"]);
+    expect(() => stack.service("st_old")).toThrow("not found");
+  });
+
+  test("lets a scheduled job run its old version during the step", async () => {
+    const stack = await deployed();
+    await stack.deployAtomically(file("app:2", { step: "slow" }));
+    await stack.update("st_cron", (spec) => ({ ...spec, task: { ...spec.task, forceUpdate: 1 } }));
+    expect(stack.runs).toEqual(["st_web app:2 slow", "st_cron app:1"]);
+  });
+
+  test.each([true, false])("takes over from one in progress (atomic: %s)", async (isAtomic) => {
+    const stack = await deployed();
+    await stack.deployAtomically(file("app:2", { step: "slow" }));
+    await (isAtomic ? stack.deployAtomically(file("app:3")) : stack.deploy(file("app:3")));
+    await stack.cluster.clock.advance(600_000);
+    expect(stack.runs).toEqual(["st_web app:2 slow", "st_web app:3 migrate"]);
+    expect(await stack.outcomes()).toEqual(["deployed", "superseded", "deployed"]);
+    await expectVersion(stack, "app:3");
+  });
+});
+
+describe("a failed release", () => {
+  const job = (image: string) =>
+    `  seed: {image: '${image}', deploy: {mode: replicated-job}}
+  api: {image: 'api:1', deploy: {labels: {shoal.depends_on: 'seed:completed'}}}`;
+
+  test.each<[string, Version, RegExp, boolean]>([
+    ["an image", { worker: "missing:2" }, /^image missing:2 of service st_worker could not/, false],
+    ["a step", { step: "broken" }, /^service st_web: .*release step 1 of 1 .*code 3$/, false],
+    ["an awaited job", { rest: job("broken:1") }, /^service st_seed: the job has failed/, false],
+    ["a worker", { worker: "crash:2" }, /^service st_worker: update paused due to failure/, true],
+    [
+      "a canary",
+      { web: "crash:2", labels: "shoal.canary: '1'" },
+      /^service st_web: canaries/,
+      true,
+    ],
+    ["a new service", { rest: "  api: {image: 'crash:1'}" }, /^service st_api: its tasks do/, true],
+  ])("returns every service after the failure of %s", async (_, version, message, hasReplaced) => {
+    const stack = await deployed();
+    await stack.begin(file("app:2", version));
+    await stack.settle();
+    expect(describeAlerts(stack)).toContainEqual(
+      expect.objectContaining({ cause: expect.stringContaining("was undone in all services") }),
+    );
+    const history = await stack.backend.stacks.history("st");
+    expect(history.map(({ Outcome }) => Outcome)).toEqual(["deployed", "rolled back", "deployed"]);
+    expect(history[1]?.Rollout?.Message).toMatch(message);
+    expect(stack.events.some((event) => event.startsWith("stop"))).toBe(hasReplaced);
+    expect(stack.cluster.store.view().table("services").size).toBe(4);
+    expect(new Set(stack.runs).size).toBe(stack.runs.length);
+    await expectVersion(stack, "app:1");
+  });
+
+  test("returns when the node of its step is lost, and does not repeat the step", async () => {
+    const stack = await deployed();
+    await stack.deployAtomically(file("app:2", { step: "slow" }));
+    await stack.losePower(stack.runningStep().nodeId ?? "");
+    expect(await stack.outcomes()).toEqual(["deployed", "rolled back", "deployed"]);
+    expect(stack.runs).toEqual(["st_web app:2 slow"]);
+  });
+
+  test("returns if its manager stops between two writes", async () => {
+    const stack = await deployed();
+    await new Promise<void>((stopped) => {
+      stack.linearize = async () => {
+        if (stack.service("st_worker").release == null) return;
+        stack.linearize = async () => {};
+        stopped();
+        await new Promise(() => {});
+      };
+      void stack.begin(file("app:2"));
+    });
+    await stack.cluster.clock.advance(120_000);
+    expect(await stack.outcomes()).toEqual(["deployed", "rolled back", "deployed"]);
+    expect(stack.events).toEqual([]);
+    await expectVersion(stack, "app:1");
+  });
+
+  test("returns with the rights of its deployer, more often than the history is long", async () => {
+    const stack = new ReleaseFixture();
+    const rights = { stacks: ["st"], shares: [], ports: [], grants: [] };
+    const { stacks } = stack.addUser({ name: "ci", role: "deployer", ...rights });
+    for (let version = 1; version <= 12; version += 1) {
+      const text = file(`app:${version}`, version === 1 ? {} : { worker: "crash:1" });
+      await stacks.deploy(defineStack(text), { ...noOptions, atomic: { wantsBackup: false } });
+      await stack.settle();
+    }
+    await expectVersion(stack, "app:1");
+  });
+
+  test("starts nothing if the stack has never run, until a release succeeds", async () => {
+    const stack = new ReleaseFixture();
+    await stack.deployAtomically(file("app:1", { step: "broken" }));
+    await stack.deployAtomically(file("app:2", { step: "broken" }));
+    expect(await stack.outcomes()).toEqual(["failed", "failed"]);
+    await stack.backend.stacks.rollBack("st", 1, noOptions);
+    await stack.settle();
+    expect(stack.images("st_web")).toEqual([]);
+    await stack.deployAtomically(file("app:2"));
+    await expectVersion(stack, "app:2");
+  });
+
+  test("does not bring back the services of a stack that is being removed", async () => {
+    const stack = await deployed();
+    await stack.deployAtomically(file("app:2", { step: "slow" }));
+    await stack.backend.services.remove("st_worker");
+    await stack.settle();
+    expect(() => stack.service("st_worker")).toThrow("not found");
+    expect(stack.service("st_web").spec.task.container.image).toBe("app:1");
+  });
+});
+
+describe("the name of a renewed secret", () => {
+  const withSecret = (content: string, image: string) => `
+services: {web: {image: '${image}', secrets: [pw]}}
+secrets: {pw: {file: ${content}, labels: {shoal.renew: auto}}}`;
+  const readSecret = (stack: ReleaseFixture) =>
+    [...stack.cluster.store.view().table("secrets").by("name", "st_pw")].map(({ spec }) =>
+      atob(spec.data),
+    );
+
+  test.each([true, false])("returns to the restored content (atomic: %s)", async (isAtomic) => {
+    const stack = new ReleaseFixture();
+    await stack.deploy(withSecret("right", "app:1"));
+    if (isAtomic) await stack.deployAtomically(withSecret("wrong", "crash:1"));
+    else {
+      await stack.deploy(withSecret("wrong", "crash:1"));
+      expect((await stack.backend.stacks.abort("st", noOptions)).Warnings).toEqual([]);
+      await stack.settle();
+    }
+    expect(readSecret(stack)).toEqual(["right"]);
+    expect((await stack.plan(withSecret("right", "app:1"))).HasChanges).toBe(false);
+    await stack.update("st_web", (spec) => spec);
+    await stack.deploy(withSecret("next", "app:1"));
+    expect(readSecret(stack)).toEqual(["next"]);
+  });
+
+  test("stays, with a warning, while another service uses the newer content", async () => {
+    const stack = new ReleaseFixture();
+    await stack.deploy(withSecret("right", "app:1"));
+    await stack.deploy(withSecret("wrong", "crash:1"));
+    const { spec } = stack.service("st_web");
+    await stack.backend.services.create({ ...spec, name: "other", labels: {} });
+    const { Warnings } = await stack.backend.stacks.abort("st", noOptions);
+    expect(Warnings).toEqual([expect.stringContaining("secret st_pw keeps its newer content")]);
+    expect(readSecret(stack)).toEqual(["wrong"]);
+  });
+});
+
+test("a plain deployment that fails names the services that it leaves behind, and an abort returns them", async () => {
+  const stack = await deployed();
+  await stack.deploy(file("app:2", { web: "crash:2", labels: "shoal.canary: '1'" }));
+  const advice =
+    'Services st_cron, st_worker still have the version of the failed revision 2. Run "shoal stack abort st" to return all services to their last good version.';
+  expect((await stack.backend.stacks.history("st")).at(-1)?.Advice).toBe(advice);
+  expect(describeAlerts(stack)).toMatchObject([{ advice: expect.stringContaining(advice) }]);
+  await stack.backend.stacks.abort("st", noOptions);
+  await stack.settle();
+  await expectVersion(stack, "app:1");
+});
+
+test("--backup is refused if no volume has backups, and nothing changes", async () => {
+  const stack = await deployed();
+  const { index } = stack.cluster.store.view();
+  const options = { ...noOptions, atomic: { wantsBackup: true } };
+  await expect(stack.backend.stacks.deploy(defineStack(file("app:2")), options)).rejects.toThrow(
+    "none of its volumes has backups",
+  );
+  expect(stack.cluster.store.view().index).toBe(index);
+});

@@ -1,0 +1,113 @@
+/** Prints the output of release steps while they run, and the last lines of a task that has failed. */
+import { type Cli, printLine, warn } from "../../../cli/cli.ts";
+import { escapeLine } from "../../../cli/output/escape.ts";
+import { readFrames } from "../../../cli/output/stdcopy.ts";
+import { errorMessage } from "../../../lib/errors.ts";
+import type { TaskJson } from "../../../specs/engine-types.ts";
+
+const lastLineCount = 20;
+/** The output is a convenience, so a node that does not send it delays a command only this long. */
+const readTimeoutMs = 10_000;
+const lineLengthMax = 4_096;
+const endedStates = ["complete", "failed", "shutdown", "rejected", "orphaned"];
+
+interface Followed {
+  readonly label: string;
+  readonly stop: AbortController;
+  reading: Promise<void>;
+  printedCount: number;
+  hasEnded: boolean;
+}
+
+export class TaskOutput {
+  readonly #cli: Cli;
+  readonly #tasks = new Map<string, Followed>();
+
+  constructor(cli: Cli) {
+    this.#cli = cli;
+  }
+
+  /** Begins to follow a task that runs, or prints the rest of one that has ended. */
+  async show({ ID: id, Status: status }: TaskJson, label: string): Promise<void> {
+    const hasEnded = endedStates.includes(status.State);
+    if (status.State !== "running" && !(hasEnded && status.ContainerStatus?.ContainerID)) return;
+    const known = this.#tasks.get(id);
+    const task = known ?? {
+      label,
+      stop: new AbortController(),
+      reading: Promise.resolve(),
+      printedCount: 0,
+      hasEnded: false,
+    };
+    this.#tasks.set(id, task);
+    if (!hasEnded && known === undefined) {
+      // What a broken stream misses is printed when the task has ended.
+      task.reading = this.#print(id, task, task.stop.signal, true).catch(() => {});
+    } else if (hasEnded && !task.hasEnded) {
+      task.hasEnded = true;
+      task.stop.abort();
+      await task.reading;
+      await this.#print(id, task, AbortSignal.timeout(readTimeoutMs), false).catch((error) =>
+        warn(
+          this.#cli,
+          escapeLine(`${label}: its output is not available: ${errorMessage(error)}`),
+        ),
+      );
+    }
+  }
+
+  async close(): Promise<void> {
+    for (const { stop } of this.#tasks.values()) stop.abort();
+    await Promise.all([...this.#tasks.values()].map(({ reading }) => reading));
+  }
+
+  async #print(id: string, task: Followed, signal: AbortSignal, follows: boolean): Promise<void> {
+    const query = { tail: "all", follow: follows ? "1" : null };
+    let count = 0;
+    for await (const line of readLines(this.#cli, `/tasks/${id}`, query, signal)) {
+      if (++count <= task.printedCount) continue;
+      task.printedCount = count;
+      printLine(this.#cli, `${task.label} | ${escapeLine(line)}`);
+    }
+  }
+}
+
+/** Returns the text to print, which is empty if the task has no output or its node does not answer. */
+export async function readLastLines(cli: Cli, taskId: string, service: string): Promise<string[]> {
+  const read = async (path: string, query: Record<string, string>, marker: string | null) => {
+    const lines: string[] = [];
+    for await (const line of readLines(cli, path, query, AbortSignal.timeout(readTimeoutMs))) {
+      if (marker === null) lines.push(line);
+      else if (line.split(" ", 1)[0]?.includes(marker))
+        lines.push(line.slice(line.indexOf(" ") + 1));
+    }
+    return lines.slice(-lastLineCount);
+  };
+  const lines = await read(`/tasks/${taskId}`, { tail: String(lastLineCount) }, null)
+    // The row of a canary is removed at once, but the archive has its lines.
+    .catch(() =>
+      read(`/services/${encodeURIComponent(service)}`, { tail: "500", details: "1" }, taskId),
+    )
+    .catch(() => []);
+  const header = `Last output of task ${taskId} of service ${service}:`;
+  return lines.length === 0 ? [] : [header, ...lines.map((line) => `  ${escapeLine(line)}`)];
+}
+
+async function* readLines(
+  cli: Cli,
+  path: string,
+  query: Record<string, string | null>,
+  signal: AbortSignal,
+): AsyncIterable<string> {
+  const source = await cli.engine().stream("GET", `${path}/logs`, {
+    query: { stdout: "1", stderr: "1", ...query },
+    signal: AbortSignal.any([signal, cli.signal]),
+  });
+  let rest = "";
+  for await (const { payload } of readFrames(source)) {
+    const lines = (rest + payload.toString("utf8")).split(/\r?\n/);
+    rest = (lines.pop() ?? "").slice(0, lineLengthMax);
+    for (const line of lines) yield line.slice(0, lineLengthMax);
+  }
+  if (rest !== "") yield rest;
+}

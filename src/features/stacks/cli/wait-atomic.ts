@@ -1,0 +1,132 @@
+/** Follows an atomic deployment. The leader decides, so an interrupted command changes nothing. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { warn } from "../../../cli/cli.ts";
+import { escapeLine } from "../../../cli/output/escape.ts";
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { isActivePhase, type RolloutPhase, stableMsMin } from "../model/rollout.ts";
+import type { RevisionJson, RolloutJson } from "../model/stack-plan.ts";
+import { describeSnapshots } from "./deploy.ts";
+import { fetchHistory, fetchStack } from "./stack-state.ts";
+import { readLastLines } from "./task-output.ts";
+import { listProgress, pollIntervalMs, readPatiently, type Wait, waitForServices } from "./wait.ts";
+
+const phaseTexts: readonly (readonly [RolloutPhase, string])[] = [
+  ["images", "Pulling images"],
+  ["backup", "Backing up volumes"],
+  ["steps", "Running release steps"],
+  ["update", "Updating services"],
+];
+
+export async function waitForRollout(wait: Wait, number: number): Promise<void> {
+  const { cli, stack, report } = wait;
+  let heldAt: number | null = null;
+  for (;;) {
+    const [history, state] = await readPatiently(wait, async () => {
+      const rows = await fetchHistory(cli, stack);
+      return [rows, await fetchStack(cli, stack)] as const;
+    });
+    const { Rollout: rollout, CreatedAt = "" } =
+      history.find((one) => one.Revision === number) ?? {};
+    if (rollout === undefined || rollout.Phase === "superseded") throw replaced(stack, number);
+    const { Phase: phase, Services: names } = rollout;
+    const hasFailed = phase === "failing" || phase === "failed";
+    const showSteps = () => readPatiently(wait, () => report.showSteps(state.services, CreatedAt));
+    await showPhases(wait, rollout, showSteps);
+    if (hasFailed) {
+      await showSteps();
+      throw await followFailure(wait, number, rollout);
+    }
+    const progress = listProgress(state, { kind: "deploy" }).filter(({ name }) =>
+      names.includes(name),
+    );
+    if (phase === "update" || phase === "succeeded") report.showProgress(progress);
+    else if (phase === "steps") report.showProgress(progress.filter(({ isQueued }) => !isQueued));
+    if (phase === "succeeded") return report.say("end", `Stack ${stack} converged`);
+    const isHeld =
+      phase === "update" &&
+      progress.some((one) => one.isHeld) &&
+      progress.every((one) => one.state === "done");
+    heldAt = isHeld ? (heldAt ?? cli.now()) : null;
+    if (heldAt !== null && cli.now() - heldAt >= stableMsMin) {
+      return report.say("end", `Stack ${stack} has a held update`);
+    }
+    if (cli.now() >= wait.deadline) {
+      throw failure(
+        "unavailable",
+        `stack ${stack} did not converge within ${wait.timeoutMs / 1000} s: revision ${number} is in the phase "${phase}", and the managers continue it; repeat the command to wait again, or run "shoal stack abort ${stack}"`,
+      );
+    }
+    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
+  }
+}
+
+/** Also names the phases that have passed between two polls. */
+async function showPhases(
+  { report }: Wait,
+  { Phase: current, Snapshots }: RolloutJson,
+  showSteps: () => Promise<void>,
+): Promise<void> {
+  const last = current === "succeeded" ? "update" : current;
+  const reached = phaseTexts.slice(0, phaseTexts.findIndex(([phase]) => phase === last) + 1);
+  for (const [phase, text] of reached) {
+    if (phase !== "backup" || current === "backup" || Snapshots.length > 0) report.say(phase, text);
+    for (const { Volume, ID } of phase === "backup" ? Snapshots : []) {
+      report.say(`volume ${Volume}`, `Volume ${Volume} has the snapshot ${ID.slice(0, 8)}`);
+    }
+    if (phase === "steps") await showSteps();
+  }
+}
+
+/** Waits until the stack has returned, prints the last lines of what has failed, and returns the error. */
+async function followFailure(wait: Wait, number: number, rollout: RolloutJson): Promise<Error> {
+  const { cli, stack, report } = wait;
+  const { Task: task, Message: message, Snapshots } = rollout;
+  report.say("failure", `Revision ${number} has failed: ${message}`);
+  const lines = task === null ? [] : await readLastLines(cli, task.ID, task.Service);
+  const outcome = await followRestoration(wait, number).catch((error: unknown) => {
+    if (!(error instanceof ShoalError)) throw error;
+    return `its return to the last good revision has not finished: ${errorMessage(error)}`;
+  });
+  for (const line of [...describeSnapshots(Snapshots), ...lines]) warn(cli, line);
+  return failure(
+    "failed-precondition",
+    escapeLine(`stack ${stack} failed: ${message}; ${outcome}`),
+  );
+}
+
+/** Returns a clause that says what the stack runs now. */
+async function followRestoration(wait: Wait, number: number): Promise<string> {
+  const { cli, stack, report } = wait;
+  for (;;) {
+    const history = await readPatiently(wait, () => fetchHistory(cli, stack));
+    const find = (wanted: number) => history.find(({ Revision }) => Revision === wanted);
+    const [failed, next] = [find(number)?.Rollout, find(number + 1)];
+    const error = failed?.RestoreError || next?.Rollout?.RestoreError;
+    if (error) return `it was not rolled back: ${error.replace(/^cannot abort [^:]*: /, "")}`;
+    if (failed === undefined || (next !== undefined && !isRestoration(next))) {
+      throw replaced(stack, number);
+    }
+    if (next !== undefined && !isActivePhase(next.Rollout?.Phase)) {
+      const target =
+        next.RollbackTo === null ? "its earlier services" : `revision ${next.RollbackTo}`;
+      report.say("restoring", `Returning stack ${stack} to ${target}`);
+      const names = failed.Services;
+      await waitForServices(wait, { kind: "rollback", revision: next.Revision, names });
+      return `the stack has returned to ${target}`;
+    }
+    if (cli.now() >= wait.deadline)
+      throw failure("unavailable", `see "shoal stack history ${stack}"`);
+    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
+  }
+}
+
+function isRestoration({ Rollout }: RevisionJson): boolean {
+  return Rollout?.IsRestoration === true;
+}
+
+function replaced(stack: string, number: number): ShoalError {
+  return failure(
+    "failed-precondition",
+    `stack ${stack} does not run revision ${number}, because another change has replaced it; see "shoal stack history ${stack}"`,
+  );
+}

@@ -1,0 +1,60 @@
+/** Backs up the volumes of a stack before the steps of an atomic deployment, and records the snapshots. */
+import { after } from "../../../../lib/clock.ts";
+import { ShoalError } from "../../../../lib/errors.ts";
+import { findVolume } from "../../../../manager/common/task-volumes.ts";
+import type { ActionGroup } from "../../../../store/types.ts";
+import { requestBackup } from "../../../volumes/control/backups/requests.ts";
+import { findBackupObstacle } from "../../../volumes/control/backups/status.ts";
+import { backupPhaseMsMax, type RolloutBackup, type RolloutFailure } from "../../model/rollout.ts";
+import { type PhaseResult, type RolloutContext, updateRollout } from "./context.ts";
+
+export function backUpVolumes(context: RolloutContext): PhaseResult {
+  const { rollout, now, builder } = context;
+  const open = rollout.backups.filter(({ snapshotId }) => snapshotId === null);
+  if (open.length === 0) return "done";
+  const writes: ActionGroup[number][] = [];
+  const changed = new Map<RolloutBackup, RolloutBackup>();
+  for (const backup of open) {
+    const next =
+      after(rollout.phaseStartedAt, backupPhaseMsMax) <= now
+        ? fail(backup, `it did not finish within ${backupPhaseMsMax / 3_600_000} hours`)
+        : advance(context, backup, writes);
+    if ("message" in next) return next;
+    if (next !== backup) changed.set(backup, next);
+  }
+  const backups = rollout.backups.map((backup) => changed.get(backup) ?? backup);
+  if (changed.size > 0) builder.add([...writes, updateRollout(context, { backups })]);
+  return "waiting";
+}
+
+function advance(
+  { view, now, random }: RolloutContext,
+  backup: RolloutBackup,
+  writes: ActionGroup[number][],
+): RolloutBackup | RolloutFailure {
+  const { jobId } = backup;
+  const volume = findVolume(view, backup.volume);
+  const state = volume?.backup;
+  if (volume !== undefined && state !== undefined && jobId !== null) {
+    if (state.last?.jobId === jobId) return { ...backup, snapshotId: state.last.snapshot.id };
+    if (state.failure?.jobId === jobId) return fail(backup, state.failure.reason);
+    if (state.job?.id === jobId) return backup;
+    if (state.requestId === jobId) {
+      const obstacle = findBackupObstacle(volume, view);
+      return obstacle === null ? backup : fail(backup, obstacle);
+    }
+  }
+  // A backup is also requested again if the volume has recorded a later one in its place.
+  try {
+    const request = requestBackup(view, backup.volume, now, random);
+    writes.push(...request.group);
+    return { ...backup, jobId: request.jobId };
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    return fail(backup, error.message);
+  }
+}
+
+function fail({ volume }: RolloutBackup, error: string): RolloutFailure {
+  return { message: `the backup of volume ${volume} has failed`, error };
+}

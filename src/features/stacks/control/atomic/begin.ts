@@ -1,0 +1,127 @@
+/** Begins an atomic deployment: its services are written, but wait for the leader. */
+import type { InstantMs } from "../../../../lib/clock.ts";
+import { failure } from "../../../../lib/errors.ts";
+import { requireLevel } from "../../../../manager/common/feature-levels.ts";
+import { findVolume, serviceVolumes } from "../../../../manager/common/task-volumes.ts";
+import { newRelease } from "../../../../manager/control/next-release.ts";
+import { readBackupPolicy } from "../../../../model/backup-policy.ts";
+import { featureLevels } from "../../../../model/feature-level.ts";
+import { checkRow } from "../../../../store/actions.ts";
+import type { Action, ActionGroup, View } from "../../../../store/types.ts";
+import { requestBackup } from "../../../volumes/control/backups/requests.ts";
+import { stackRevisionBytesMax } from "../../model/revision.ts";
+import type { Rollout } from "../../model/rollout.ts";
+import { findStackService, type StepContext } from "../deployment-steps.ts";
+import { checkWrite, type RehearsedStep } from "../rehearsal.ts";
+import { judgeCurrentSpec } from "../service-outcome.ts";
+import { measureJson } from "../service-revisions.ts";
+
+export interface AtomicRequest {
+  readonly stack: string;
+  readonly rehearsed: readonly RehearsedStep[];
+  readonly wantsBackup: boolean;
+  /** True if the previous revision is an atomic deployment that has failed and was not undone. */
+  readonly followsFailure: boolean;
+}
+
+/** Throws if the deployment could not keep its promises. `written` has the rows after its steps. */
+export function planRollout(
+  view: View,
+  written: View,
+  { stack, rehearsed, wantsBackup, followsFailure }: AtomicRequest,
+  context: StepContext,
+): { readonly rollout: Rollout; readonly warnings: readonly string[] } {
+  requireLevel(view, featureLevels.releases, "atomic deployments");
+  const services = rehearsed.flatMap((one) =>
+    one.step.kind === "service" ? { ...one, spec: one.step.spec } : [],
+  );
+  const current = [...view.table("services").by("stack", stack)].map(({ spec }) => spec);
+  if (
+    [current, services.map(({ spec }) => spec)].some(
+      (specs) => measureJson(specs) > stackRevisionBytesMax,
+    )
+  ) {
+    throw failure(
+      "invalid",
+      `cannot deploy stack ${stack} atomically: its services are too large for a revision, which has up to ${stackRevisionBytesMax} bytes; split the stack, or deploy it without --atomic`,
+    );
+  }
+  const isWatched = ({ action, group, step }: RehearsedStep) => {
+    const service = findStackService(view, stack, step.name);
+    if (service === undefined || action !== "none" || group.length > 0) return true;
+    const outcome = judgeCurrentSpec(view, service, context.now);
+    return outcome === "updating" || (followsFailure && outcome !== "deployed");
+  };
+  const backup = wantsBackup ? selectVolumes(view, written, stack, context) : null;
+  const rollout: Rollout = {
+    phase: "writing",
+    phaseStartedAt: context.now,
+    userName: context.user?.name ?? null,
+    defined: services.map(({ step }) => step.name),
+    watched: services.filter(isWatched).map(({ step }) => step.name),
+    removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
+    backups: (backup?.names ?? []).map((volume) => ({ volume, jobId: null, snapshotId: null })),
+  };
+  return { rollout, warnings: backup?.warnings ?? [] };
+}
+
+function selectVolumes(view: View, written: View, stack: string, context: StepContext) {
+  const list = (rows: View) =>
+    [...rows.table("services").by("stack", stack)].flatMap((one) => serviceVolumes(one, view));
+  const mounted = new Set(list(view).map(({ name }) => name));
+  const declared = list(written);
+  const all = [...new Set([...mounted, ...declared.map(({ name }) => name)])].sort();
+  const names = all.filter((name) => {
+    const volume = findVolume(view, name);
+    return volume?.nodeId != null && readBackupPolicy(volume.labels) !== null;
+  });
+  for (const name of names) {
+    const { group } = requestBackup(view, name, context.now, context.random);
+    checkWrite(view, group, context.user, context.now);
+  }
+  const isNew = (name: string) =>
+    findVolume(view, name)?.nodeId == null &&
+    !mounted.has(name) &&
+    declared.some((one) => one.name === name && readBackupPolicy(one.labels) !== null);
+  if (names.length === 0 && !all.some(isNew)) {
+    throw failure(
+      "failed-precondition",
+      `cannot back up stack ${stack} before its deployment: none of its volumes has backups; add the label shoal.backup=SECRET to a volume, and deploy that without --backup first`,
+    );
+  }
+  const warnings = all
+    .filter((name) => !names.includes(name))
+    .map(
+      (name) =>
+        `volume ${name} is not backed up before the deployment, because it ${isNew(name) ? "is new" : "has no backups yet (label shoal.backup)"}`,
+    );
+  return { names, warnings };
+}
+
+/** Makes the services that `group` writes wait for revision `number`. Throws if that has ended. */
+export function holdForRollout(
+  view: View,
+  group: ActionGroup,
+  { stack, number }: { readonly stack: string; readonly number: number },
+  now: InstantMs,
+): ActionGroup {
+  const revision = view.table("stackRevisions").get(`${stack}/${number}`);
+  if (revision?.rollout?.phase !== "writing") {
+    throw failure("conflict", `revision ${number} has been undone or replaced meanwhile`);
+  }
+  return [...group.map((action) => hold(view, action, now)), checkRow("stackRevisions", revision)];
+}
+
+function hold(view: View, action: Action, now: InstantMs): Action {
+  if (action.table !== "services" || action.kind !== "put") return action;
+  const { row } = action;
+  const before = view.table("services").get(row.id) ?? null;
+  const current = row.release ?? null;
+  // A status that the write has kept records HTTP errors or a rollback, which the hold would erase.
+  if (current === null && row.updateStatus !== null) return action;
+  const hasBegun = current !== null && current === before?.release;
+  const release = hasBegun
+    ? { ...current, isAtomic: true }
+    : { ...newRelease(view, before, now), nextStep: current?.nextStep ?? null };
+  return { ...action, row: { ...row, release } };
+}

@@ -1,0 +1,71 @@
+/** Lets the services of an atomic deployment run their steps, and then start their tasks. */
+import type { InstantMs } from "../../../../lib/clock.ts";
+import {
+  hasCompleted,
+  hasRunning,
+  listAwaitedJobs,
+  listDependencies,
+} from "../../../../manager/common/dependencies.ts";
+import { isJob, type Service } from "../../../../model/service.ts";
+import { updateRow } from "../../../../store/actions.ts";
+import type { Action } from "../../../../store/types.ts";
+import type { RolloutContext } from "./context.ts";
+
+/**
+ * Starts the steps and the awaited jobs, with those of their dependencies that have no running task
+ * to replace. Returns true once all have succeeded.
+ */
+export function runSteps({ services, view, now, builder }: RolloutContext): boolean {
+  const watched = new Set(services);
+  const jobs = new Set(
+    services.flatMap((one) => listAwaitedJobs(one, view)).filter((job) => watched.has(job)),
+  );
+  const needed = new Set([...jobs, ...services.filter(({ release }) => release?.nextStep != null)]);
+  const early = new Set(jobs);
+  for (const service of needed) {
+    for (const dependency of listDependencies(service, view)) {
+      if (!watched.has(dependency) || hasRunning(dependency, view)) continue;
+      needed.add(dependency);
+      early.add(dependency);
+    }
+  }
+  for (const service of services) {
+    const action = early.has(service) ? openGate(service, now) : beginSteps(service, now);
+    if (action !== null) builder.add([action]);
+  }
+  const hasSteps = services.some(({ release }) => release?.nextStep != null);
+  return !hasSteps && [...jobs].every((job) => job.release == null && hasCompleted(job, view));
+}
+
+/** Returns the write that frees a service from its deployment, or null. Its own steps still run first. */
+export function openGate(service: Service, now: InstantMs): Action | null {
+  const { release, job, specVersion } = service;
+  if (release?.isAtomic !== true || release.phase === "failed") return null;
+  if (release.nextStep !== null) {
+    const startedAt = release.phase === "queued" ? now : release.startedAt;
+    const next = { ...release, phase: "steps", startedAt, isAtomic: false } as const;
+    return updateRow("services", service, { release: next });
+  }
+  // The wait does not count toward the timeout of a job's run.
+  const run = job !== undefined && job.scheduledAt === undefined && { ...job, startedAt: now };
+  const changes = isJob(service.spec) ? run && { job: run } : { pulledVersion: specVersion };
+  return updateRow("services", service, { release: null, ...changes });
+}
+
+function beginSteps(service: Service, now: InstantMs): Action | null {
+  const { release } = service;
+  if (release?.phase !== "queued" || release.nextStep === null) return null;
+  return updateRow("services", service, {
+    release: { ...release, phase: "steps", startedAt: now },
+  });
+}
+
+/** Keeps a version from ever starting if its deployment has failed and could not be undone. */
+export function closeGate(service: Service, number: number): Action | null {
+  const { release } = service;
+  if (release?.isAtomic !== true || release.phase === "failed") return null;
+  const failure = `update paused due to failure of revision ${number} of its stack`;
+  return updateRow("services", service, {
+    release: { ...release, phase: "failed", task: null, failure },
+  });
+}

@@ -1,0 +1,119 @@
+/** Returns a stack to its last good revision after an atomic deployment has failed. */
+import { ShoalError } from "../../../../lib/errors.ts";
+import type { Steps } from "../../../../lib/steps.ts";
+import { sortByDependencies } from "../../../../model/depends-on.ts";
+import { checkRow, updateRow } from "../../../../store/actions.ts";
+import type { ActionGroup } from "../../../../store/types.ts";
+import { findAuthorRights } from "../../../access/control/automatic-rollback.ts";
+import { withAccessRecords } from "../../../access/control/service-records.ts";
+import { type DeploymentStep, findStackService, type StepContext } from "../deployment-steps.ts";
+import { type RehearsedStep, rehearseSteps, ScratchStore } from "../rehearsal.ts";
+import { restoreFileNames } from "../restored-names.ts";
+import { readArchivedSpec, recordRevisions } from "../service-revisions.ts";
+import { beginStackRevision, finishStackRevision } from "../stack-revisions.ts";
+import { neverRan, planStackAbort } from "../stack-rollback.ts";
+import { type RolloutContext, updateRollout } from "./context.ts";
+
+/** Adds the revision that undoes the deployment, as `shoal stack abort` does. */
+export function* beginRestoration(context: RolloutContext): Steps {
+  const { revision, rollout, view, now, builder } = context;
+  const { stack, number, user } = revision;
+  if (revision.state === "incomplete") {
+    const written = { names: new Set(rollout.defined), file: null };
+    builder.add(finishStackRevision(view, stack, number, written, now).group);
+    return;
+  }
+  try {
+    const { target, steps: planned, isPartial } = planStackAbort(view, stack, now);
+    if (isPartial) throw neverRan(stack);
+    // A service that a user has removed, for example with its stack, stays removed.
+    const steps = planned.filter(({ name }) => findStackService(view, stack, name) !== undefined);
+    const rehearsed = yield* rehearse(context, steps);
+    const services = steps.flatMap((step) => (step.kind === "service" ? step.spec : []));
+    const restoration = {
+      phase: "restoring",
+      phaseStartedAt: now,
+      userName: rollout.userName,
+      defined: services.map(({ name }) => name),
+      watched: [],
+      removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
+      backups: [],
+    } as const;
+    const source = {
+      user,
+      message: `automatic, after revision ${number} has failed`,
+      rollbackTo: target?.number ?? null,
+      isAbort: true,
+      rollout: restoration,
+      services,
+      file: target?.file ?? null,
+    } as const;
+    builder.add(beginStackRevision(view, stack, number + 1, source, now));
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    builder.add([updateRollout(context, { phase: "failed", restoreError: error.message })]);
+  }
+}
+
+/** Writes what still differs from the revision, so a write that has met a conflict is repeated. */
+export function* continueRestoration(context: RolloutContext): Steps {
+  const { revision, rollout, view, now, builder } = context;
+  const { stack, number, user, message, file } = revision;
+  const removals = rollout.removals.flatMap((id) => view.table("services").get(id) ?? []);
+  const specs = (revision.services ?? []).filter(({ name }) => findStackService(view, stack, name));
+  const stepContext = toStepContext(context);
+  let groups: readonly ActionGroup[];
+  try {
+    const steps: DeploymentStep[] = [
+      ...removals.map(({ spec: { name } }) => ({ kind: "remove-service", name }) as const),
+      ...sortByDependencies(specs).map((archived) => {
+        const spec = readArchivedSpec(view, archived, revision.rollbackTo);
+        return { kind: "service", name: spec.name, spec, origin: "revision" } as const;
+      }),
+    ];
+    const rehearsed = yield* rehearse(context, steps);
+    // Each service is written once, even if its rollback pauses or a user changes it meanwhile.
+    const isOpen = ({ id, action }: RehearsedStep) =>
+      action === "remove" ||
+      (view.table("services").get(id)?.specVersion ?? 0) < (revision.meta.createdVersion ?? 0);
+    groups = rehearsed
+      .filter((one) => one.group.length > 0 && isOpen(one))
+      .map(({ group }) => group);
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    const failed = { ...rollout, phase: "failed", restoreError: error.message } as const;
+    builder.add([updateRow("stackRevisions", revision, { state: "failed", rollout: failed })]);
+    return;
+  }
+  for (const group of groups) {
+    const history = recordRevisions(view, group, { user, message, rollbackTo: null }, now);
+    const records = withAccessRecords(view, group, stepContext.user);
+    builder.add([checkRow("stackRevisions", revision), ...records, ...history]);
+  }
+  if (groups.length > 0) return;
+  const written = { names: new Set(rollout.defined), file };
+  builder.add([
+    ...restoreFileNames(view, stack, stepContext).group,
+    ...finishStackRevision(view, stack, number, written, now).group,
+  ]);
+}
+
+function* rehearse(
+  context: RolloutContext,
+  steps: readonly DeploymentStep[],
+): Steps<readonly RehearsedStep[]> {
+  const scratch = yield* ScratchStore.copy(context.view, context.now, true);
+  return yield* rehearseSteps(scratch, steps, toStepContext(context));
+}
+
+function toStepContext({
+  revision: { stack },
+  rollout,
+  view,
+  now,
+  random,
+}: RolloutContext): StepContext {
+  const user = findAuthorRights(view, rollout.userName, stack);
+  // The restored specs have been accepted before, and so name no network of a single node.
+  return { stack, user, random, now, checkNetworks: () => {} };
+}

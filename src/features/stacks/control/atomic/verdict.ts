@@ -1,0 +1,138 @@
+/** Judges whether a service of an atomic deployment has failed, and whether it works. */
+import { after, type InstantMs } from "../../../../lib/clock.ts";
+import { withOneOffTasks } from "../../../../manager/common/all-tasks.ts";
+import { hasCompleted, taskWaitReason } from "../../../../manager/common/dependencies.ts";
+import { isDirty } from "../../../../manager/common/dirty.ts";
+import { progressDeadlineMs, unplaceableMsMax } from "../../../../manager/common/limits.ts";
+import { isLive } from "../../../../manager/common/slots.ts";
+import { runEndedAt } from "../../../../manager/orchestrator/jobs.ts";
+import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
+import { isJob, type Service } from "../../../../model/service.ts";
+import { isAsleep } from "../../../../model/sleep.ts";
+import { compareAge, type Task } from "../../../../model/task.ts";
+import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
+import { judgeCurrentSpec } from "../service-outcome.ts";
+import type { PhaseResult, RolloutContext } from "./context.ts";
+
+/** Returns "done" once the service has worked with its new spec for a while. */
+export function judgeService(context: RolloutContext, service: Service): PhaseResult {
+  const { revision, view, now } = context;
+  const { release, updateStatus: status, job } = service;
+  const fail = (clause: string, error?: string | null) =>
+    describeFailure(context, service, clause, error ?? undefined);
+  if (release?.phase === "failed") return fail(release.failure ?? "its release has failed");
+  const isChanged = service.specVersion > (revision.meta.createdVersion ?? 0);
+  if (status && (status.state === "paused" || (status.state.startsWith("rollback") && isChanged))) {
+    return fail(status.message, status.wasHeld ? undefined : status.failure);
+  }
+  if (job?.restoredAt !== undefined) return fail("the job was rolled back");
+  if (release != null) return "waiting";
+  if (job?.scheduledAt !== undefined || isAsleep(service)) return "done";
+  const tasks = [...view.table("tasks").by("service", service.id)].filter(
+    (task) =>
+      task.desired !== "remove" &&
+      task.jobIteration === job?.iteration &&
+      !isDirty(task, service, view),
+  );
+  const trouble = findStuckTask(context, tasks) ?? findFailingRoute(context, service);
+  if (trouble !== null) return fail(trouble);
+  if (isJob(service.spec)) {
+    if (hasCompleted(service, view)) return "done";
+    // A migration that has failed is repeated only if its restart policy says how often.
+    const isRetried = (service.spec.task.restart?.maxAttempts ?? 0) > 0;
+    const hasFailed = !isRetried && tasks.some(isOwnFailure);
+    // A global job has no tasks until the orchestrator has seen it.
+    const hasEnded = tasks.length > 0 && runEndedAt(service, view) !== null;
+    return hasFailed || hasEnded ? fail("the job has failed") : "waiting";
+  }
+  const outcome = judgeCurrentSpec(view, service, now);
+  const hasExited = (task: Task) => isOwnFailure(task) || task.status.state === "complete";
+  if (outcome === "failed" && tasks.some(hasExited)) return fail("its tasks do not keep running");
+  if (status?.reason?.kind === "waiting" && isOverdue(context, status.startedAt)) {
+    return fail(`its ${status.message} after ${progressDeadlineMs / 60_000} minutes`);
+  }
+  return outcome === "deployed" && isStable(context, service, tasks) ? "done" : "waiting";
+}
+
+function isStable(context: RolloutContext, service: Service, tasks: readonly Task[]): boolean {
+  const { now, rollout, builder } = context;
+  const { updateStatus: status, spec } = service;
+  const hasLasted = (since: InstantMs) => {
+    // A time in the future was written before the clock was set back.
+    const at = since > now ? rollout.phaseStartedAt : since;
+    if (after(at, stableMsMin) > now) builder.requeueAt(after(at, stableMsMin));
+    return after(at, stableMsMin) <= now;
+  };
+  if (status?.completedAt != null) return hasLasted(status.completedAt);
+  const current = tasks.filter((task) => isLive(task) || task.status.state === "complete");
+  if (current.length === 0) {
+    // A global service may have no node.
+    return spec.mode.kind === "replicated"
+      ? spec.mode.replicas === 0
+      : hasLasted(rollout.phaseStartedAt);
+  }
+  return current.every(
+    ({ status: { state, isUnready }, runningAt }) =>
+      state === "complete" || (state === "running" && !isUnready && hasLasted(runningAt ?? now)),
+  );
+}
+
+function findStuckTask(context: RolloutContext, tasks: readonly Task[]): string | null {
+  const { view, now, rollout } = context;
+  const hasRun = tasks.some(({ runningAt }) => runningAt != null);
+  for (const task of tasks.filter(isLive)) {
+    const { state, reason, error, isUnready } = task.status;
+    const isUnplaceable = reason?.kind === "no-suitable-node";
+    if (isUnplaceable && !hasRun && after(task.meta.createdAt, unplaceableMsMax) <= now) {
+      return `its tasks fit on no node: ${error}`;
+    }
+    if ((state === "running" && !isUnready) || state === "complete") continue;
+    // In this phase, the steps that it waits for have their own timeout.
+    if (rollout.phase === "steps" && taskWaitReason(task, view) !== null) continue;
+    // An update judges its own tasks, and does not wait for those that never fitted.
+    const isUpdated = view.table("services").get(task.serviceId)?.updateStatus != null;
+    if (!isUpdated && isOverdue(context, task.meta.createdAt)) {
+      return `task ${task.id} is not ready after ${progressDeadlineMs / 60_000} minutes`;
+    }
+  }
+  return null;
+}
+
+function isOverdue({ rollout, now }: RolloutContext, since: InstantMs): boolean {
+  return Math.max(since, rollout.phaseStartedAt) + progressDeadlineMs <= now;
+}
+
+/** Covers the errors that no update judges, such as those of a new service. */
+function findFailingRoute({ rollout }: RolloutContext, service: Service): string | null {
+  if (rollout.phase !== "update" || service.spec.update?.failureAction === "continue") return null;
+  // Canaries are compared with the other tasks.
+  if (service.canary != null) return null;
+  const failing = service.failingRoutes?.find(
+    ({ since, downServiceId }) => since >= rollout.phaseStartedAt && downServiceId === null,
+  );
+  if (failing === undefined) return null;
+  return `${failing.errors} of ${failing.requests} requests to ${failing.route} got a 5xx status`;
+}
+
+/** Names the newest task of the deployment that has failed, or else the newest one that has run. */
+function describeFailure(
+  { view, revision }: RolloutContext,
+  { id, spec: { name }, specVersion }: Service,
+  clause: string,
+  error: string | undefined,
+): RolloutFailure {
+  const since = revision.meta.createdVersion ?? 0;
+  const isRestored = view.table("services").get(id)?.updateStatus?.state.startsWith("rollback");
+  const tasks = [...withOneOffTasks(view, id)]
+    .filter(({ oneOff }) => oneOff === undefined || oneOff.kind === "step")
+    .filter((task) => task.specVersion > since && !(isRestored && task.specVersion === specVersion))
+    .sort(compareAge);
+  const failed = tasks.findLast(isOwnFailure);
+  const task = failed ?? tasks.findLast(({ runningAt }) => runningAt != null);
+  return {
+    message: `service ${name}: ${clause}`,
+    // The message of a step names its exit code.
+    error: failed?.oneOff && failed.status.exitCode ? undefined : (failed?.status.error ?? error),
+    task: task && { id: task.id, serviceName: name },
+  };
+}

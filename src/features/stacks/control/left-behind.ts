@@ -1,0 +1,62 @@
+/** Describes what a failed deployment has left of a stack. */
+
+import type { InstantMs } from "../../../lib/clock.ts";
+import { ShoalError } from "../../../lib/errors.ts";
+import { isHeld } from "../../../manager/common/update-hold.ts";
+import { isJob, type Service } from "../../../model/service.ts";
+import type { View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
+import type { RevisionOutcome } from "../model/revision.ts";
+import { findStackService } from "./deployment-steps.ts";
+import { listStackOutcomes } from "./stack-outcome.ts";
+import { listStackRevisions } from "./stack-revisions.ts";
+import { planStackAbort } from "./stack-rollback.ts";
+
+const failures: readonly RevisionOutcome[] = ["failed", "paused", "partly rolled back"];
+const namedServicesMax = 10;
+
+/** Returns whole sentences, or null if the latest deployment has not failed or no abort would help. */
+export function adviseOnStack(view: View, stack: string, now: InstantMs): string | null {
+  const revisions = listStackRevisions(view, stack);
+  const latest = listStackOutcomes(view, revisions, now).at(-1);
+  if (latest === undefined || !failures.includes(latest.outcome)) return null;
+  if (revisions.at(-1)?.rollout?.phase === "failing") return null;
+  try {
+    if (planStackAbort(view, stack, now).isPartial) return null;
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    return null;
+  }
+  const names = latest.services.flatMap(({ name, outcome }) => {
+    const service = findStackService(view, stack, name);
+    if (service === undefined || isHeld(service, view)) return [];
+    const runsOn = !isJob(service.spec) || service.job?.scheduledAt !== undefined;
+    return runsOn && (outcome === "deployed" || outcome === "updating") ? name : [];
+  });
+  const abort = `Run "shoal stack abort ${stack}" to return all services to their last good version.`;
+  if (names.length === 0) return abort;
+  const more =
+    names.length > namedServicesMax ? ` and ${names.length - namedServicesMax} more` : "";
+  const list = names.slice(0, namedServicesMax).join(", ") + more;
+  const subject = names.length === 1 ? `Service ${list} still has` : `Services ${list} still have`;
+  return `${subject} the version of the failed revision ${revisions.at(-1)?.number}. ${abort}`;
+}
+
+/** Returns why the leader has undone the stack's latest deployment, for one of its services only. */
+export function findUndoneDeployment(
+  view: View,
+  { spec }: Service,
+): { readonly cause: string; readonly at: InstantMs } | null {
+  const stack = getStack(spec.labels) ?? "";
+  const [failed, latest] = listStackRevisions(view, stack).slice(-2);
+  const { failure, watched = [], defined = [] } = failed?.rollout ?? {};
+  if (failure === undefined || latest?.isAbort !== true || latest.rollout === undefined)
+    return null;
+  const subject = [failure.task?.serviceName ?? "", ...watched, ...defined].find(
+    (name) => findStackService(view, stack, name) !== undefined,
+  );
+  if (subject !== spec.name) return null;
+  const detail = failure.error === undefined ? "" : `: ${failure.error}`;
+  const cause = `revision ${failed?.number} of stack ${stack} was undone in all services; ${failure.message}${detail}`;
+  return { cause, at: latest.meta.createdAt };
+}

@@ -1,0 +1,54 @@
+/** The verdicts on a service whose new version waits, or has failed, before it started a task. */
+import type { InstantMs } from "../../lib/clock.ts";
+import { isJob, type Service } from "../../model/service.ts";
+import { taskName } from "../../model/task.ts";
+import type { View } from "../../store/types.ts";
+import { hasCompleted, listAwaitedJobs, listDependencies } from "../common/dependencies.ts";
+import { dependencyToleranceMs } from "../common/limits.ts";
+import { findRunningStep } from "../common/update-hold.ts";
+import type { Verdict } from "../hooks.ts";
+import { runEndedAt } from "../orchestrator/jobs.ts";
+
+export function judgeFailedRelease({ spec, release }: Service, count: string): Verdict {
+  return {
+    state: "update-failed",
+    summary: `its new version is not allowed to start, ${count}`,
+    error: release?.failure ?? null,
+    advice: `Read the output of its steps with "docker service logs ${spec.name}", correct the cause, and deploy it again.`,
+  };
+}
+
+export function judgeWaitingUpdate(
+  service: Service,
+  count: string,
+  view: View,
+  now: InstantMs,
+): Verdict {
+  const { id, spec, release, updateStatus: status } = service;
+  const summary = `its ${status?.message}, ${count}`;
+  const step = findRunningStep(view, id);
+  if (step !== undefined) {
+    const advice = `Follow the step with "docker service logs -f ${step.id}". "docker kill ${taskName(step)}" stops it.`;
+    return { state: "updating", summary, advice };
+  }
+  const failedJob = listAwaitedJobs(service, view).find(
+    (job) => isJob(job.spec) && !job.release && !hasCompleted(job, view) && runEndedAt(job, view),
+  );
+  // Release steps have a timeout, and so has a job that is still running.
+  const isBusy = release != null || (failedJob === undefined && isAnyBusy(service, view));
+  const isRecent = Math.abs(now - (status?.startedAt ?? now)) < dependencyToleranceMs;
+  if (failedJob === undefined && (isBusy || isRecent)) return { state: "updating", summary };
+  const remedy =
+    failedJob === undefined
+      ? "The update continues when that service runs."
+      : `Job ${failedJob.spec.name} has not succeeded, so correct it and deploy again.`;
+  const advice = `${remedy} The old tasks keep running, and "docker service rollback ${spec.name}" takes the update back.`;
+  return { state: "held", summary, advice };
+}
+
+function isAnyBusy(service: Service, view: View): boolean {
+  return (
+    listAwaitedJobs(service, view).some((job) => !hasCompleted(job, view)) ||
+    listDependencies(service, view).some(({ release }) => release && release.phase !== "failed")
+  );
+}
