@@ -59,6 +59,8 @@ export class VolumeReconciler {
   #holders: ReadonlyMap<string, HolderAssignment> = new Map();
   readonly #startedTaskIds = new Set<string>();
   readonly #measurements = new Semaphore(1);
+  /** Ends the pause before the next check of a held copy, by the ID of its volume. */
+  readonly #earlyChecks = new Map<string, AbortController>();
   readonly #cleanUps = new Semaphore(1);
   #cancelCleanUp: () => void = () => {};
   #cancelAnnounceDelay: (() => void) | null = null;
@@ -76,7 +78,11 @@ export class VolumeReconciler {
       host.backups &&
       new BackupJobs({
         ...host.backups,
-        report: (volumeId, report) => send({ ...report, volumeId }),
+        report: (volumeId, report) => {
+          send({ ...report, volumeId });
+          // Otherwise, the volume's size could contradict that of its new snapshot for minutes.
+          if (report.result?.snapshot) this.#earlyChecks.get(volumeId)?.abort();
+        },
         clock,
         log,
       });
@@ -273,6 +279,8 @@ export class VolumeReconciler {
     const { volumeId, copyId, name, state, readers } = assignment;
     const result = { kind: "holder", volumeId, copyId, problem: null, sizeBytes: null } as const;
     while (!signal.aborted) {
+      const earlyCheck = new AbortController();
+      this.#earlyChecks.set(volumeId, earlyCheck);
       const { problem, lineage } = await host.hold(assignment).then(
         (stored) => ({ problem: null, lineage: stored }),
         (error: unknown) => ({ problem: errorMessage(error), lineage: undefined }),
@@ -285,7 +293,9 @@ export class VolumeReconciler {
           .catch(() => null);
         report({ ...result, sizeBytes });
       }
-      await this.#pause(problem === null ? volumeCheckIntervalMs : retryMs, signal);
+      const pauseMs = problem === null ? volumeCheckIntervalMs : retryMs;
+      await this.#pause(pauseMs, AbortSignal.any([signal, earlyCheck.signal]));
+      if (this.#earlyChecks.get(volumeId) === earlyCheck) this.#earlyChecks.delete(volumeId);
     }
   }
 
