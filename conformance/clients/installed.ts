@@ -45,6 +45,15 @@ export async function installMaven(name: string, pom: string): Promise<string> {
   ]);
 }
 
+/** Returns the directory with the programs of a conda-forge package, given as `NAME=VERSION`. */
+export async function installConda(spec: string): Promise<string> {
+  const flags = ["-y", "-q", "--no-deps", "-c", "conda-forge"];
+  const folder = await install(spec.replace("=", "-"), spec, (prefix) => [
+    ["micromamba", "create", ...flags, "-p", `${prefix}/env`, spec],
+  ]);
+  return join(folder, "env/bin");
+}
+
 export interface PluginVersions {
   readonly compose: string;
   readonly buildx: string;
@@ -55,24 +64,10 @@ export const defaultPlugins: PluginVersions = { compose: "2.40.1", buildx: "0.34
 
 /** Creates a `DOCKER_CONFIG` directory in which the Docker CLI finds Compose and buildx. */
 export async function configurePlugins(config: string, versions: PluginVersions): Promise<void> {
-  const cliPluginsExtraDirs: string[] = [];
-  for (const spec of [`docker-compose=${versions.compose}`, `docker-buildx=${versions.buildx}`]) {
-    const folder = await install(spec.replace("=", "-"), spec, (prefix) => [
-      [
-        "micromamba",
-        "create",
-        "-y",
-        "-q",
-        "--no-deps",
-        "-p",
-        `${prefix}/env`,
-        "-c",
-        "conda-forge",
-        spec,
-      ],
-    ]);
-    cliPluginsExtraDirs.push(join(folder, "env/bin"));
-  }
+  const cliPluginsExtraDirs = [
+    await installConda(`docker-compose=${versions.compose}`),
+    await installConda(`docker-buildx=${versions.buildx}`),
+  ];
   await mkdir(config, { recursive: true });
   await writeFile(join(config, "config.json"), JSON.stringify({ cliPluginsExtraDirs }));
 }

@@ -72,6 +72,7 @@ export function listParts(layout: Layout, isExhaustive: boolean): readonly Part[
     cluster("other", 19, [...new Set(otherFolders)].sort()),
     ...releasedCommits.map((commit) => part(`upgrade-${commit}`, 2, `script/upgrade ${commit}`)),
     ...[client("docker-py", 3), client("dockerode", 1), client("compose", 2)],
+    client("pre-start", 1),
     ...[client("ansible", null), client("testcontainers", null)],
     part("differential", 2, `script/conformance differential --seeds ${pick(20, 300)}`),
     part("faults", 3, `script/faults --from ${seed} --seeds 1`),
