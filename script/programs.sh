@@ -31,6 +31,7 @@ client_programs=(
   /usr/bin/docker-compose:docker-compose /usr/bin/prometheus:prometheus /usr/bin/chromium:chromium /usr/bin/rclone:rclone
   /usr/bin/fusermount3:fuse3 /usr/bin/setfattr:attr /usr/bin/etcd:etcd-server /usr/bin/etcdctl:etcd-client
   /usr/bin/pg_ctlcluster:postgresql /usr/bin/pip3:python3-pip /usr/sbin/rsyslogd:rsyslog /usr/bin/redis-server:redis-server
+  /usr/lib/python3/dist-packages/django:python3-django /usr/lib/python3/dist-packages/psycopg2:python3-psycopg2 /usr/bin/gunicorn:gunicorn
   /usr/bin/sudo:sudo /usr/bin/curl:curl zsh:zsh fish:fish xz:xz-utils bzip2:bzip2 zstd:zstd "${release_programs[@]}"
 )
 

@@ -1,5 +1,5 @@
 /**
- * Builds replacements for the images of the etcd and Patroni examples from the host's
+ * Builds replacements for the images of the etcd, Patroni and Django examples from the host's
  * programs, because tests cannot reach a registry.
  */
 import { existsSync } from "node:fs";
@@ -16,6 +16,12 @@ export const hasPatroni: boolean = [
   join(patroni, "requirements.txt"),
   "/usr/sbin/haproxy",
   `${postgres}/bin/postgres`,
+].every(existsSync);
+const pythonPackages = "/usr/lib/python3/dist-packages";
+export const hasDjango: boolean = [
+  `${pythonPackages}/django`,
+  `${pythonPackages}/psycopg2`,
+  "/usr/bin/gunicorn",
 ].every(existsSync);
 
 /** `add` copies files into the working directory, with the shared libraries that they need. */
@@ -56,6 +62,35 @@ chmod 1777 tmp var/run/postgresql var/lib/postgresql/data`;
   return importImage(services, name, script, [`ENV PATH=${path} PYTHONPATH=/patroni TZ=UTC`]);
 }
 
+/**
+ * Builds the base image of the Django example's Dockerfile in `directory`, and returns the arguments
+ * of the `docker import` command. It already has Debian's packages, so its apt-get does nothing.
+ */
+export async function buildDjangoBase(directory: string): Promise<readonly string[]> {
+  const script = `
+library=$(/usr/bin/python3 -c 'import os; print(os.path.dirname(os.__file__))')
+packages=$(echo ${pythonPackages}/{django,asgiref,pytz,sqlparse,psycopg2,pkg_resources,gunicorn*})
+tar -c -C / --exclude='config-3*' --exclude=test --exclude=contrib --exclude='*.po' $library $packages 2>/dev/null | tar -x
+add /usr/bin/{python3,env,gunicorn} /bin/busybox /usr/share/zoneinfo/{UTC,*.zi,*.tab} $(find $library $packages -name '*.cpython-*.so')
+mkdir -p etc tmp
+for applet in $(/bin/busybox --list); do [ -e bin/$applet ] || ln -s busybox bin/$applet; done
+echo '#!/bin/sh' >bin/apt-get
+chmod 755 bin/apt-get
+printf 'root:x:0:0::/:/bin/sh\\nnobody:x:65534:65534::/nonexistent:/bin/false\\n' >etc/passwd
+printf 'root:x:0:\\nnogroup:x:65534:\\n' >etc/group
+chmod 1777 tmp`;
+  return ["import", await buildArchive(directory, script), "debian:12-slim"];
+}
+
+/** Archives the files that a bash script creates in its working directory, and returns the path. */
+async function buildArchive(directory: string, script: string): Promise<string> {
+  const root = await mkdtemp(join(directory, "image-"));
+  const tar = `${root}.tar`;
+  await must("bash", ["-ec", `${prelude}\ncd ${root}\n${script}\nchmod 755 .; tar -cf ${tar} .`]);
+  await rm(root, { recursive: true });
+  return tar;
+}
+
 /** Imports the files that a bash script creates in its working directory on the manager. */
 async function importImage(
   services: Services,
@@ -63,9 +98,7 @@ async function importImage(
   script: string,
   changes: readonly string[],
 ): Promise<void> {
-  const root = await mkdtemp(join(services.swarm.storage, "image-"));
-  const tar = `${root}.tar`;
-  await must("bash", ["-ec", `${prelude}\ncd ${root}\n${script}\nchmod 755 .; tar -cf ${tar} .`]);
+  const tar = await buildArchive(services.swarm.storage, script);
   await services.docker("import", ...changes.flatMap((change) => ["--change", change]), tar, name);
-  await Promise.all([rm(root, { recursive: true }), rm(tar)]);
+  await rm(tar);
 }

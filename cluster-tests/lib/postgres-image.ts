@@ -1,6 +1,7 @@
 /**
  * Builds a replacement for the official `postgres:15` image from the host's Debian package, because
- * tests cannot reach a registry. It has the same data directory and reads the same password file.
+ * tests cannot reach a registry. It has the same data directory, reads the same password file, and
+ * runs the same SQL files when it creates a database.
  */
 import { existsSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
@@ -20,12 +21,18 @@ fi
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
   initdb --no-locale --no-sync --pwfile="$POSTGRES_PASSWORD_FILE" --auth-local=trust --auth-host=scram-sha-256
   echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
+  for file in /docker-entrypoint-initdb.d/*.sql; do
+    [ -e "$file" ] || continue
+    pg_ctl --wait -o "-c listen_addresses=''" start
+    psql -v ON_ERROR_STOP=1 -f "$file"
+    pg_ctl --wait stop
+  done
 fi
 exec postgres -c listen_addresses='*' -c jit=off
 `;
 
 const assemble = `
-programs=$(echo ${programDirectory}/{postgres,initdb,psql,pgbench,pg_isready,pg_amcheck} /usr/sbin/chroot)
+programs=$(echo ${programDirectory}/{postgres,initdb,psql,pgbench,pg_ctl,pg_isready,pg_amcheck} /usr/sbin/chroot)
 libraries=$(ldd $programs | grep -o '/lib[^ :]*\\.so[^ :]*' | sort -u)
 mkdir -p bin etc tmp var/lib/postgresql/data var/run/postgresql
 /bin/cp -L --parents $programs $libraries /bin/busybox /usr/lib/postgresql/15/lib/{plpgsql,dict_snowball,amcheck}.so .
