@@ -73,8 +73,17 @@ export function secretRoutes(routes: RouteTable): void {
         requireManager(getBackend(request));
         const version = versionParameter(getQuery(request), noun);
         const spec = readFileSpec(await readJson(request), noun);
-        await getFiles(request).update(pathParameter(request, "id"), version, spec);
-        return sendEmpty(reply, 200);
+        // The parameter and its response are Shoal's extension, for `shoal secret update`.
+        const renews = getQuery(request).flag("renew");
+        const id = pathParameter(request, "id");
+        const { hasNewContent, services } = await getFiles(request).update(
+          id,
+          version,
+          spec,
+          renews,
+        );
+        if (!renews) return sendEmpty(reply, 200);
+        return sendJson(reply, { Renewed: hasNewContent, Services: services });
       },
     );
 

@@ -171,6 +171,7 @@ function fakeFiles(
     },
     update: async (reference, version, spec) => {
       record(`${noun}s.update`, { id: get(reference).id, version, spec });
+      return { hasNewContent: false, services: [] };
     },
     remove: async (reference) => {
       record(`${noun}s.remove`, get(reference).id);

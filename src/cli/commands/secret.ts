@@ -1,8 +1,7 @@
 /** The `shoal secret` commands, for a computer without the Docker CLI. */
 import { failure } from "../../lib/errors.ts";
-import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
-import { type Cli, printLine } from "../cli.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { filterFlag, listFormatFlag, quietFlag } from "../common-flags.ts";
@@ -17,6 +16,11 @@ interface SecretJson {
   readonly UpdatedAt: string;
   readonly Version: { readonly Index: number };
   readonly Spec: { readonly Name: string; readonly Labels?: Readonly<Record<string, string>> };
+}
+
+interface RenewalJson {
+  readonly Renewed: boolean;
+  readonly Services: readonly string[];
 }
 
 /** Returns the content in base64. */
@@ -94,17 +98,22 @@ const update: CommandSpec = {
     const path = `/secrets/${encodeURIComponent(name)}`;
     const { ID, Version, Spec } = await cli.engine().json<SecretJson>("GET", path);
     const Labels = { ...Spec.Labels, ...parseKeyValuePairs(flags.list("label-add")) };
-    if (readLabel(shoalLabels.renew, Labels) !== "auto") {
-      throw failure(
-        "invalid",
-        `secret ${Spec.Name} is immutable; to allow new content, run "shoal secret update --label-add ${shoalLabels.renew.key}=auto ${Spec.Name} ${file}"`,
-      );
-    }
-    const [query, body] = [{ version: String(Version.Index) }, { ...Spec, Labels, Data }];
-    await cli.engine().json("POST", `/secrets/${ID}/update`, { query, body });
+    const query = { version: String(Version.Index), renew: "1" };
+    const request = { query, body: { ...Spec, Labels, Data } };
+    // A manager of an earlier release sends no body.
+    const result = await cli
+      .engine()
+      .json<RenewalJson | null>("POST", `/secrets/${ID}/update`, request);
     printLine(cli, name);
+    if (result !== null) warn(cli, describeRenewal(Spec.Name, result));
     return 0;
   },
 };
+
+function describeRenewal(name: string, { Renewed, Services }: RenewalJson): string {
+  if (!Renewed) return `Secret ${name} already has this content, so no service is updated.`;
+  if (Services.length === 0) return `No service mounts secret ${name}, so none is updated.`;
+  return Services.map((service) => `Updating service ${service}`).join("\n");
+}
 
 export const secretCommands: readonly CommandSpec[] = [create, ls, rm, update];

@@ -31,7 +31,7 @@ function createTableBackend(
       const { id } = await change(spec.name, (current) => createFile(current, table, spec, random));
       return id;
     },
-    async update(reference, version, spec) {
+    async update(reference, version, spec, isRenewalRequested) {
       const timestamp = clock.now();
       if (table === "secrets") {
         const before = await view();
@@ -40,9 +40,17 @@ function createTableBackend(
         if (openRepository)
           await checkPasswordChange(await view(), secret, spec.data, openRepository);
       }
-      await change(reference, (current) =>
-        updateFile(current, table, reference, version, spec, random, timestamp),
+      const { group } = await change(reference, (current) =>
+        updateFile(current, table, reference, version, spec, random, timestamp, isRenewalRequested),
       );
+      const writes = group.filter((action) => action.kind === "put");
+      return {
+        // A renewal renames the old row and adds a new one.
+        hasNewContent: writes.filter((action) => action.table === table).length > 1,
+        services: writes
+          .flatMap((action) => (action.table === "services" ? action.row.spec.name : []))
+          .sort(),
+      };
     },
     async remove(reference) {
       await change(reference, (current) => removeFile(current, table, reference));

@@ -42,7 +42,8 @@ export function createFile(
 
 /**
  * Returns the actions that update the labels and, if the renew label allows it, the content.
- * `spec.data` may be empty, because clients cannot read a secret back.
+ * `spec.data` may be empty, because clients cannot read a secret back. The label guards against a
+ * deployment's accidental change, so it is not needed if the user has asked for a renewal.
  */
 export function updateFile(
   view: View,
@@ -52,12 +53,14 @@ export function updateFile(
   spec: SecretSpec,
   random: Random,
   now: InstantMs,
+  isRenewalRequested = false,
 ): { readonly group: ActionGroup } {
   const row = lookUp(view, table, reference);
   if (row.meta.version !== version) throw rpcError("out-of-sequence", "update out of sequence");
   const { name, data, templating } = row.spec;
   const hasNewContent = spec.data !== "" && spec.data !== data;
-  if (spec.name === name && hasNewContent && readLabel(shoalLabels.renew, spec.labels) === "auto") {
+  const mayRenew = isRenewalRequested || readLabel(shoalLabels.renew, spec.labels) === "auto";
+  if (spec.name === name && hasNewContent && mayRenew) {
     validateFileSpec(nouns[table], spec);
     for (const hooks of listHooks(view, table)) {
       hooks.checkSecretContent?.(spec);

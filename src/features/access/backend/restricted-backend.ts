@@ -309,10 +309,10 @@ function restrictFiles(
       checkFile(user, view(), noun, null, spec);
       return await files.create(spec);
     },
-    async update(reference, version, spec) {
+    async update(reference, version, spec, isRenewalRequested) {
       const before = find(reference);
       checkFile(user, view(), noun, before.spec, spec);
-      await redactErrors(scope, files.update(before.id, version, spec));
+      return await redactErrors(scope, files.update(before.id, version, spec, isRenewalRequested));
     },
     async remove(reference) {
       const { id, spec } = find(reference);

@@ -105,9 +105,7 @@ async function updateSecret(words: string, input: string) {
 test("a receiver's secret gets a new URL in place, but only one that it can use", async () => {
   await swarm.createSecret("chat", "https://old.test/a");
   await swarm.shoal("alert receiver create ops --format slack --secret chat");
-  const { err } = await updateSecret("chat -", "https://new.test/TOKEN");
-  const advised = /"shoal secret update (.*)"/.exec(err)?.[1] ?? err;
-  expect(await updateSecret(advised, "https://new.test/TOKEN")).toMatchObject({ code: 0 });
+  expect(await updateSecret("chat -", "https://new.test/TOKEN")).toMatchObject({ code: 0 });
   const refused = await updateSecret("chat -", '"https://quoted.test/TOKEN"');
   expect(refused).toMatchObject({
     code: 1,
