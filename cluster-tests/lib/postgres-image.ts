@@ -32,7 +32,7 @@ exec postgres -c listen_addresses='*' -c jit=off
 `;
 
 const assemble = `
-programs=$(echo ${programDirectory}/{postgres,initdb,psql,pgbench,pg_ctl,pg_isready,pg_amcheck} /usr/sbin/chroot)
+programs=$(echo ${programDirectory}/{postgres,initdb,psql,pgbench,pg_ctl,pg_isready,pg_amcheck,pg_dump} /usr/sbin/chroot)
 libraries=$(ldd $programs | grep -o '/lib[^ :]*\\.so[^ :]*' | sort -u)
 mkdir -p bin etc tmp var/lib/postgresql/data var/run/postgresql
 /bin/cp -L --parents $programs $libraries /bin/busybox /usr/lib/postgresql/15/lib/{plpgsql,dict_snowball,amcheck}.so .

@@ -121,6 +121,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
       builds: partly(),
       containers: partly(nothing),
       volumes: partly({ get: nothing.get }),
+      forwarder: partly(),
       plugins: partly({ list: async () => [] }),
       dashboard: partly(),
       audit: partly({ write: () => {} }),

@@ -15,6 +15,7 @@ import {
   userRoutes,
 } from "../features/access/api/users.ts";
 import { alertRoutes } from "../features/alerts/api/alerts.ts";
+import { consoleRoutes } from "../features/console/api/console.ts";
 import { httpRoutes } from "../features/http/api/http.ts";
 import { logRoutes } from "../features/logs/api/logs.ts";
 import { rebootRoutes } from "../features/maintenance/api/reboots.ts";
@@ -85,6 +86,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   placementRoutes,
   rolloutRoutes,
   wakeRoutes,
+  consoleRoutes,
   managedVolumeRoutes,
   volumeBackupRoutes,
   meshRoutes,

@@ -7,7 +7,7 @@ import {
   request as openRequest,
   type ServerResponse,
 } from "node:http";
-import { type Duplex, Transform } from "node:stream";
+import { type Duplex, Transform, type Writable } from "node:stream";
 import { json } from "node:stream/consumers";
 import type { Operation } from "../backend/requests.ts";
 import type { ContainerLocation, TaskContainerLocator } from "../backend/services.ts";
@@ -43,14 +43,14 @@ export class TaskContainerProxy {
    * a task. `node` is null if the task runs on this node.
    */
   async locate(
-    { resource }: Operation,
+    { resource, action }: Operation,
     reference: string,
   ): Promise<{ readonly id: string; readonly node: Node | null } | null> {
     if (resource === "exec") {
       const node = this.#nodesByExecId.get(reference);
       return node === undefined ? null : { id: reference, node };
     }
-    const location = await this.#backend.find(reference);
+    const location = await this.#backend.find(reference, action === "exec");
     return location && { id: location.containerId, node: location.node };
   }
 
@@ -145,7 +145,10 @@ export function forwardableHeaders(headers: IncomingHttpHeaders): IncomingHttpHe
 export function tunnelRequest(request: IncomingMessage, client: Duplex, tunnel: Duplex): void {
   tunnel.write(serializeUpgradeRequest(request));
   tunnel.on("error", () => client.destroy());
-  client.on("close", () => tunnel.destroy());
+  // After both directions have ended, the last input may still be in a buffer.
+  client.on("close", () =>
+    client.readableEnded && tunnel.readableEnded ? closeWhenFlushed(tunnel) : tunnel.destroy(),
+  );
   client.pipe(tunnel);
   const response = "upgrade" in request.headers ? tunnel : tunnel.pipe(withPlainHead());
   // Output that was received before the end of the tunnel must still reach the client.
@@ -189,7 +192,7 @@ function withPlainHead(): Transform {
   });
 }
 
-function closeWhenFlushed(client: Duplex): void {
-  if (client.writableFinished) client.destroy();
-  else client.once("finish", () => client.destroy());
+export function closeWhenFlushed(stream: Writable): void {
+  if (stream.writableFinished) stream.destroy();
+  else stream.once("finish", () => stream.destroy());
 }

@@ -12,6 +12,7 @@ import type {
 } from "./access.ts";
 import type { AlertBackend } from "./alerts.ts";
 import type { BuildBackend } from "./builds.ts";
+import type { ConsoleBackend, PortForwarder } from "./console.ts";
 import type { ContainerBackend } from "./containers.ts";
 import type { HttpBackend } from "./http.ts";
 import type { ImageBackend } from "./images.ts";
@@ -53,6 +54,8 @@ export interface Backend {
   readonly placement: PlacementBackend;
   readonly stacks: StackBackend;
   readonly tasks: TaskBackend;
+  readonly console: ConsoleBackend;
+  readonly forwarder: PortForwarder;
   readonly networks: NetworkBackend;
   readonly secrets: SecretBackend;
   readonly configs: SecretBackend;

@@ -114,6 +114,8 @@ export type Action =
   | "rebalance"
   | "attach"
   | "exec"
+  /** Connects to a port of a task. */
+  | "forward"
   /** Reads files from a container or an image. */
   | "export"
   /** Writes files to a container, or loads an image. */

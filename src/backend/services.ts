@@ -23,9 +23,10 @@ export interface TaskContainerLocator {
   /**
    * Finds a task's container by ID, ID prefix, name or `SERVICE.SLOT`. Returns null if the
    * reference resolves locally, if this node is not a manager, or if nothing matches. Throws if it
-   * matches several tasks or a task without a container.
+   * matches several tasks, a task without a container or the name of a service, and with `isExec` if
+   * the task's service sleeps.
    */
-  find(reference: string): Promise<ContainerLocation | null>;
+  find(reference: string, isExec?: boolean): Promise<ContainerLocation | null>;
 }
 
 export interface ServiceCounts {

@@ -24,6 +24,8 @@ export interface Terminal {
   now(): number;
   /** Keeps the command running if its terminal or its reader goes away. Its output is then lost. */
   outliveTerminal?(): void;
+  /** Passes SIGINT, SIGTERM and SIGQUIT to `handler` instead of ending the command. Returns a function that undoes it. */
+  handleSignals?(handler: (signal: string) => void): () => void;
   /** Replaces the connections to the daemon. The simulator has no sockets. */
   readonly agent?: Agent;
 }

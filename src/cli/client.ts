@@ -5,7 +5,8 @@
 
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from "node:http";
 import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
-import type { Readable } from "node:stream";
+import type { Socket } from "node:net";
+import type { Duplex, Readable } from "node:stream";
 import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import { shoalVersion } from "../lib/version.ts";
 import type { Endpoint } from "./host.ts";
@@ -19,6 +20,8 @@ const apiVersion = "1.50";
 const responseBytesMax = 256 * 1024 * 1024;
 /** The time for the first response, which may include an SSH login and the start of the daemon. */
 const firstResponseMsMax = 90_000;
+/** The idle time after which a stream probes for a daemon whose host has lost power. */
+const streamKeepAliveMs = 15_000;
 
 export interface RequestOptions {
   readonly query?: Readonly<Record<string, string | null | undefined>>;
@@ -115,6 +118,19 @@ export class EngineClient {
     return await this.#checkStatus(await this.#send(method, `/v${version}${path}`, options));
   }
 
+  /**
+   * Sends a POST request whose connection becomes a stream in both directions, each of which can end by
+   * itself. Throws the same errors as `json`.
+   */
+  async upgrade(path: string, options: RequestOptions = {}): Promise<Duplex> {
+    const version = path.startsWith("/shoal/") ? "" : `/v${await this.version(options.signal)}`;
+    const headers = { connection: "Upgrade", upgrade: "tcp" };
+    const response = await this.#send("POST", `${version}${path}`, { ...options, headers });
+    if (response.statusCode === 101) return response.socket;
+    (await this.#checkStatus(response)).destroy();
+    throw failure("internal", `POST ${path}: the daemon did not upgrade the connection`);
+  }
+
   async #checkStatus(response: IncomingMessage): Promise<IncomingMessage> {
     const status = response.statusCode ?? 0;
     if (status >= 200 && status < 400) return response;
@@ -181,6 +197,14 @@ export class EngineClient {
         },
         resolve,
       );
+      request.once("upgrade", (response: IncomingMessage, socket: Socket, head: Buffer) => {
+        socket.allowHalfOpen = true;
+        socket.setNoDelay(true).setKeepAlive(true, streamKeepAliveMs);
+        // The code that reads or writes the stream detects a disconnect.
+        socket.on("error", () => {});
+        if (head.byteLength > 0) socket.unshift(head);
+        resolve(response);
+      });
       request.once("error", (error: NodeJS.ErrnoException) => reject(this.#connectionError(error)));
       if (options.stream !== undefined) {
         options.stream.once("error", (error) => request.destroy(error));

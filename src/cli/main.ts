@@ -7,11 +7,12 @@ import { runShoal } from "./program.ts";
 const abort = new AbortController();
 /** How long a command may take to print its final status after Ctrl-C. */
 const interruptGraceMs = 1_000;
-process.on("SIGINT", () => {
+function interrupt(): void {
   if (abort.signal.aborted) process.exit(130);
   abort.abort();
   setTimeout(() => process.exit(130), interruptGraceMs).unref();
-});
+}
+process.on("SIGINT", interrupt);
 let outlivesTerminal = false;
 // Exit quietly if the reader closes the pipe (`| head`), as other Unix commands do.
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
@@ -38,6 +39,15 @@ void runShoal(
     input: () => process.stdin,
     env: process.env,
     now: () => Date.now(),
+    handleSignals(handler) {
+      const signals = ["SIGINT", "SIGTERM", "SIGQUIT"];
+      for (const signal of signals) process.on(signal, handler);
+      process.off("SIGINT", interrupt);
+      return () => {
+        process.on("SIGINT", interrupt);
+        for (const signal of signals) process.off(signal, handler);
+      };
+    },
     outliveTerminal() {
       outlivesTerminal = true;
       process.on("SIGHUP", () => {});

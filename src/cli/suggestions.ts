@@ -29,7 +29,10 @@ const dockerCommands: Readonly<Record<string, string>> = {
 export function commandHint(path: string, word: string, commandNames: readonly string[]): string {
   if (dockerCommands[path]?.split(" ").includes(word)) {
     const command = `${path.replace("shoal", "docker")} ${word}`;
-    return `\n\nUse '${command}': the Docker CLI works with the same daemon.`;
+    const forServices = /^docker (exec|run)$/.test(command)
+      ? ` For a service, use 'shoal service ${word}'.`
+      : "";
+    return `\n\nUse '${command}': the Docker CLI works with the same daemon.${forServices}`;
   }
   if (path === "shoal node" && /^(undrain|uncordon|activate)$/.test(word)) {
     return didYouMean(["shoal node update --availability active NODE"]);

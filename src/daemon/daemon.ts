@@ -15,6 +15,8 @@ import { AuditLog } from "../features/access/node/audit-log.ts";
 import { TaskSockets } from "../features/access/node/task-sockets.ts";
 import { UserListener } from "../features/access/node/user-listener.ts";
 import { openAlerts } from "../features/alerts/backend/node-alerts.ts";
+import { connectInTask } from "../features/console/node/adapters/core-connection.ts";
+import { TaskPortForwarder } from "../features/console/node/port-forwarder.ts";
 import { controlFeatures } from "../features/control-features.ts";
 import { accessLogSource } from "../features/http/model/access-log.ts";
 import { accessLogPath } from "../features/http/model/proxy.ts";
@@ -264,7 +266,12 @@ async function openNode(
   const rebooter = new Rebooter(openHost(config.reboot, clock), log, () =>
     worker.refreshDescription(),
   );
+  const forwarder = new TaskPortForwarder({
+    getContainer: (reference) => engine.get(reference),
+    connect: (...target) => connectInTask(config.coreBinary, ...target),
+  });
   const worker: WorkerOpener = createWorkerOpener({
+    forwarder,
     rebooter,
     native,
     logs,
@@ -341,6 +348,7 @@ async function openNode(
     restoreHost: openSwarmBackups({ config, swarm, images, sources, clock, random, log }),
     alerts: openAlerts({ swarm, config, clock: corrected(clock), random, log }),
     builtInRoutes,
+    forwarder,
     conditions,
     housekeeping,
     logs,
@@ -419,6 +427,7 @@ async function createBackend(
   };
   const backend: Backend = {
     dashboard,
+    forwarder: node.forwarder,
     registry: sources.registry,
     nodeDisks: createNodeDiskBackend(swarm),
     listRetainedImages: async () =>

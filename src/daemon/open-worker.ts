@@ -8,6 +8,7 @@ import type { Duplex } from "node:stream";
 import type { Engine } from "../engine/engine.ts";
 import type { FeatureHosts } from "../features/agent-parts.ts";
 import { createAgentParts } from "../features/agent-parts.ts";
+import type { TaskPortForwarder } from "../features/console/node/port-forwarder.ts";
 import type { HttpProxy } from "../features/http/node/proxy.ts";
 import { withProxy } from "../features/http/node/with-proxy.ts";
 import type { NodeLogs } from "../features/logs/node/node-logs.ts";
@@ -75,6 +76,7 @@ export function createWorkerOpener(dependencies: {
   readonly httpProxy: HttpProxy;
   readonly rebooter: Rebooter;
   readonly engine: Engine;
+  readonly forwarder: Pick<TaskPortForwarder, "addCounts">;
   readonly native: NativeCore;
   readonly images: TaskImages;
   readonly hasFilledDisk: (taskId: string) => Promise<boolean>;
@@ -148,6 +150,7 @@ export function createWorkerOpener(dependencies: {
           engine,
           dependencies.networks.holdProblem,
           httpProxy,
+          (counts) => dependencies.forwarder.addCounts(counts),
         ),
         loadSources: { ...createTaskSources(engine, dependencies.corePath), proxy: httpProxy },
         onLogAssignment: (assignment) => dependencies.logs.assign(assignment),

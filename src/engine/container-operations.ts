@@ -299,6 +299,8 @@ export class ContainerOperations implements ContainerControl {
         ? this.#options.attachments.add(id, spec.tty, attachRequest)
         : await this.#attachToProcess(id, attachRequest);
     this.#publish(entry, "attach", {});
+    entry.hasHadClient = true;
+    this.#options.table.notify(entry);
     return { ...attachment, waitUntilExitRecorded: () => this.#untilExitRecorded(entry) };
   }
 

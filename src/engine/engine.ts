@@ -154,6 +154,8 @@ export interface Engine {
    * has no health check. Rejects like `wait`.
    */
   waitUntilHealthKnown(id: string, signal: AbortSignal): Promise<Container>;
+  /** Resolves when a client has attached to the container, or it has been started. Rejects like `wait`. */
+  waitUntilAttached(id: string, signal: AbortSignal): Promise<void>;
   /** Resolves when the container is unhealthy or has exited. Rejects like `wait`. */
   waitUntilUnhealthy(id: string, signal: AbortSignal): Promise<Container>;
   /**
@@ -383,6 +385,12 @@ class NativeEngine implements Engine {
   async waitUntilHealthKnown(id: string, signal: AbortSignal): Promise<Container> {
     return await this.#table.waitUntil(id, signal, ({ container, exit }) =>
       exit === null && container.health?.status === "starting" ? null : container,
+    );
+  }
+
+  async waitUntilAttached(id: string, signal: AbortSignal): Promise<void> {
+    await this.#table.waitUntil(id, signal, ({ container, hasHadClient }) =>
+      hasHadClient || container.state !== "created" ? container : null,
     );
   }
 

@@ -157,6 +157,13 @@ export interface ContainerSpec {
   readonly isolation: string | null;
   readonly tty: boolean;
   readonly openStdin: boolean;
+  /**
+   * Set for an attached `shoal service run`. The container starts when a client has attached to it, and
+   * the end of that client's input closes its standard input.
+   */
+  readonly client?: {
+    readonly terminalSize: { readonly rows: number; readonly columns: number } | null;
+  };
   /** If null, the image's health check applies. */
   readonly health: HealthConfig | null;
   readonly secrets: readonly FileReference[];

@@ -17,6 +17,9 @@ export interface RequiredFeature {
 export function findRequiredFeature(
   task: Pick<Task, "serviceLabels" | "spec" | "volumes">,
 ): RequiredFeature | null {
+  if (task.spec.container.client !== undefined) {
+    return { level: featureLevels.releases, name: "shoal service run" };
+  }
   const labels = [
     // Another service may have declared the managed volume that this task mounts.
     ...(task.volumes === undefined ? [] : [shoalLabels.volume]),

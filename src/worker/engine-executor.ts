@@ -109,6 +109,11 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       });
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };
     },
+    async waitForClient(taskId, onWait, signal) {
+      const { id, state, pid } = await engine.get(taskContainerId(taskId));
+      if (state === "created") onWait(pid);
+      await engine.waitUntilAttached(id, signal);
+    },
     async start(taskId) {
       const container = await engine.start(taskContainerId(taskId));
       return { containerId: container.id, pid: container.pid };

@@ -70,6 +70,11 @@ export interface Executor {
     networking: Networking,
     files: () => readonly ContainerFile[],
   ): Promise<{ readonly containerId: string; readonly hasEnded: boolean }>;
+  /**
+   * Waits until a client has attached to the created container, unless it has been started. `onWait`
+   * receives the PID of its process.
+   */
+  waitForClient?(taskId: string, onWait: (pid: number) => void, signal: AbortSignal): Promise<void>;
   start(taskId: string): Promise<{ readonly containerId: string; readonly pid: number }>;
   /**
    * Waits for the first verdict of a started task's health check, if it has one. Resolves to false

@@ -223,6 +223,7 @@ export class TaskRunner {
           : null;
         // A retry keeps the reason why the previous attempt has to wait.
         if (this.#status.state !== "starting") this.#report("starting", "starting", {});
+        if (this.#task.spec.container.client !== undefined) await this.#waitForClient();
         const containerStatus = await semaphore.run(() =>
           this.#runAbortable((signal) => this.#startContainer(signal, setDeadline)),
         );
@@ -314,13 +315,8 @@ export class TaskRunner {
     signal: AbortSignal,
     setDeadline: (() => Promise<void>) | null,
   ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
-    const { executor, networks, resolveContent } = this.#options;
-    const { task, files } = resolveContent(this.#task);
-    for (const hooks of this.#options.hooks) await hooks.checkTask?.(task);
-    const networking = await networks.connect(task);
-    signal.throwIfAborted();
-    const { containerId, hasEnded } = await executor.create(task, networking, files);
-    signal.throwIfAborted();
+    const { executor, networks } = this.#options;
+    const { task, networking, containerId, hasEnded } = await this.#createContainer(signal);
     // A container that has already exited has no interfaces to attach. Only its exit status remains
     // to be reported.
     if (!hasEnded) await networks.attach(task, containerId);
@@ -329,6 +325,28 @@ export class TaskRunner {
     const { pid } = await executor.start(task.id);
     const { ports } = networking;
     return { containerId, pid, ...(ports.length > 0 && { ports }) };
+  }
+
+  /** Does nothing more if the container exists. */
+  async #createContainer(signal: AbortSignal) {
+    const { executor, networks, resolveContent } = this.#options;
+    const { task, files } = resolveContent(this.#task);
+    for (const hooks of this.#options.hooks) await hooks.checkTask?.(task);
+    const networking = await networks.connect(task);
+    signal.throwIfAborted();
+    const created = await executor.create(task, networking, files);
+    signal.throwIfAborted();
+    return { task, networking, ...created };
+  }
+
+  /** The PID in the status tells the client that it can attach. The wait holds up no other task. */
+  async #waitForClient(): Promise<void> {
+    const { executor, semaphore } = this.#options;
+    await semaphore.run(() => this.#runAbortable((signal) => this.#createContainer(signal)));
+    const onWait = (pid: number) => this.#report("starting", "waiting for its client", { pid });
+    await this.#runAbortable(async (signal) =>
+      executor.waitForClient?.(this.#task.id, onWait, signal),
+    );
   }
 
   async #reportExit(exit: TaskExit): Promise<void> {

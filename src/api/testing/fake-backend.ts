@@ -10,6 +10,7 @@ import { fullCgroupSupport } from "../../model/cgroup-support.ts";
 import { fakeAccessControl } from "./fake-access.ts";
 import { fakeBuilds } from "./fake-builds.ts";
 import { fakeCluster } from "./fake-cluster.ts";
+import { fakeConsole } from "./fake-console.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";
 import { fakeHttp } from "./fake-http.ts";
 import { fakeImages } from "./fake-images.ts";
@@ -59,6 +60,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
       paths: async (ids) =>
         (state.paths ?? []).filter(({ NodeID }) => ids.length === 0 || ids.includes(NodeID)),
     },
+    ...fakeConsole,
     reboots: fakeReboots,
     swarmBackups: fakeSwarmBackups,
     nodeDisks: { measure: async () => [], prune: async () => [] },

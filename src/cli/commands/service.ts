@@ -3,6 +3,9 @@
  * explain.
  */
 
+import { exec } from "../../features/console/cli/exec.ts";
+import { forward } from "../../features/console/cli/forward.ts";
+import { run } from "../../features/console/cli/run.ts";
 import { scalingText } from "../../features/scaling/cli/explain.ts";
 import { describeFixedCount } from "../../features/scaling/model/count.ts";
 import type { ScalingJson } from "../../features/scaling/model/status.ts";
@@ -433,6 +436,9 @@ export const serviceGroup: GroupSpec = {
     update,
     ...rolloutCommands,
     wake,
+    exec,
+    forward,
+    run,
   ].sort((a, b) => (a.name < b.name ? -1 : 1)),
 };
 

@@ -7,6 +7,7 @@ import type { SwarmBackend } from "../../backend/swarm.ts";
 import { createQuotaBackend, createUserBackend } from "../../features/access/backend/users.ts";
 import type { UserListener } from "../../features/access/node/user-listener.ts";
 import { createAlertBackend, type NodeAlerts } from "../../features/alerts/backend/alerts.ts";
+import { createConsoleBackend } from "../../features/console/backend/console.ts";
 import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
 import { reviewCertificates } from "../../features/http/backend/certificate-renewal.ts";
 import { createHttpBackend } from "../../features/http/backend/http.ts";
@@ -102,6 +103,7 @@ export function createClusterBackend(
   | "http"
   | "logs"
   | "tasks"
+  | "console"
   | "networks"
   | "secrets"
   | "configs"
@@ -265,6 +267,7 @@ export function createClusterBackend(
     alerts: createAlertBackend({ ...options, store }),
     logs: createLogBackend({ ...options, store }),
     tasks,
+    console: createConsoleBackend(store, clock, random),
     networks,
     ...secretAndConfigBackends,
     users: createUserBackend({ clock, random, change, view }, options.userListener),

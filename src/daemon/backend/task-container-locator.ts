@@ -6,6 +6,7 @@
 import type { Duplex } from "node:stream";
 import type { TaskContainerLocator } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { adviseOnServiceName, refuseSleepingTask } from "../../features/console/control/advice.ts";
 import { openEngineConnection } from "../../io/cluster/client.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
@@ -20,11 +21,15 @@ export function createTaskContainerLocator(
   engine: Pick<Engine, "get">,
 ): TaskContainerLocator {
   return {
-    async find(reference) {
+    async find(reference, isExec = false) {
       const manager = swarm.managerOrNull();
-      if (manager === null || (await existsLocally(engine, reference))) return null;
+      if (manager === null) return null;
+      if (isExec) refuseSleepingTask(manager.store.view(), reference);
+      if (await existsLocally(engine, reference)) return null;
       const view = manager.store.view();
       const task = findTaskByContainer(view, reference);
+      const advice = task === null ? adviseOnServiceName(view, reference) : null;
+      if (advice !== null) throw failure("not-found", `No such container: ${reference}; ${advice}`);
       const node = task?.nodeId == null ? undefined : view.table("nodes").get(task.nodeId);
       if (task === null || node === undefined) return null;
       const { containerId, state } = task.status;

@@ -136,8 +136,12 @@ export async function prepareCreate(
     },
     log,
     ...(logForward !== null && { logForward }),
-    stdin: !spec.openStdin ? "closed" : standaloneConfig?.stdinOnce === true ? "once" : "open",
-    consoleSize: (spec.tty && standaloneConfig?.terminalSize) || null,
+    stdin: !spec.openStdin
+      ? "closed"
+      : standaloneConfig?.stdinOnce || spec.client
+        ? "once"
+        : "open",
+    consoleSize: (spec.tty && (standaloneConfig ?? spec.client)?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
     health: nativeHealthcheck(container.healthcheck, spec.shell),
     ...(envFile !== undefined && { envFile }),

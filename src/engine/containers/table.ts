@@ -28,6 +28,8 @@ export interface Entry {
   exit: ContainerExit | null;
   /** Whether the record is being removed, in which case it must not be written again. */
   removing: boolean;
+  /** Whether a client has attached since the daemon started. */
+  hasHadClient?: true;
   /** The callbacks that run at every change. */
   readonly watchers: Set<() => void>;
 }

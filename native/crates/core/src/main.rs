@@ -4,6 +4,7 @@ mod backup_files;
 mod bundle;
 mod check_paths;
 mod cleanup;
+mod connect;
 mod containers;
 mod directory_size;
 mod event_bus;
@@ -43,6 +44,7 @@ const USAGE: &str = "usage:
   shoal-core check-storage DIR
   shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
   shoal-core read-queue PID HOST PORT PATH
+  shoal-core connect PID PORT ADDRESS...
   shoal-core volume measure|flush|send|receive DIR [MODE]
   shoal-core --help";
 /// The name and version that `--version` and `hello` report.
@@ -66,6 +68,7 @@ enum Mode {
     CheckStorage(PathBuf),
     Probe(probe::Options),
     ReadQueue(read_queue::Options),
+    Connect(connect::Options),
 }
 
 fn main() -> ExitCode {
@@ -88,6 +91,7 @@ fn main() -> ExitCode {
             "check-storage",
             "probe",
             "read-queue",
+            "connect",
         ]
         .iter()
         .any(|name| command == *name)
@@ -115,6 +119,7 @@ fn main() -> ExitCode {
         Ok(Mode::CheckStorage(directory)) => exit_code(check_storage(&directory)),
         Ok(Mode::Probe(options)) => print_reason(probe::run(&options)),
         Ok(Mode::ReadQueue(options)) => print_reason(read_queue::run(&options)),
+        Ok(Mode::Connect(options)) => print_reason(connect::run(&options)),
         Ok(Mode::Init(options)) => {
             ExitCode::from(u8::try_from(init_command::run(&options)).unwrap_or(255))
         }
@@ -192,6 +197,9 @@ fn parse(args: &[String]) -> Result<Mode, String> {
         "read-queue" => read_queue::parse(rest)
             .map(Mode::ReadQueue)
             .ok_or("invalid arguments for read-queue".into()),
+        "connect" => connect::parse(rest)
+            .map(Mode::Connect)
+            .ok_or("invalid arguments for connect".into()),
         other => Err(format!("unknown command {other:?}")),
     }
 }

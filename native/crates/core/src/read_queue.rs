@@ -73,7 +73,7 @@ fn fetch(options: &Options) -> io::Result<Vec<u8>> {
 }
 
 /// Refuses the host's namespace, which a process has if it has taken the ID of an ended task.
-fn join_task(pid: u32) -> io::Result<()> {
+pub fn join_task(pid: u32) -> io::Result<()> {
     let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
     if namespace.metadata()?.ino() == fs::metadata("/proc/self/ns/net")?.ino() {
         return Err(io::Error::other("the task has no network of its own"));

@@ -49,6 +49,7 @@ const verbs: Readonly<Record<Action, string>> = {
   rebalance: "rebalance",
   attach: "attach to",
   exec: "run commands in",
+  forward: "forward ports to",
   export: "read the files of",
   import: "write files to",
   resolve: "look up",
@@ -85,6 +86,8 @@ const verbsByPath: ReadonlyMap<string, string> = new Map([
   ...["move", "promote", "forget", "adopt", "restore", "deploy"].map(
     (verb) => [verb, verb] as const,
   ),
+  ["run", "run commands in"],
+  ["signal", "send signals to"],
   ["rollback", "roll back"],
   ["backup", "back up"],
   ["snapshots", "list the snapshots of"],

@@ -51,7 +51,7 @@ test("discovery is limited to routes that a viewer or an operator may read", () 
 test("every route that gives a user one container is checked by the entry", () => {
   const unchecked = routes.filter(
     (route) =>
-      /^\/(containers|exec)\/:id/.test(route.path) &&
+      /^(\/shoal\/v1)?\/(containers|exec)\/:id/.test(route.path) &&
       route.role !== "admin" &&
       route.forwarded !== true,
   );

@@ -47,7 +47,9 @@ export class UserContainers {
     const url = request.url ?? "/";
     const version = url.slice(0, url.length - withoutVersion(url).length);
     const query = url.includes("?") ? url.slice(url.indexOf("?")) : "";
-    request.url = version + route.path.replace(":id", () => encodeURIComponent(id)) + query;
+    const params: RouteMatch["params"] = { ...match.params, id };
+    const path = route.path.replace(/:(\w+)/g, (_, name) => encodeURIComponent(params[name] ?? ""));
+    request.url = version + path + query;
     // The node must not be able to read any of the client's bytes as a second request.
     const hasStrayBody =
       ["GET", "HEAD"].includes(route.method) && "transfer-encoding" in request.headers;

@@ -13,6 +13,7 @@ import type { SwarmNode } from "../../../membership/swarm-node.ts";
 import { taskName } from "../../../model/task.ts";
 import { checkRow } from "../../../store/actions.ts";
 import type { View } from "../../../store/types.ts";
+import { adviseOnServiceName } from "../../console/control/advice.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { authenticate } from "../control/authenticate.ts";
 import { checkActions, checkTaskAccess } from "../control/check.ts";
@@ -75,6 +76,8 @@ export class AccessControl implements AccessBackend<Backend> {
     const task = findTaskByContainer(restrictView(view, user), reference);
     if (task === null) {
       const exists = this.describe("container", reference) !== null;
+      const advice = adviseOnServiceName(restrictView(view, user), reference);
+      if (advice !== null) throw failure("not-found", `No such container: ${reference}; ${advice}`);
       throw notFoundError(user, `No such container: ${reference}`, exists);
     }
     if (isInteractive) checkTaskAccess(user, view, task);

@@ -5,6 +5,7 @@
  */
 
 import type { Backend } from "../../../backend/backend.ts";
+import type { ConsoleBackend } from "../../../backend/console.ts";
 import type { HttpBackend } from "../../../backend/http.ts";
 import type { ManagedVolumeBackend, ManagedVolumeView } from "../../../backend/managed-volumes.ts";
 import type { NetworkBackend } from "../../../backend/networks.ts";
@@ -101,6 +102,9 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),
+    console: restrictConsole(backend.console, scope),
+    // The entry has checked the container, as it does for an exec.
+    forwarder: backend.forwarder,
     networks: restrictNetworks(backend.networks, scope),
     secrets: restrictFiles(backend.secrets, "secret", scope),
     configs: restrictFiles(backend.configs, "config", scope),
@@ -255,6 +259,20 @@ function restrictTasks(tasks: TaskBackend, scope: Scope): TaskBackend {
       const current = await tasks.upToDate(candidates.flatMap(({ id }) => rows.get(id) ?? []));
       return await runInSlices(mapInSteps(current, present));
     },
+  };
+}
+
+/** The console backend applies the user's rights itself, once a reference is known to be visible. */
+function restrictConsole(backend: ConsoleBackend, scope: Scope): ConsoleBackend {
+  const findService = (reference: string) => findVisible(scope, "services", reference).id;
+  const findTask = (reference: string) => findVisible(scope, "tasks", reference).id;
+  return {
+    findReadyTask: async (service, slot) => backend.findReadyTask(findService(service), slot),
+    createRun: async (service, request) =>
+      redactErrors(scope, backend.createRun(findService(service), request)),
+    getRun: async (task) => backend.getRun(findTask(task)),
+    renewRun: async (task) => backend.renewRun(findTask(task)),
+    removeRun: async (task) => backend.removeRun(findTask(task)),
   };
 }
 

@@ -107,6 +107,10 @@ function checkAction(
     if (isRemoval && volume !== undefined) checkVolumeRemoval(user, getVolumeStack(view, volume));
     if (isRemoval) return;
   }
+  if (action.table === "tasks" && action.kind === "put" && action.row.oneOff?.kind === "run") {
+    checkRun(user, view, action.row as Task);
+    return;
+  }
   const { table } = action;
   if (table !== "services" && table !== "networks" && table !== "secrets" && table !== "configs") {
     throw deny(user, "role admin", `change ${table}: this requires the role admin`);
@@ -261,6 +265,18 @@ export function checkTaskAccess(user: UserSpec, view: View, task: Task): void {
   const spec = { labels: omitRouting(task.serviceLabels), task: { ...task.spec, networks } };
   checkFields<typeof spec>(serviceRules, spec, context);
   checkTaskNode(task.nodeId, context);
+}
+
+/** A deployer may stop any run of its stacks, but start one only with settings that it could deploy. */
+function checkRun(user: UserSpec, view: View, task: Task): void {
+  const name = task.serviceName;
+  const labels = getTaskLabels(view, task);
+  requireRole(user, "deployer", `run commands in service ${name}`);
+  requireOwnObject(user, "run commands in", "service", { name, labels });
+  if (view.table("tasks").get(task.id) !== undefined) return;
+  checkTaskAccess(user, view, task);
+  const { spec } = lookUp(view, "services", task.serviceId);
+  checkPlacement({ ...spec, task: task.spec }, { user, view, name, stack: getStack(labels) ?? "" });
 }
 
 /**

@@ -3,6 +3,7 @@ import { closestNames } from "../../../lib/edit-distance.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { isSameTaskSpec } from "../../../manager/common/dirty.ts";
+import { listOneOffTasks } from "../../../manager/one-off/one-off-task.ts";
 import { usesCanaryLabels } from "../../../model/canary.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import { isTerminal } from "../../../model/task-state.ts";
@@ -99,9 +100,37 @@ export function computeStackUsage(view: View, stack: string): QuotaUsage {
   const usage = { ...computeSpecUsage(view, stack) };
   for (const service of view.table("services").by("stack", stack)) {
     for (const resource of quotaResources)
-      usage[resource] += measureOldTasks(view, service, resource);
+      usage[resource] +=
+        measureOldTasks(view, service, resource) + measureRuns(view, service, resource);
   }
   return usage;
+}
+
+/** Throws unless the stack has room for one more task of `spec`. */
+function reserveRunQuota(view: View, spec: ServiceSpec): ActionGroup {
+  const stack = getStack(spec.labels) ?? "";
+  const [quota] = view.table("quotas").by("stack", stack);
+  if (quota === undefined) return [];
+  requireLimits(quota, undefined, spec, view.table("nodes").size);
+  const usage = computeStackUsage(view, stack);
+  for (const resource of quotaResources) {
+    const [limit, format] = [quota.limits[resource], formats[resource]];
+    const total = usage[resource] + measureTask(spec.task, resource);
+    if (limit === null || total <= limit) continue;
+    throw new AccessDenied(
+      "forbidden",
+      "quota",
+      `stack ${stack} would exceed its quota: it would use ${format(total)}, and the quota is ${format(limit)}; use "shoal service exec ${spec.name} COMMAND", or ask an admin to raise it with \`shoal quota set\``,
+    );
+  }
+  return [updateRow("quotas", quota, {})];
+}
+
+/** Returns what the tasks of `shoal service run` use. */
+function measureRuns(view: View, { id }: Service, resource: QuotaResource): number {
+  return listOneOffTasks(view, id, "run")
+    .filter(({ desired, status }) => !isTerminal(desired) && !isTerminal(status.state))
+    .reduce((sum, { spec }) => sum + measureTask(spec, resource), 0);
 }
 
 export function formatAmount(resource: QuotaResource, amount: number): string {
@@ -117,6 +146,14 @@ export function formatAmount(resource: QuotaResource, amount: number): string {
  */
 export function enforceQuotas(view: View, group: ActionGroup, isDeployment = false): ActionGroup {
   if (view.table("quotas").size === 0) return [];
+  for (const action of group) {
+    if (action.table !== "tasks" || action.kind !== "put" || action.row.oneOff?.kind !== "run")
+      continue;
+    const service = view.table("services").get(action.row.serviceId);
+    // The rest of such a group only wakes the service, whose quota is kept while it sleeps.
+    if (service && !view.table("tasks").get(action.row.id))
+      return reserveRunQuota(view, service.spec);
+  }
   const written = group.flatMap((action) =>
     action.table === "services" && action.kind === "put" ? [action.row] : [],
   );

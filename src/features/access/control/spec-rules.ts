@@ -92,6 +92,7 @@ const containerRules: FieldRules<ContainerSpec> = {
   labels: checkLabels,
   command: "free",
   ignoresEntrypoint: "free",
+  client: "free",
   args: "free",
   hostname: "free",
   env: "free",
