@@ -30,7 +30,7 @@ export const noTaskChaos: TaskChaos = {
 };
 
 interface Container {
-  /** True for a job task, which exits on its own with code 0. */
+  /** True for a job task, which exits on its own. */
   readonly completes: boolean;
   state: "created" | "running" | "exited";
   exit: TaskExit | null;
@@ -61,6 +61,8 @@ export class SimMachineExecutor {
 
   /** Called when a process is about to start. */
   onStart: (taskId: string) => void = () => {};
+  /** Called when the process of a job has done its work. It returns the exit code. */
+  onComplete: (taskId: string) => number = () => 0;
   onLeaseExpired: () => void = () => {};
   /** The rate of the clock that measures leases, relative to simulated time. */
   clockRate = 1;
@@ -187,10 +189,10 @@ export class SimMachineExecutor {
     }
     container.state = "running";
     container.pid = this.#nextPid++;
-    if (container.completes) this.#exitWithin(container, jobMsMax, 0);
+    if (container.completes) this.#exitWithin(container, jobMsMax, () => this.onComplete(taskId));
     if (!this.#random.chance(this.chaos.exitPerMille)) return;
     const code = this.#random.chance(300) ? 0 : this.#random.between(1, 137);
-    this.#exitWithin(container, lifetimeMsMax, code);
+    this.#exitWithin(container, lifetimeMsMax, () => code);
   }
 
   /** Simulates the container's monitor, which enforces the deadline without the daemon. */
@@ -216,10 +218,10 @@ export class SimMachineExecutor {
     container.lease = lease;
   }
 
-  #exitWithin(container: Container, ms: number, code: number): void {
+  #exitWithin(container: Container, ms: number, finish: () => number): void {
     const at = this.#world.after(this.#random.between(1, ms));
     this.#world.schedule(at, `${this.#host}:exit`, () => {
-      if (container.state === "running") this.#markExited(container, code, true);
+      if (container.state === "running") this.#markExited(container, finish(), true);
     });
   }
 

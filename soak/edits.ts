@@ -5,6 +5,7 @@ import {
   backupSecret,
   type Database,
   type Job,
+  type Migration,
   type Server,
   type StackFile,
   type Team,
@@ -20,6 +21,7 @@ export const allThemes = [
   "chores",
   "faults",
   "routes",
+  "releases",
 ] as const;
 export type Theme = (typeof allThemes)[number];
 
@@ -29,6 +31,8 @@ export interface EditContext {
   readonly themes: ReadonlySet<Theme>;
   /** The number of the release that is being written. */
   readonly release: number;
+  /** False for an earlier build, which has no release steps. */
+  readonly hasSteps?: boolean;
 }
 type Edit = (file: StackFile, context: EditContext) => StackFile;
 
@@ -138,6 +142,17 @@ function drawJob({ random, release }: EditContext): Job {
   };
 }
 
+function drawMigration({
+  random,
+  themes,
+  release,
+  hasSteps = true,
+}: EditContext): Migration | null {
+  if (!themes.has("releases") || random.chance(100)) return null;
+  const style = hasSteps && random.chance(600) ? "steps" : "job";
+  return { style, schema: release, isBroken: false };
+}
+
 export function drawStackFile(context: EditContext): StackFile {
   const { random, themes } = context;
   const hasData = themes.has("volumes") || themes.has("backups") || random.chance(400);
@@ -148,6 +163,8 @@ export function drawStackFile(context: EditContext): StackFile {
     api: random.chance(600) ? drawServer(context, 2, web) : null,
     database: hasData ? drawDatabase(context) : null,
     job: random.chance(themes.has("chores") ? 800 : 200) ? drawJob(context) : null,
+    migration: drawMigration(context),
+    token: "token",
     banner: "welcome",
     isShared: random.chance(themes.has("teams") ? 800 : 200),
   };
@@ -161,8 +178,13 @@ function editServer(change: (server: Server, context: EditContext) => Partial<Se
   };
 }
 
-const releaseAll: Edit = (file, { release }) => ({
+/** Gives the application's code and its schema a new version, without a flaw. */
+export const releaseAll = (
+  file: StackFile,
+  { release }: Pick<EditContext, "release">,
+): StackFile => ({
   ...file,
+  migration: file.migration && { ...file.migration, schema: release, isBroken: false },
   web: { ...file.web, release, flaw: null },
   api: file.api && { ...file.api, release, flaw: null },
   job: file.job && { ...file.job, release },
@@ -186,6 +208,7 @@ const edits: readonly (readonly [weight: number, Edit])[] = [
     (file, { release }) => ({ ...file, database: file.database && { ...file.database, release } }),
   ],
   [1, (file, { release }) => ({ ...file, banner: `welcome to release ${release}` })],
+  [1, (file, { release }) => ({ ...file, token: `token ${release}` })],
   [1, (file) => ({ ...file, isShared: !file.isShared })],
   [1, (file, context) => ({ ...file, job: file.job === null ? drawJob(context) : null })],
   [

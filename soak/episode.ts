@@ -181,6 +181,7 @@ export class Episode {
     if (verb.isFinal) return;
     operator.requests.check(await operator.look());
     operator.alerts.check(operator.site.inbox);
+    operator.runs.check();
   }
 }
 

@@ -5,7 +5,9 @@
 import { StackBook } from "./book.ts";
 import type { Theme } from "./edits.ts";
 import { AlertJudge } from "./judges/alerts.ts";
+import { HealingJudge } from "./judges/healing.ts";
 import { RequestJudge } from "./judges/requests.ts";
+import { RunJudge } from "./judges/runs.ts";
 import { checkOtherStacks, checkOutput, checkQuota } from "./judges/teams.ts";
 import { BrokenPromise, type PromiseName, recoveryMs } from "./promises.ts";
 import type { Fault, Outcome, Site } from "./site.ts";
@@ -35,6 +37,8 @@ export class Operator {
   readonly books: readonly StackBook[] = teams.map((team) => new StackBook(team));
   readonly requests: RequestJudge = new RequestJudge();
   readonly alerts: AlertJudge;
+  readonly runs: RunJudge;
+  readonly healing: HealingJudge = new HealingJudge();
   /** The active fault of each sick node. */
   readonly faults: Map<string, Fault> = new Map();
   /** The nodes that a disaster has taken for good. Each also has an entry in `faults`. */
@@ -59,6 +63,7 @@ export class Operator {
     this.site = site;
     this.themes = themes;
     this.alerts = new AlertJudge(!site.isSimulated);
+    this.runs = new RunJudge(site.journal);
   }
 
   get nodes(): readonly string[] {
@@ -102,6 +107,7 @@ export class Operator {
     this.note(`as ${user} ${node} ${line}${document}`);
     this.commandCount += 1;
     if (!isReading(line)) this.isSettled = false;
+    this.runs.noteCommand(words, input);
     const timeoutMs = options.timeoutMs ?? limitMs;
     const outcome = await this.site.run({ user, node, words, input, timeoutMs });
     if (outcome.code !== 0) this.note(`# exit ${outcome.code}: ${lastLine(outcome)}`);
@@ -155,9 +161,11 @@ export class Operator {
       ]);
       const state = new SwarmState({ services, tasks, nodes, volumes });
       this.alerts.observe(state, this.isDisturbed, this.site.now());
+      this.healing.observe(state);
       for (const { team, file } of this.books) {
         for (const name of ["web", "api"] as const) {
-          if (file?.[name]?.flaw) this.alerts.noteFlaw(`${team.stack}_${name}`, this.site.now());
+          if (file?.[name]?.flaw || file?.migration?.isBroken)
+            this.alerts.noteFlaw(`${team.stack}_${name}`, this.site.now());
         }
       }
       return state;

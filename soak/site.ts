@@ -1,5 +1,6 @@
 /** The swarm that the operator works on. It consists of real nodes or of simulated ones. */
 import type { Inbox } from "./inbox.ts";
+import type { JournalEntry } from "./journal.ts";
 
 export interface Outcome {
   readonly code: number;
@@ -65,6 +66,8 @@ export interface Site {
   /** What the receivers of alerts have got. Each has a path below `receiverUrl`. */
   readonly inbox: Inbox;
   readonly receiverUrl: string;
+  /** What the application's processes have reported, in the order of arrival. */
+  readonly journal: readonly JournalEntry[];
   now(): number;
   sleep(durationMs: number): Promise<void>;
   run(call: Call): Promise<Outcome>;

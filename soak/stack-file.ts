@@ -29,7 +29,7 @@ export const backupSecret = "offsite";
 export const memoryLimitBytes: number = 32 * 1024 ** 2;
 
 type Labels = Readonly<Record<string, string>>;
-export type Flaw = "crash" | "image" | "constraint";
+export type Flaw = "crash" | "image" | "constraint" | "errors";
 
 export interface Server {
   readonly release: number;
@@ -56,11 +56,22 @@ export interface Job {
   readonly release: number;
   readonly labels: Labels;
 }
+/** The servers need the schema that the migration creates. */
+export interface Migration {
+  /** It runs as the release steps of `web`, or as a job that the servers await. */
+  readonly style: "steps" | "job";
+  /** The release that changed the schema last. */
+  readonly schema: number;
+  readonly isBroken: boolean;
+}
 export interface StackFile {
   readonly web: Server;
   readonly api: Server | null;
   readonly database: Database | null;
   readonly job: Job | null;
+  readonly migration: Migration | null;
+  /** The content of the secret that `web` and the jobs use. */
+  readonly token: string;
   /** The content of the config that `web` mounts. */
   readonly banner: string;
   /** Whether `web` is also on the network that all stacks share. */
@@ -85,18 +96,19 @@ export function renderStackFile(
   file: StackFile,
   provideFile: (content: string) => string,
 ): string {
-  const { web, api, database, job, isShared } = file;
+  const { web, api, database, job, migration, isShared } = file;
   const hasCheck = [web, api].some((server) => server?.canary["shoal.canary.check"] !== undefined);
   const services = {
     web: {
-      ...renderServer(team, "web", web),
+      ...renderServer(team, "web", web, migration),
       networks: isShared ? ["default", "proxy"] : ["default"],
       configs: ["banner"],
       secrets: ["token"],
     },
-    ...(api && { api: renderServer(team, "api", api) }),
+    ...(api && { api: renderServer(team, "api", api, migration) }),
     ...(database && { [database.name]: renderDatabase(team, database) }),
     ...(job && { nightly: renderJob(team, job) }),
+    ...(migration?.style === "job" && { migrate: renderMigrationJob(team, migration) }),
     ...(hasCheck && { smoke: renderJob(team, { release: 0, labels: {} }) }),
   };
   const document = {
@@ -105,7 +117,7 @@ export function renderStackFile(
     ...(isShared && { networks: { proxy: { external: true } } }),
     ...(database && { volumes: { data: { labels: database.volumeLabels } } }),
     configs: { banner: { file: provideFile(file.banner), labels: { "shoal.renew": "auto" } } },
-    secrets: { token: { file: provideFile("token") } },
+    secrets: { token: { file: provideFile(file.token), labels: { "shoal.renew": "auto" } } },
   };
   return stringify(document, { aliasDuplicateObjects: false, version: "1.1", directives: false });
 }
@@ -119,7 +131,11 @@ function renderCommon({ stack }: Team, release: number, flaw: Flaw | null) {
   return {
     container: {
       image: flaw === "image" ? images.missing : images.server,
-      environment: { RELEASE: String(release), ...(flaw !== null && { FLAW: flaw }) },
+      environment: {
+        RELEASE: String(release),
+        ...(flaw !== null && { FLAW: flaw }),
+        ...(flaw === "errors" && { STATUS: "500" }),
+      },
       stop_grace_period: "5s",
     },
     deploy: {
@@ -130,13 +146,45 @@ function renderCommon({ stack }: Team, release: number, flaw: Flaw | null) {
   };
 }
 
-function renderServer(team: Team, name: string, server: Server): object {
+function renderSchema({ schema, isBroken }: Migration): Labels {
+  return { SCHEMA: String(schema), ...(isBroken && { MIGRATION: "broken" }) };
+}
+
+/** Returns what a server needs so that it starts only after the migration. */
+function renderOrder(name: string, migration: Migration | null) {
+  if (migration === null) return {};
+  const environment = renderSchema(migration);
+  if (migration.style === "job")
+    return { environment, labels: { "shoal.depends_on": "migrate:completed" } };
+  if (name !== "web") return { environment, labels: { "shoal.depends_on": "web" } };
+  // Only the last step changes the schema, and only it can fail.
+  const steps = [
+    { command: ["/server", "once"], environment: ["STEP=1", "SCHEMA=0", "MIGRATION="] },
+    { command: ["/server", "once"], environment: ["STEP=2"] },
+  ];
+  return {
+    environment: { ...environment, STEPS: String(steps.length) },
+    labels: { "shoal.pre_start": JSON.stringify(steps) },
+  };
+}
+
+function renderServer(
+  team: Team,
+  name: string,
+  server: Server,
+  migration: Migration | null,
+): object {
   const { container, deploy } = renderCommon(team, server.release, server.flaw);
   const { replicas, order, failureAction, canary, route, labels } = server;
   const readiness = { "shoal.ready": "http://:80/", "shoal.ready.interval": "300ms" };
+  const awaited = renderOrder(name, migration);
   return {
     ...container,
-    environment: { ...container.environment, NAME: `${team.stack}_${name}` },
+    environment: {
+      ...container.environment,
+      ...awaited.environment,
+      NAME: `${team.stack}_${name}`,
+    },
     command: ["/server", "web"],
     ports: [`${team.basePort + server.port}:80`],
     deploy: {
@@ -144,7 +192,7 @@ function renderServer(team: Team, name: string, server: Server): object {
       replicas,
       update_config: { order, failure_action: failureAction, monitor: "1s" },
       rollback_config: { order, monitor: "1s" },
-      labels: { ...readiness, ...canary, ...route, ...labels },
+      labels: { ...readiness, ...canary, ...route, ...labels, ...awaited.labels },
     },
   };
 }
@@ -161,12 +209,22 @@ function renderDatabase(team: Team, { release, labels, image = images.server }: 
   };
 }
 
-function renderJob(team: Team, { release, labels }: Job): object {
+function renderJob(team: Team, { release, labels }: Job) {
   const { container, deploy } = renderCommon(team, release, null);
   return {
     ...container,
     image: images.job,
     command: ["/server", "job"],
     deploy: { ...deploy, mode: "replicated-job", restart_policy: { condition: "none" }, labels },
+  };
+}
+
+function renderMigrationJob(team: Team, migration: Migration): object {
+  const job = renderJob(team, { release: migration.schema, labels: {} });
+  return {
+    ...job,
+    command: ["/server", "once"],
+    environment: { ...job.environment, ...renderSchema(migration), NAME: `${team.stack}_migrate` },
+    secrets: ["token"],
   };
 }

@@ -104,7 +104,8 @@ export function findFlaw(service: Service): string | null {
   const task = service.Spec.TaskTemplate;
   const isDatabase = task.ContainerSpec.Mounts?.some(({ ReadOnly }) => ReadOnly !== true) === true;
   if (isDatabase && replicasOf(service) > 1) return "second-writer";
-  return readVariable(task, "FLAW") ?? null;
+  const isUnmigrated = readVariable(task, "MIGRATION") === "broken";
+  return readVariable(task, "FLAW") ?? (isUnmigrated ? "migration" : null);
 }
 
 export class SwarmState {

@@ -6,7 +6,9 @@ import { RouteJudge } from "./routes.ts";
 /** A service is covered if it starts a new task before it stops an old one. */
 function isCovered(service: Service): boolean {
   const isStartFirst = service.Spec.UpdateConfig?.Order === "start-first";
-  return isStartFirst && replicasOf(service) > 0 && findFlaw(service) === null;
+  // A failed migration leaves the old tasks alone.
+  const isSound = [null, "migration"].includes(findFlaw(service));
+  return isStartFirst && replicasOf(service) > 0 && isSound;
 }
 
 export class RequestJudge {

@@ -3,7 +3,7 @@
  * waiting, by following the advice of `shoal service explain`, and by correcting its own mistakes.
  */
 import type { StackBook } from "../book.ts";
-import { repairStackFile } from "../edits.ts";
+import { releaseAll, repairStackFile } from "../edits.ts";
 import { commandName, generalize, isReading, type Operator } from "../operator.ts";
 import { BrokenPromise, recoveryMs } from "../promises.ts";
 import { listRouteLabels, renderStackFile } from "../stack-file.ts";
@@ -26,6 +26,9 @@ import { checkWriters } from "./rows.ts";
 const rebalancePauseMs = 1_500;
 /** A node whose session was cut is listed as ready until its heartbeats are overdue. */
 const silenceDetectionMs = 5_000;
+
+/** The time for replacing a lost task on a healthy swarm, including the longest restart delay. */
+const healingMsMax = 60_000;
 
 interface Verdict {
   readonly ID: string;
@@ -61,6 +64,9 @@ export async function settle(operator: Operator): Promise<SwarmState> {
   await healAll(operator);
   operator.note("# The operator waits until all services are as specified.");
   await reviveNodes(operator);
+  for (const { team, file } of operator.books) {
+    if (file?.migration?.isBroken) await expectHealing(operator, team.stack);
+  }
   await new Recovery(operator).run();
   const state = await awaitRest(operator);
   await checkServing(operator, state.services);
@@ -68,10 +74,25 @@ export async function settle(operator: Operator): Promise<SwarmState> {
   for (const book of operator.books) await checkData(operator, book, state);
   operator.requests.check(state);
   operator.requests.cover(state);
+  operator.healing.cover(state);
+  operator.runs.check();
+  operator.runs.forgetRequests();
   for (const book of operator.books) book.wasRemoved = false;
   operator.isDisturbed = false;
   operator.isSettled = true;
   return state;
+}
+
+/** Waits until the stack's servers have their tasks again. All nodes must be healthy. */
+export async function expectHealing(
+  operator: Operator,
+  stack: string,
+  lostTaskId?: string,
+): Promise<void> {
+  const summary = "a service lacks tasks while its new version is held back";
+  const findShortage = (state: SwarmState) =>
+    operator.healing.findShortage(state, stack, lostTaskId);
+  await operator.expect("healing", summary, findShortage, healingMsMax);
 }
 
 async function reviveNodes(operator: Operator): Promise<void> {
@@ -208,6 +229,9 @@ export async function checkData(
   if (book.isDataDestroyed) book.ledger.allowLoss();
 }
 
+/** Such a service can be as specified, but its users complain. */
+const answersErrors = (service: Service) => findFlaw(service) === "errors";
+
 /** Follows each service that is not as specified, until it is. */
 class Recovery {
   readonly #operator: Operator;
@@ -227,7 +251,9 @@ class Recovery {
     for (;;) {
       const state = await operator.look();
       operator.requests.check(state);
-      const deviant = state.services.filter((service) => state.findDeviation(service) !== null);
+      const deviant = state.services.filter(
+        (service) => state.findDeviation(service) !== null || answersErrors(service),
+      );
       if (deviant.length === 0) return;
       let hasActed = false;
       for (const service of deviant) hasActed ||= await this.#attend(service, state);
@@ -253,7 +279,8 @@ class Recovery {
     const seen = this.#verdicts.get(service.ID);
     const since = seen?.state === verdict.State ? seen.since : site.now();
     this.#verdicts.set(service.ID, { state: verdict.State, since });
-    if (site.now() - since < (patienceMs[verdict.State] ?? Number.POSITIVE_INFINITY)) return false;
+    const patience = answersErrors(service) ? 3_000 : patienceMs[verdict.State];
+    if (site.now() - since < (patience ?? Number.POSITIVE_INFINITY)) return false;
 
     const book = books.find(({ team }) => team.stack === stackOf(service));
     const actions = this.#actions.get(service.ID) ?? [];
@@ -339,6 +366,7 @@ async function correct(
     if (removal.code === 0) book.tasksMax = null;
   }
   const release = operator.nextRelease();
+  if (book.file.migration?.isBroken) book.file = releaseAll(book.file, { release });
   book.file = repairStackFile(book.file, release, ({ flaw }, short) => {
     const current = state.service(`${team.stack}_${short}`);
     return flaw !== null || (current !== undefined && findFlaw(current) !== null);

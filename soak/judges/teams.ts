@@ -9,7 +9,7 @@ export function checkOutput(team: Team, typed: string, { out, err }: Outcome): v
   for (const { stack } of teams.filter((other) => other !== team)) {
     // A team's own labels name the `web` of other stacks, or all of their services.
     const pattern = new RegExp(
-      `\\b${stack}_(api|db|database|nightly|data|default|token|banner)\\b`,
+      `\\b${stack}_(api|db|database|nightly|migrate|fix|data|default|token|banner)\\b`,
     );
     const [name] = pattern.exec(out + err) ?? [];
     if (name === undefined || typed.includes(name)) continue;

@@ -18,6 +18,7 @@ import { shellQuote } from "../../src/io/ssh/shell-quote.ts";
 import { defaultSocketPath } from "../../src/io/ssh/ssh-destination.ts";
 import { present } from "../../src/lib/assert.ts";
 import { Inbox } from "../inbox.ts";
+import { type JournalEntry, journalPath, toJournalEntry } from "../journal.ts";
 import type {
   Call,
   DataFile,
@@ -76,6 +77,7 @@ export class NodeSite implements Site {
   readonly swarm: Swarm = new Swarm("soak", 3, 2);
   readonly inbox: Inbox = new Inbox(Date.now);
   receiverUrl = "";
+  readonly journal: JournalEntry[] = [];
   readonly #killed = new Set<string>();
   #receiver: WebhookServer | null = null;
   readonly #shoal: string;
@@ -103,7 +105,12 @@ export class NodeSite implements Site {
     this.#addresses = new Map(await swarm.addresses());
     this.#receiver = await listenForWebhooks(
       await findHostAddress(swarm),
-      ({ path, headers, body }) => this.inbox.receive(path, String(headers["webhook-id"]), body),
+      ({ path, headers, body }) => {
+        if (path !== journalPath)
+          return this.inbox.receive(path, String(headers["webhook-id"]), body);
+        const [event = "", task = "", ...variables] = body.split("\n");
+        this.journal.push(toJournalEntry(event, task, variables));
+      },
     );
     this.receiverUrl = this.#receiver.url;
     for (const node of swarm.machines) {
@@ -236,7 +243,14 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
       if (existsSync(archive)) await swarm.docker(node, "load", "--input", archive);
       else {
         const tar = join(swarm.storage, "busybox.tar");
-        await swarm.docker(node, "import", "--change", `LABEL name=${image}`, tar, image);
+        const changes = [`LABEL name=${image}`, `ENV JOURNAL=${new URL(this.receiverUrl).host}`];
+        await swarm.docker(
+          node,
+          "import",
+          ...changes.flatMap((line) => ["--change", line]),
+          tar,
+          image,
+        );
         await swarm.docker(node, "save", "--output", archive, image);
       }
     }

@@ -4,6 +4,7 @@
  *   server web       answers GET / with the variable RELEASE
  *   server database  also keeps rows in /data: GET /add/ROW, /rows and /writers
  *   server job       exits with 0
+ *   server once      is a migration or a one-off job, and fails with MIGRATION=broken
  *   server idle      only waits
  *
  * A path that ends with /name gets the variables NAME and RELEASE, with the status in STATUS, and
@@ -12,9 +13,12 @@
  *
  * The answer to /add names the container, so that a client can tell two databases apart.
  *
+ * "once", and a server with the variable SCHEMA, report to the address in JOURNAL. See journal.ts.
+ *
  * With FLAW=crash it exits with 1 before it listens.
  */
 #define _GNU_SOURCE
+#include <arpa/inet.h>
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <poll.h>
@@ -28,7 +32,7 @@
 #include <unistd.h>
 
 /* A database goes on writing for this long after its stop signal, as for a last checkpoint. */
-enum { shutdown_ms = 1500, tick_ms = 100, clients_max = 64 };
+enum { shutdown_ms = 1500, tick_ms = 100, clients_max = 64, migration_ms = 1000 };
 
 static volatile sig_atomic_t is_stopping;
 static char writer[80];
@@ -62,6 +66,36 @@ static int take_turn(void) {
                 read(file, last, length) == length && strcmp(last, writer) == 0;
   if (file >= 0) close(file);
   return is_last ? 0 : append("/data/writers", writer);
+}
+
+/* Sends an event with this process's name and variables. Returns 0 once the journal has it. */
+static int report(const char *event, int seconds) {
+  char host[16], body[4096], reply[16];
+  unsigned short port;
+  if (sscanf(getenv("JOURNAL") ?: "", "%15[0-9.]:%hu", host, &port) != 2) return -1;
+  size_t length = snprintf(body, sizeof body, "%s\n%s", event, writer);
+  for (char **entry = environ; *entry && length + strlen(*entry) + 2 < sizeof body; entry++)
+    length += sprintf(body + length, "%s\n", *entry);
+  struct sockaddr_in address = {AF_INET, htons(port), {inet_addr(host)}};
+  struct timeval limit = {seconds, 0};
+  int server = socket(AF_INET, SOCK_STREAM, 0);
+  setsockopt(server, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+  setsockopt(server, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+  int is_stored =
+      connect(server, (struct sockaddr *)&address, sizeof address) == 0 &&
+      dprintf(server, "POST /journal HTTP/1.0\r\nContent-Length: %zu\r\n\r\n%s", length, body) > 0 &&
+      read(server, reply, sizeof reply) > 0;
+  close(server);
+  return is_stored ? 0 : -1;
+}
+
+static int run_once(void) {
+  const char *failure = report("begin", 20) ? "the journal does not answer" : NULL;
+  usleep(migration_ms * 1000);
+  if (strcmp(getenv("MIGRATION") ?: "", "broken") == 0) failure = "the migration is broken";
+  if (!failure && report("end", 20)) failure = "the journal does not answer";
+  puts(failure ?: "done");
+  return failure != NULL;
 }
 
 static void send_text(int client, int status, const char *text) {
@@ -118,6 +152,8 @@ int main(int count, char **arguments) {
   signal(SIGPIPE, SIG_IGN);
   gethostname(writer, sizeof writer - 2);
   strcat(writer, "\n");
+  if (strcmp(mode, "once") == 0) return run_once();
+  if (strcmp(mode, "web") == 0 && getenv("SCHEMA")) report("serve", 1);
 
   struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(80)};
   struct pollfd files[1 + clients_max] = {{socket(AF_INET, SOCK_STREAM, 0), POLLIN, 0}};

@@ -57,7 +57,7 @@ export class CommandRunner {
     signal: AbortSignal,
   ): Promise<Outcome> {
     const [kind = "", verb, ...names] = args;
-    if (kind === "secret" || kind === "config") {
+    if ((kind === "secret" && verb !== "update") || kind === "config") {
       const client = createClient(agent);
       try {
         if (verb === "create")

@@ -12,6 +12,7 @@ import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 import type { Inbox } from "../inbox.ts";
+import { type JournalEntry, toJournalEntry } from "../journal.ts";
 import { images } from "../stack-file.ts";
 import { SimAlerts } from "./alerts.ts";
 import { SimHost } from "./host.ts";
@@ -30,7 +31,9 @@ interface App {
 const startMs = 50;
 
 const readVariable = ({ spec }: AssignedTask, name: string) =>
-  spec.container.env.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
+  spec.container.env.findLast((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
+
+const listens = (task: AssignedTask) => [undefined, "errors"].includes(readVariable(task, "FLAW"));
 
 export class SimNode {
   readonly name: string;
@@ -124,11 +127,7 @@ export class SimNode {
   /** Answers a request to one of this node's tasks. */
   serve(taskId: string, path: string): string {
     const app = this.#apps.get(taskId);
-    if (
-      app === undefined ||
-      !this.machine.executor.isRunning(taskId) ||
-      readVariable(app.task, "FLAW")
-    ) {
+    if (app === undefined || !this.machine.executor.isRunning(taskId) || !listens(app.task)) {
       throw new Error(`task ${taskId} refuses the connection`);
     }
     if (app.files === null || path === "/") return readVariable(app.task, "RELEASE") ?? "";
@@ -170,14 +169,23 @@ export class SimNode {
       },
       watchReadiness: async (taskId, _probe, onChange, signal) => {
         const { task } = this.#apps.get(taskId) ?? {};
-        if (task === undefined || readVariable(task, "FLAW") === undefined)
+        if (task === undefined || listens(task))
           later(() => signal.aborted || onChange(null), process);
       },
     };
   }
 
+  /** Ends the work of a job or a release step, and returns its exit code. */
+  complete(taskId: string, journal: JournalEntry[]): number {
+    const { task } = this.#apps.get(taskId) ?? {};
+    if (task === undefined || !task.spec.container.args.includes("once")) return 0;
+    if (readVariable(task, "MIGRATION") === "broken") return 1;
+    journal.push(toJournalEntry("end", taskId, task.spec.container.env));
+    return 0;
+  }
+
   /** Starts the application of a task whose process is starting. */
-  start(taskId: string): void {
+  start(taskId: string, journal: JournalEntry[]): void {
     const { world } = this.#cluster;
     const app = this.#apps.get(taskId);
     if (app === undefined) return;
@@ -185,8 +193,12 @@ export class SimNode {
       world.schedule(world.after(startMs), `${this.name}:app`, () =>
         this.machine.executor.exit(taskId, 1),
       );
+      return;
     }
-    const { args, mounts } = app.task.spec.container;
+    const { args, env, mounts } = app.task.spec.container;
+    if (args.includes("once")) journal.push(toJournalEntry("begin", taskId, env));
+    if (args.includes("web") && readVariable(app.task, "SCHEMA") !== undefined)
+      journal.push(toJournalEntry("serve", taskId, env));
     if (!args.includes("database")) return;
     const volume = this.volumes.volumes.get(mounts[0]?.source ?? "");
     if (volume === undefined)

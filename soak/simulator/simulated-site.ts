@@ -27,6 +27,7 @@ import {
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
 import { Inbox } from "../inbox.ts";
+import type { JournalEntry } from "../journal.ts";
 import type {
   Call,
   DataFile,
@@ -61,6 +62,7 @@ export class SimulatedSite implements Site {
   readonly faults: readonly Fault[] = Object.keys(simulatedFaults);
   readonly inbox: Inbox = new Inbox(() => this.now());
   readonly receiverUrl = "http://receiver.test";
+  readonly journal: JournalEntry[] = [];
   readonly #cluster: Cluster;
   readonly #nodes: SimNode[] = [];
   readonly #repository: SimRepository;
@@ -95,7 +97,8 @@ export class SimulatedSite implements Site {
 
   #addNode(machine: Machine): string {
     const node = new SimNode(this.#cluster, machine, this.#repository, this.#findById, this.inbox);
-    machine.executor.onStart = (taskId) => node.start(taskId);
+    machine.executor.onStart = (taskId) => node.start(taskId, this.journal);
+    machine.executor.onComplete = (taskId) => node.complete(taskId, this.journal);
     this.#nodes.push(node);
     return node.name;
   }

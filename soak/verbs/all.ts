@@ -12,6 +12,7 @@ import { maintenanceVerbs } from "./maintenance.ts";
 import { meshVerbs } from "./mesh.ts";
 import { nodeVerbs } from "./nodes.ts";
 import { proxyVerbs } from "./proxies.ts";
+import { releaseVerbs } from "./releases.ts";
 import { rolloutVerbs } from "./rollouts.ts";
 import { routeVerbs } from "./routes.ts";
 import { scalingVerbs } from "./scaling.ts";
@@ -30,6 +31,7 @@ import { volumeVerbs } from "./volumes.ts";
 export const verbs: readonly Verb[] = [
   ...deploymentVerbs,
   ...rolloutVerbs,
+  ...releaseVerbs,
   ...serviceVerbs,
   ...scalingVerbs,
   ...sleepVerbs,

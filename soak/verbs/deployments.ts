@@ -8,7 +8,7 @@ import { listRouteLabels, renderStackFile, type StackFile } from "../stack-file.
 import { findFlaw, isHeld, isJob, portOf, releaseOf, type SwarmState } from "../state.ts";
 import { atRest, findDatabase, isDeployed, settled, type Turn, type Verb, when } from "./verb.ts";
 
-interface Draft {
+export interface Draft {
   readonly file: StackFile;
   readonly input: string;
   readonly release: number;
@@ -16,11 +16,11 @@ interface Draft {
   readonly hasFlaw: boolean;
 }
 
-function writeDraft(turn: Turn): Draft {
+export function writeDraft(turn: Turn, edit = editStackFile): Draft {
   const { operator, book, random, stack, state } = turn;
   const release = operator.nextRelease();
-  const context = { random, team: book.team, themes: operator.themes, release };
-  const edited = book.file === null ? drawStackFile(context) : editStackFile(book.file, context);
+  const context = { random, team: book.team, themes: operator.themes, release, hasSteps: false };
+  const edited = book.file === null ? drawStackFile(context) : edit(book.file, context);
   // Nobody deploys a release again that they have aborted.
   const file = repairStackFile(edited, release, (server, name) =>
     book.rejected.has(`${stack}_${name}:${server.release}`),
@@ -31,7 +31,10 @@ function writeDraft(turn: Turn): Draft {
     if (port !== undefined && wanted !== undefined && port !== book.team.basePort + wanted)
       operator.requests.uncover(port);
   }
-  operator.requests.routes.announce(stack, listRouteLabels(book.team, file));
+  const flaws = [file.web.flaw, file.api?.flaw ?? null];
+  // A version that answers with errors may be rolled back before the operator sees it.
+  const routes = flaws.includes("errors") ? [] : listRouteLabels(book.team, file);
+  operator.requests.routes.announce(stack, routes);
   // Only an admin can add the labels for backups.
   const addsBackup =
     file.database?.volumeLabels["shoal.backup"] !== undefined &&
@@ -42,7 +45,7 @@ function writeDraft(turn: Turn): Draft {
     input: renderStackFile(book.team, file, operator.site.provideFile),
     release,
     user: addsBackup ? "root" : turn.user,
-    hasFlaw: file.web.flaw !== null || (file.api?.flaw ?? null) !== null,
+    hasFlaw: flaws.some((flaw) => flaw !== null) || file.migration?.isBroken === true,
   };
 }
 
@@ -82,7 +85,9 @@ const deploy: Verb = {
   async run(turn) {
     const { operator, book, random, stack, state } = turn;
     const { file, input, release, user, hasFlaw } = writeDraft(turn);
-    const tool = operator.site.isSimulated || random.chance(750) ? "shoal" : "docker";
+    // The Docker CLI may write a server before the migration that it awaits.
+    const needsShoal = operator.site.isSimulated || file.migration !== null;
+    const tool = needsShoal || random.chance(750) ? "shoal" : "docker";
     const isTroubled =
       hasFlaw ||
       operator.isDisturbed ||
@@ -143,7 +148,7 @@ const deployAsPlanned: Verb = {
     comparePlan(plan, stack, state, await settle(operator));
     const again = await operator.run(user, `shoal stack plan --format json ${flags}`, { input });
     const changed = parsePlan(again.out)?.Services.find(({ Changes }) => Changes.length > 0);
-    if (changed === undefined || changed.Name.endsWith("_smoke")) return;
+    if (changed === undefined || /_(smoke|migrate)$/.test(changed.Name)) return;
     const summary = "the plan of a file that was just deployed is not empty";
     throw new BrokenPromise("predictions", summary, JSON.stringify(changed));
   },

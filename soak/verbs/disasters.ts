@@ -27,7 +27,13 @@ async function protectDatabase(first: Turn): Promise<Copies> {
   await outputOf(operator, "root", `shoal swarm update --alert-delay ${alertDelayMs}ms`);
   if (book.tasksMax !== null) await outputOf(operator, "root", `shoal quota rm ${stack}`);
   book.tasksMax = null;
-  const context = { random, team: book.team, themes, release: operator.nextRelease() };
+  const context = {
+    random,
+    team: book.team,
+    themes,
+    release: operator.nextRelease(),
+    hasSteps: false,
+  };
   const file = book.file ?? drawStackFile(context);
   const database = file.database ?? drawDatabase(context);
   const volumeLabels = {

@@ -118,8 +118,9 @@ function findBadRelease({ book, stack }: Turn, state: SwarmState): string | null
   // An abort of a second deployment of a release does not reject the revision in which it succeeded.
   const isRejected = (release: string) =>
     book.rejected.has(release) && !book.succeeded.has(release);
+  // A release that answers with errors succeeds if it gets no requests.
   const isBad = (service: Service) =>
-    isRejected(nameRelease(service)) || findFlaw(service) !== null;
+    isRejected(nameRelease(service)) || ![null, "errors"].includes(findFlaw(service));
   const service = state.servicesOf(stack).find(isBad);
   return service === undefined ? null : state.describe(service);
 }
@@ -141,7 +142,8 @@ const rollBackStack: Verb = {
     const summary = "a stack was rolled back to a release that had not succeeded";
     await operator.expect("exit-code", summary, (now) => findBadRelease(turn, now));
     await expectServing(turn, "shoal stack rollback --wait", false);
-    if (plan !== null) comparePlan(plan, stack, state, await settle(operator));
+    if (plan === null || (await operator.look()).servicesOf(stack).some(findFlaw)) return;
+    comparePlan(plan, stack, state, await settle(operator));
   },
 };
 
