@@ -98,7 +98,10 @@ export function renderStackFile(
 ): string {
   const { web, api, database, job, migration, isShared } = file;
   const hasCheck = [web, api].some((server) => server?.canary["shoal.canary.check"] !== undefined);
+  const migrate = migration?.style === "job" && { migrate: renderMigrationJob(team, migration) };
   const services = {
+    // The order of the services must not matter.
+    ...(web.release % 2 === 0 && migrate),
     web: {
       ...renderServer(team, "web", web, migration),
       networks: isShared ? ["default", "proxy"] : ["default"],
@@ -108,7 +111,7 @@ export function renderStackFile(
     ...(api && { api: renderServer(team, "api", api, migration) }),
     ...(database && { [database.name]: renderDatabase(team, database) }),
     ...(job && { nightly: renderJob(team, job) }),
-    ...(migration?.style === "job" && { migrate: renderMigrationJob(team, migration) }),
+    ...migrate,
     ...(hasCheck && { smoke: renderJob(team, { release: 0, labels: {} }) }),
   };
   const document = {

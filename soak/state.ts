@@ -43,6 +43,7 @@ export interface Task {
   readonly Spec: TaskSpec;
   readonly DesiredState: string;
   readonly JobIteration?: { readonly Index?: number };
+  readonly OneOff?: { readonly Kind: string };
   readonly Status: {
     readonly State: string;
     readonly Err?: string;
@@ -140,9 +141,11 @@ export class SwarmState {
     return this.nodes.find(({ ManagerStatus }) => ManagerStatus?.Leader)?.Description.Hostname;
   }
 
-  /** Returns the tasks that have not ended, including those that are starting or stopping. */
+  /** Returns the tasks that have not ended, including those that are starting or stopping, but no one-off task. */
   liveTasks({ ID }: Service): readonly Task[] {
-    return this.tasks.filter((task) => task.ServiceID === ID && !hasEnded(task));
+    return this.tasks.filter(
+      (task) => task.ServiceID === ID && task.OneOff === undefined && !hasEnded(task),
+    );
   }
   runningTasks(service: Service): readonly Task[] {
     return this.liveTasks(service).filter(
@@ -193,7 +196,7 @@ export class SwarmState {
       .filter(({ ServiceID }) => ServiceID === service.ID)
       .map(
         (task) =>
-          `  ${task.ID.slice(0, 8)} slot ${task.Slot ?? "-"} release ${releaseOf(task.Spec)} on ${this.hostnameOf(task) || "-"}: ${task.Status.State}, desired ${task.DesiredState} ${task.Status.Err ?? ""}`,
+          `  ${task.ID.slice(0, 8)} ${task.OneOff?.Kind ?? `slot ${task.Slot ?? "-"}`} release ${releaseOf(task.Spec)} on ${this.hostnameOf(task) || "-"}: ${task.Status.State}, desired ${task.DesiredState} ${task.Status.Err ?? ""}`,
       );
     const { Spec, UpdateStatus: update } = service;
     const status = update === undefined ? "" : `, update ${update.State}: ${update.Message}`;

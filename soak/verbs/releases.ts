@@ -1,6 +1,6 @@
 /** The verbs that release the whole application with its schema, and renew its secret beside jobs. */
 import { releaseAll } from "../edits.ts";
-import { expectHealing } from "../judges/settle.ts";
+import { expectHealing, settle } from "../judges/settle.ts";
 import { images, memoryLimitBytes, type StackFile } from "../stack-file.ts";
 import { findFlaw, isHeld, releaseOf } from "../state.ts";
 import { type Draft, writeDraft } from "./deployments.ts";
@@ -46,26 +46,22 @@ export async function deployDraft(
   return (await operator.must(user, line, { input, unless })) !== null;
 }
 
-const release: Verb = {
-  name: "release",
-  theme: "releases",
-  weight: (situation) => when(isDeployed(situation), 8),
-  async run(first) {
-    const turn =
-      first.operator.faults.size === 0 && first.random.chance(400) ? await settled(first) : first;
-    await deployDraft(turn, writeRelease(turn), "--prune");
-  },
-};
+/** Waits for the swarm to settle in about half of the turns, unless a fault lasts. */
+export async function maybeSettled(turn: Turn): Promise<Turn> {
+  return turn.operator.faults.size === 0 && turn.random.chance(500) ? await settled(turn) : turn;
+}
 
-function isHeldBack({ state, book }: Situation): boolean {
-  return state
-    .servicesOf(book.team.stack)
-    .some((one) => findFlaw(one) === "migration" || isHeld(one));
+/** Returns true if a lost task has a node to return to. */
+function canHeal({ operator, state }: Situation): boolean {
+  return (
+    operator.faults.size === 0 && state.nodes.every(({ Spec }) => Spec.Availability === "active")
+  );
 }
 
 /** Kills a task of one of the stack's servers, and waits for its replacement. */
 export async function loseTask(turn: Turn): Promise<void> {
-  const { operator, stack } = turn;
+  const { operator, random, stack } = turn;
+  await operator.site.sleep(random.between(0, 8_000));
   const state = await operator.look();
   const tasks = ["web", "api"]
     .flatMap((name) => state.service(`${stack}_${name}`) ?? [])
@@ -83,18 +79,28 @@ export async function loseTask(turn: Turn): Promise<void> {
   await expectHealing(operator, stack, task.id);
 }
 
+const release: Verb = {
+  name: "release",
+  theme: "releases",
+  weight: (situation) => when(isDeployed(situation), 8),
+  async run(first) {
+    const turn = await maybeSettled(first);
+    const draft = writeRelease(turn);
+    if (!(await deployDraft(turn, draft, "--prune"))) return;
+    if (draft.file.migration?.isBroken && canHeal(turn) && turn.random.chance(500))
+      await loseTask(turn);
+  },
+};
+
 const loseOldTask: Verb = {
   name: "lose-old-task",
   theme: "releases",
   weight(situation) {
-    const { operator, state } = situation;
-    const isWhole = state.nodes.every(({ Spec }) => Spec.Availability === "active");
-    return when(isHeldBack(situation) && isWhole && operator.faults.size === 0, 12);
+    const services = situation.state.servicesOf(situation.book.team.stack);
+    const isHeldBack = services.some((one) => findFlaw(one) === "migration" || isHeld(one));
+    return when(isHeldBack && canHeal(situation), 10);
   },
-  async run(turn) {
-    await turn.operator.site.sleep(turn.random.between(0, 8_000));
-    await loseTask(turn);
-  },
+  run: loseTask,
 };
 
 const abortRelease: Verb = {
@@ -108,20 +114,29 @@ const abortRelease: Verb = {
   },
 };
 
-const hasToken = ({ state, book }: Situation) =>
-  state.service(`${book.team.stack}_web`) !== undefined;
+const hasService = ({ state, book }: Situation, name: string) =>
+  state.service(`${book.team.stack}_${name}`) !== undefined;
+
+async function renewSecret(turn: Turn): Promise<void> {
+  const { operator, book, random, stack, user } = turn;
+  if (book.file === null || random.chance(500)) {
+    const draft = writeDraft(turn, (file, { release }) => ({ ...file, token: `token ${release}` }));
+    await deployDraft(turn, draft, `--prune=${random.chance(300)}`);
+  } else {
+    const input = `token ${operator.nextRelease()}`;
+    book.file = { ...book.file, token: input };
+    await operator.must(user, `shoal secret update ${stack}_token -`, { input });
+  }
+  if (operator.faults.size === 0 && random.chance(300)) await settle(operator);
+}
 
 /** The job is not in the stack file, and the operator forgets to remove it. */
-const runFix: Verb = {
+const runOneOffJob: Verb = {
   name: "run-one-off-job",
   theme: "releases",
-  weight: (situation) =>
-    when(
-      hasToken(situation) &&
-        situation.state.service(`${situation.book.team.stack}_fix`) === undefined,
-      3,
-    ),
-  async run({ operator, stack, user }) {
+  weight: (situation) => when(hasService(situation, "web") && !hasService(situation, "fix"), 4),
+  async run(turn) {
+    const { operator, random, stack, user } = turn;
     const name = `${stack}_fix`;
     const flags = [
       `--detach --no-resolve-image --name ${name} --label com.docker.stack.namespace=${stack}`,
@@ -129,30 +144,7 @@ const runFix: Verb = {
       `--limit-memory ${memoryLimitBytes} --constraint node.role==worker`,
     ];
     await operator.must(user, `shoal service create ${flags.join(" ")} ${images.job} /server once`);
-  },
-};
-
-const renewSecret: Verb = {
-  name: "renew-secret",
-  theme: "releases",
-  weight(situation) {
-    const hasJob = situation.state.service(`${situation.book.team.stack}_fix`) !== undefined;
-    return when(hasToken(situation), hasJob ? 8 : 1.5);
-  },
-  async run(first) {
-    const { operator, book, random, stack, user } = first;
-    const turn = operator.faults.size === 0 && random.chance(600) ? await settled(first) : first;
-    if (book.file === null || operator.site.isEarlierBuild || random.chance(500)) {
-      const draft = writeDraft(turn, (file, { release }) => ({
-        ...file,
-        token: `token ${release}`,
-      }));
-      await deployDraft(turn, draft, random.chance(300) ? "--prune" : "--prune=false");
-    } else {
-      const input = `token ${operator.nextRelease()}`;
-      book.file = { ...book.file, token: input };
-      await operator.must(user, `shoal secret update ${stack}_token -`, { input });
-    }
+    if (operator.faults.size === 0 && random.chance(500)) await renewSecret(await settled(turn));
   },
 };
 
@@ -160,6 +152,12 @@ export const releaseVerbs: readonly Verb[] = [
   release,
   loseOldTask,
   abortRelease,
-  runFix,
-  renewSecret,
+  runOneOffJob,
+  {
+    name: "renew-secret",
+    theme: "releases",
+    weight: (situation) =>
+      when(hasService(situation, "web"), hasService(situation, "fix") ? 6 : 1.5),
+    run: async (turn) => renewSecret(await maybeSettled(turn)),
+  },
 ];
