@@ -66,6 +66,8 @@ export interface FaultMix {
   readonly managedVolumes?: boolean;
   /** If true, new images are deployed while all nodes collect garbage. */
   readonly images?: boolean;
+  /** If true, most services have release steps. */
+  readonly releaseSteps?: boolean;
 }
 
 const defaultFaults: readonly Fault[] = [

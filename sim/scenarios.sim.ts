@@ -9,6 +9,7 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
   silence: ({ resumedTasks, placementsOnDataNode }) => resumedTasks + placementsOnDataNode,
   volumes: ({ completedMoves }) => completedMoves,
   images: ({ releasedCopies }) => releasedCopies,
+  releases: ({ completedSteps }) => completedSteps,
   exclusive: ({ expiredLeases }) => expiredLeases,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,

@@ -48,6 +48,7 @@ export interface RunResult {
   readonly completedMoves: number;
   /** The number of image copies that workers removed because a manager kept another. */
   readonly releasedCopies: number;
+  readonly completedSteps: number;
   /** The time that the cluster took to converge, in ms. */
   readonly convergedMs: number;
 }
@@ -136,6 +137,7 @@ export async function runSeed(
     completedMoves: volumes?.completedMoves ?? 0,
     releasedCopies: images?.releasedCopies ?? 0,
     expiredLeases: exclusive.expiredLeases,
+    completedSteps: cluster.rows.steps.successCount,
     convergedMs,
   };
 }

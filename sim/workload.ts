@@ -372,8 +372,21 @@ export class Workload {
       update: isJob({ mode }) ? null : this.#updateConfig(),
       rollback: isJob({ mode }) ? null : this.#updateConfig(),
     });
-    if (this.#cluster.mix.volumes === true) return this.#withVolume(spec);
-    return this.#cluster.mix.priorities && !isJob(spec) ? this.#withPriority(spec) : spec;
+    const { volumes, priorities, releaseSteps } = this.#cluster.mix;
+    if (volumes === true) return this.#withVolume(spec);
+    if (isJob(spec)) return spec;
+    const released = releaseSteps === true && random.chance(800) ? this.#withSteps(spec) : spec;
+    return priorities ? this.#withPriority(released) : released;
+  }
+
+  #withSteps(spec: ServiceSpec): ServiceSpec {
+    const steps = Array.from({ length: this.#random.between(1, 3) }, () => ({ command: ["step"] }));
+    const container = { ...spec.task.container, env: [`VERSION=${spec.name}`] };
+    return {
+      ...spec,
+      labels: { ...spec.labels, "shoal.pre_start": JSON.stringify(steps) },
+      task: { ...spec.task, container },
+    };
   }
 
   /**

@@ -58,6 +58,13 @@ const task = (changed: Partial<Task>): Task => ({
   meta: { version: 1, createdAt: 0 as InstantMs, updatedAt: 0 as InstantMs },
   ...changed,
 });
+const step = (number: number, changed: Partial<Task> = {}): Task =>
+  task({ oneOff: { kind: "step", number, count: 2, deadline: null, removeAt: null }, ...changed });
+function serviceWithSteps(): Change {
+  const spec = testServiceSpec({ labels: { "shoal.pre_start": '[{"command":["step"]}]' } });
+  const after = { ...testService("s", spec), meta: task({}).meta };
+  return { table: "services", before: null, after };
+}
 const taskChange = (before: Task | null, after: Task | null): Change => ({
   table: "tasks",
   before,
@@ -238,6 +245,34 @@ test.each<[string, (fixture: Fixture) => void]>([
       const change = taskChange(task({}), task({ desired: "shutdown" }));
       rows.committed(committed(2, true, [change]));
       rows.backends.checkStop("t");
+    },
+  ],
+  [
+    "task u repeats the release step s/1/1",
+    ({ rows }) => {
+      const changes = ["t", "u"].map((id) => taskChange(null, step(1, { id })));
+      rows.committed(committed(2, true, changes));
+    },
+  ],
+  [
+    "is release step 2, but the one before has not succeeded",
+    ({ rows }) => rows.committed(committed(2, true, [taskChange(null, step(2))])),
+  ],
+  [
+    "may start before the release steps of s/VERSION=2 have succeeded",
+    ({ rows }) => {
+      const { spec } = task({});
+      const container = { ...spec.container, env: ["VERSION=2"] };
+      const replica = task({ spec: { ...spec, container }, desired: "running" });
+      rows.committed(committed(2, true, [serviceWithSteps(), taskChange(null, replica)]));
+    },
+  ],
+  [
+    "is a running release step, and is stopped",
+    ({ rows }) => {
+      const running = step(1, { status: inState("running"), desired: "running" });
+      const change = taskChange(running, { ...running, desired: "shutdown" });
+      rows.committed(committed(2, true, [serviceWithSteps(), change]));
     },
   ],
 ])("a checker reports: %s", async (message, trigger) => {

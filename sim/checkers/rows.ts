@@ -16,6 +16,7 @@ import { DataChecker } from "./data.ts";
 import { FinishedSlotChecker } from "./finished-slots.ts";
 import { JobChecker } from "./jobs.ts";
 import { PriorityChecker } from "./priorities.ts";
+import { StepChecker } from "./steps.ts";
 import { StopChecker } from "./stops.ts";
 
 /** Runs all row checkers once for each committed entry, in log order. */
@@ -30,6 +31,7 @@ export class RowChecker {
   readonly priorities: PriorityChecker;
   readonly stops: StopChecker;
   readonly data: DataChecker;
+  readonly steps: StepChecker;
   readonly #vnis = new Map<number, string>();
   /** Returns the host on which the task's process is running, or null if it is not running. */
   findRunningHost: (taskId: string) => string | null = () => null;
@@ -45,18 +47,22 @@ export class RowChecker {
     this.priorities = new PriorityChecker(world);
     this.stops = new StopChecker(world, (taskId) => this.findRunningHost(taskId) !== null);
     this.data = new DataChecker(world);
+    this.steps = new StepChecker(world);
   }
 
   committed({ index, changes }: Committed): void {
     this.#trace(index, changes);
     this.#allocations.committed(index, changes);
-    this.#jobs.committed(index, changes);
-    this.#finishedSlots.committed(index, changes);
-    this.#copies.committed(index, changes);
+    // A one-off task belongs to no slot and to no run of a job.
+    const slotChanges = changes.filter((change) => !isOneOff(change));
+    this.#jobs.committed(index, slotChanges);
+    this.#finishedSlots.committed(index, slotChanges);
+    this.#copies.committed(index, slotChanges);
     this.backends.committed(changes);
     this.priorities.committed(index, changes);
-    this.stops.committed(index, changes);
-    this.data.committed(index, changes);
+    this.stops.committed(index, slotChanges);
+    this.data.committed(index, slotChanges);
+    this.steps.committed(index, changes);
     for (const change of changes) {
       if (change.table === "networks" && change.before !== null) {
         this.#vnis.delete(change.before.vni);
@@ -123,6 +129,10 @@ export class RowChecker {
   }
 }
 
+function isOneOff({ table, before, after }: Change): boolean {
+  return table === "tasks" && (after ?? before)?.oneOff !== undefined;
+}
+
 /**
  * The managers end these tasks without their node. As in Docker, that includes a task whose node no
  * longer meets its constraints, but only if nothing depends on its having stopped.
@@ -151,8 +161,8 @@ function summarizeChange(change: Change): string {
     return `${id} ${name} ${state} on ${nodeId} as ${copyId} ${details}`;
   }
   if (change.table !== "tasks") return change.after.id;
-  const { id, serviceId, slot, nodeId, status, desired, stopReason, suspension, data } =
+  const { id, serviceId, slot, nodeId, status, desired, stopReason, suspension, data, oneOff } =
     change.after;
-  const details = JSON.stringify({ stopReason, suspension, data: data?.nodeId });
+  const details = JSON.stringify({ stopReason, suspension, data: data?.nodeId, oneOff });
   return `${id} ${serviceId}/${slot} on ${nodeId} ${status.state}, desired ${desired} ${details}`;
 }

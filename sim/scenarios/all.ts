@@ -175,6 +175,16 @@ const basicScenarios: readonly Scenario[] = [
       lossPerMilleMax: Math.min(base.lossPerMilleMax, 10),
     }),
   ),
+  scenario("releases", "release steps run while leaders change and nodes fail", (base) => ({
+    ...base,
+    managers: 3,
+    workers: 2,
+    releaseSteps: true,
+    faults: ["crash-leader", "power-off", "cut-off", "split", "clock-jump", "stop-daemon"],
+    faultIntervalMs: 6_000,
+    faultMs: 60_000,
+    thinkMs: 1_000,
+  })),
   scenario("managers", "only managers and few requests, to focus on consensus", (base) => ({
     ...base,
     workers: 0,
