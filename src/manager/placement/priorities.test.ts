@@ -7,6 +7,7 @@ import { servicePriority } from "../../model/placement-labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { allocatorController } from "../allocator/allocator.ts";
+import { createOneOffTask } from "../one-off/one-off-task.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { type ClusterFixture, createClusterFixture } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
@@ -70,6 +71,19 @@ describe("a task that no node has room for", () => {
     expect(await create(world, "huge", 1, 5, 9)).toBe(0);
     expect(victimsIn(world)).toEqual([]);
     expect(counts(world, "batch")).toEqual([8]);
+  });
+
+  test("evicts no one-off task, which nothing would replace", async () => {
+    const world = emptyWorld("n1");
+    await create(world, "batch", 0, 4, 0);
+    const run = { kind: "run", deadline: null, removeAt: null } as const;
+    const [view, now] = [world.store.view(), world.clock.now()];
+    const random = { below: () => 0, id: () => "console" };
+    const { action } = createOneOffTask(view, world.service("batch"), run, {}, now, random);
+    world.proposer.commit([action]);
+    await world.clock.advance(settleMs);
+    expect(await create(world, "web", 1, 4, 10)).toBe(0);
+    expect(victimsIn(world)).toEqual([]);
   });
 
   test("keeps its room when it fails and is restarted", async () => {

@@ -49,7 +49,9 @@ export function* scheduleWithPriorities(
     nodes,
     upcoming: [...upcomingTasks(view)],
     getPriority: (task) => taskPriority(view, task),
-    isEvictable: ({ serviceId }) => {
+    isEvictable: ({ serviceId, oneOff }) => {
+      // Like a job, a one-off task may be changing data, and nothing would replace it.
+      if (oneOff !== undefined) return false;
       const kind = view.table("services").get(serviceId)?.spec.mode.kind;
       return kind === "replicated" || kind === "global";
     },
