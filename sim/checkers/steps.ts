@@ -10,8 +10,8 @@ import type { World } from "../world.ts";
 
 export class StepChecker {
   readonly #world: World;
-  /** The steps that were created, as `SERVICE/SPEC VERSION/NUMBER`. */
-  readonly #created = new Set<string>();
+  /** The steps that were told to start, as `SERVICE/SPEC VERSION/NUMBER`. */
+  readonly #started = new Set<string>();
   /** The steps that have succeeded, as `SERVICE/VERSION/NUMBER`. The last one also as `SERVICE/VERSION`. */
   readonly #succeeded = new Set<string>();
   /** The services with release steps, by ID. */
@@ -51,10 +51,10 @@ export class StepChecker {
     if (task.oneOff?.kind !== "step") return null;
     const { number, count } = task.oneOff;
     const version = nameVersion(task);
-    if (before === null) {
+    if (task.desired === "running" && before?.desired !== "running") {
       const key = `${task.serviceId}/${task.specVersion}/${number}`;
-      if (this.#created.has(key)) return `repeats the release step ${key}`;
-      this.#created.add(key);
+      if (this.#started.has(key)) return `repeats the release step ${key}`;
+      this.#started.add(key);
       const isInOrder = number === 1 || this.#succeeded.has(`${version}/${number - 1}`);
       return isInOrder ? null : `is release step ${number}, but the one before has not succeeded`;
     }
