@@ -17,6 +17,8 @@ export class StackBook {
   tasksMax: number | null = null;
   /** True if the stack was removed since the swarm last settled, so that its network may linger. */
   wasRemoved = false;
+  /** True once the stack has had an atomic deployment, which the leader continues by itself. */
+  wasAtomic = false;
   /** True if the operator has destroyed the volume's directory, so that advice may give it up. */
   isDataDestroyed = false;
   /** Identifies the data that the volume has. It is null if the operator cannot know it. */

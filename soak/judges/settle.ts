@@ -19,6 +19,7 @@ import {
   stackOf,
 } from "../state.ts";
 import { hasPlaceholder, readOffers } from "./advice.ts";
+import { findOpenRollout } from "./atomic.ts";
 import { checkEntryNodes } from "./entry-nodes.ts";
 import { checkWriters } from "./rows.ts";
 
@@ -95,7 +96,7 @@ export async function expectHealing(
   await operator.expect("healing", summary, findShortage, healingMsMax);
 }
 
-async function reviveNodes(operator: Operator): Promise<void> {
+export async function reviveNodes(operator: Operator): Promise<void> {
   const undetectedMs = operator.cutAt + silenceDetectionMs - operator.site.now();
   if (undetectedMs > 0) await operator.site.sleep(undetectedMs);
   const findSickNode = async ({ nodes }: SwarmState) => {
@@ -130,7 +131,7 @@ function awaitRest(operator: Operator): Promise<SwarmState> {
       state.services.some(({ Spec }) => Spec.Labels?.["shoal.rebalance"] === "auto") &&
       operator.site.now() - changedAt < rebalancePauseMs;
     const unrest = findUnrest(state) ?? (mayMove ? "tasks keep being created" : null);
-    return unrest ?? (await findOpenSwitch(operator, state));
+    return unrest ?? (await findOpenSwitch(operator, state)) ?? (await findOpenRollout(operator, state));
   };
   return operator.expect("recovery", "the swarm does not come to rest", findActivity, recoveryMs);
 }

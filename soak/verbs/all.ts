@@ -1,6 +1,7 @@
 /** Everything that the operator can do. */
 
 import { alertVerbs } from "./alerts.ts";
+import { atomicVerbs } from "./atomic.ts";
 import { backupVerbs } from "./backups.ts";
 import { choreVerbs } from "./chores.ts";
 import { deploymentVerbs } from "./deployments.ts";
@@ -32,6 +33,7 @@ export const verbs: readonly Verb[] = [
   ...deploymentVerbs,
   ...rolloutVerbs,
   ...releaseVerbs,
+  ...atomicVerbs,
   ...serviceVerbs,
   ...scalingVerbs,
   ...sleepVerbs,

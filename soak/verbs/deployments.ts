@@ -19,7 +19,7 @@ export interface Draft {
 export function writeDraft(turn: Turn, edit = editStackFile): Draft {
   const { operator, book, random, stack, state } = turn;
   const release = operator.nextRelease();
-  const context = { random, team: book.team, themes: operator.themes, release, hasSteps: false };
+  const context = { random, team: book.team, themes: operator.themes, release, hasSteps: !operator.site.isEarlierBuild };
   const edited = book.file === null ? drawStackFile(context) : edit(book.file, context);
   // Nobody deploys a release again that they have aborted.
   const file = repairStackFile(edited, release, (server, name) =>
@@ -49,7 +49,7 @@ export function writeDraft(turn: Turn, edit = editStackFile): Draft {
   };
 }
 
-function findUndeployed(stack: string, file: StackFile, state: SwarmState): string | null {
+export function findUndeployed(stack: string, file: StackFile, state: SwarmState): string | null {
   const { web, api, database, job } = file;
   const wanted = { web, api, nightly: job, [database?.name ?? "db"]: database };
   for (const [short, part] of Object.entries(wanted)) {

@@ -32,7 +32,7 @@ async function protectDatabase(first: Turn): Promise<Copies> {
     team: book.team,
     themes,
     release: operator.nextRelease(),
-    hasSteps: false,
+    hasSteps: !site.isEarlierBuild,
   };
   const file = book.file ?? drawStackFile(context);
   const database = file.database ?? drawDatabase(context);

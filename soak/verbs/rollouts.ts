@@ -1,5 +1,5 @@
 /** The verbs that control updates and roll them back. */
-import type { RevisionJson } from "../../src/features/stacks/model/stack-plan.ts";
+import { readHistory } from "../judges/atomic.ts";
 import { comparePlan } from "../judges/plans.ts";
 import { settle } from "../judges/settle.ts";
 import { BrokenPromise } from "../promises.ts";
@@ -170,16 +170,13 @@ const rollBackService: Verb = {
   },
 };
 
-const readHistory: Verb = {
+const showHistory: Verb = {
   name: "read-history",
   theme: "rollouts",
   weight: (situation) => when(isDeployed(situation), situation.book.rejected.size > 0 ? 8 : 2),
   async run({ operator, stack, user }) {
     await operator.must(user, `shoal stack history ${stack}`);
-    const revisions = await operator.site
-      .get<RevisionJson[]>(operator.manager(), `/shoal/v1/stacks/${stack}/history`)
-      .catch(() => []);
-    const latest = revisions.at(-1);
+    const latest = (await readHistory(operator, stack))?.at(-1);
     const release = /^release (\d+)$/.exec(latest?.Message ?? "")?.[1];
     if (latest?.Outcome !== "rolled back" || release === undefined) return;
     const state = await operator.look();
@@ -199,5 +196,5 @@ export const rolloutVerbs: readonly Verb[] = [
   resumeUpdate,
   rollBackStack,
   rollBackService,
-  readHistory,
+  showHistory,
 ];
