@@ -98,7 +98,7 @@ function drawServer(context: EditContext, port: number, other?: Server): Server 
   };
 }
 
-export function drawDatabase({ random, themes, release }: EditContext): Database {
+export function drawDatabase({ random, themes, release, hasSteps = true }: EditContext): Database {
   const backup = {
     "shoal.backup": backupSecret,
     "shoal.backup.schedule": random.pick(["off", "0 0 29 2 *"]),
@@ -112,6 +112,7 @@ export function drawDatabase({ random, themes, release }: EditContext): Database
   const exclusive = random.pick([null, "wait", "wait", "1m"]);
   return {
     name: "db",
+    hasStep: themes.has("releases") && hasSteps && random.chance(300),
     release,
     labels: {
       "shoal.ready": "tcp://:80",

@@ -49,6 +49,8 @@ export interface Database {
   readonly release: number;
   readonly labels: Labels;
   readonly volumeLabels: Labels;
+  /** Its release step writes to the volume, and fails if it is released with a broken migration. */
+  readonly hasStep: boolean;
   /** The default is the image of the servers. */
   readonly image?: string;
 }
@@ -109,7 +111,7 @@ export function renderStackFile(
       secrets: ["token"],
     },
     ...(api && { api: renderServer(team, "api", api, migration) }),
-    ...(database && { [database.name]: renderDatabase(team, database) }),
+    ...(database && { [database.name]: renderDatabase(team, database, migration) }),
     ...(job && { nightly: renderJob(team, job) }),
     ...migrate,
     ...(hasCheck && { smoke: renderJob(team, { release: 0, labels: {} }) }),
@@ -200,11 +202,18 @@ function renderServer(
   };
 }
 
-function renderDatabase(team: Team, { release, labels, image = images.server }: Database): object {
+function renderDatabase(team: Team, database: Database, migration: Migration | null): object {
+  const { name, release, labels, hasStep, image = images.server } = database;
   const { container, deploy } = renderCommon(team, release, null);
+  const isBroken = migration?.isBroken === true && migration.schema === release;
+  const variables = { NAME: `${team.stack}_${name}`, STEPS: "1", ...(isBroken && { MIGRATION: "broken" }) };
   return {
     ...container,
     image,
+    ...(hasStep && {
+      environment: { ...container.environment, ...variables },
+      pre_start: [{ command: ["/server", "once"], environment: { STEP: "1" } }],
+    }),
     command: ["/server", "database"],
     ports: [`${team.basePort}:80`],
     volumes: ["data:/data"],

@@ -13,7 +13,7 @@
  *
  * The answer to /add names the container, so that a client can tell two databases apart.
  *
- * "once", and a server with the variable SCHEMA, report to the address in JOURNAL. See journal.ts.
+ * "once", and a server with SCHEMA or STEPS, report to the address in JOURNAL. See journal.ts.
  *
  * With FLAW=crash it exits with 1 before it listens.
  */
@@ -91,7 +91,10 @@ static int report(const char *event, int seconds) {
 
 static int run_once(void) {
   const char *failure = report("begin", 20) ? "the journal does not answer" : NULL;
-  usleep(migration_ms * 1000);
+  for (int ms = 0; ms < migration_ms; ms += tick_ms) {
+    if (access("/data", W_OK) == 0) take_turn();
+    usleep(tick_ms * 1000);
+  }
   if (strcmp(getenv("MIGRATION") ?: "", "broken") == 0) failure = "the migration is broken";
   if (!failure && report("end", 20)) failure = "the journal does not answer";
   puts(failure ?: "done");
@@ -153,7 +156,7 @@ int main(int count, char **arguments) {
   gethostname(writer, sizeof writer - 2);
   strcat(writer, "\n");
   if (strcmp(mode, "once") == 0) return run_once();
-  if (strcmp(mode, "web") == 0 && getenv("SCHEMA")) report("serve", 1);
+  if (getenv("SCHEMA") || getenv("STEPS")) report("serve", 1);
 
   struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(80)};
   struct pollfd files[1 + clients_max] = {{socket(AF_INET, SOCK_STREAM, 0), POLLIN, 0}};

@@ -197,9 +197,9 @@ export class SimNode {
     }
     const { args, env, mounts } = app.task.spec.container;
     if (args.includes("once")) journal.push(toJournalEntry("begin", taskId, env));
-    if (args.includes("web") && readVariable(app.task, "SCHEMA") !== undefined)
+    else if (readVariable(app.task, "SCHEMA") ?? readVariable(app.task, "STEPS"))
       journal.push(toJournalEntry("serve", taskId, env));
-    if (!args.includes("database")) return;
+    if (!args.includes("database") && !(args.includes("once") && mounts.length > 0)) return;
     const volume = this.volumes.volumes.get(mounts[0]?.source ?? "");
     if (volume === undefined)
       world.fail(`task ${taskId} starts on ${this.name} without its volume`);

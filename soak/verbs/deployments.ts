@@ -86,7 +86,7 @@ const deploy: Verb = {
     const { operator, book, random, stack, state } = turn;
     const { file, input, release, user, hasFlaw } = writeDraft(turn);
     // The Docker CLI may write a server before the migration that it awaits.
-    const needsShoal = operator.site.isSimulated || file.migration !== null;
+    const needsShoal = operator.site.isSimulated || file.migration !== null || file.database?.hasStep;
     const tool = needsShoal || random.chance(750) ? "shoal" : "docker";
     const isTroubled =
       hasFlaw ||

@@ -29,7 +29,9 @@ export function writeRelease(turn: Turn): Draft {
   };
   return writeDraft(turn, (file, context) => {
     const token = random.chance(150) ? `token ${context.release}` : file.token;
-    return spoil({ ...releaseAll(file, context), token });
+    const isUpgraded = file.database !== null && random.chance(300);
+    const database = isUpgraded ? { ...file.database, release: context.release } : file.database;
+    return spoil({ ...releaseAll(file, context), token, database });
   });
 }
 
