@@ -20,6 +20,8 @@ export interface AssignedBackup extends Pick<BackupJob, "id" | "kind" | "mode" |
   /** Absent if the leader runs an earlier release. */
   readonly owner?: BackupOwner;
   readonly retention: BackupRetention | null;
+  /** The snapshots that revisions of stacks record, which the retention leaves alone. */
+  readonly keptIds?: readonly string[];
   readonly createsRepository: boolean;
   readonly part?: CheckedPart | null | undefined;
   readonly snapshot?: BackupSnapshot | undefined;

@@ -1,8 +1,10 @@
 /** Deploys and rolls back stacks. The manager plans each change, and applies it only if the plan is still current. */
+
 import { h } from "preact";
 import type { ParsedStack, StackSource } from "../../features/stacks/backend/stack-request.ts";
 import { toPlanRequest, toStackRequest } from "../../features/stacks/files/deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../../features/stacks/files/deploy/deployment.ts";
+import { describeSnapshots } from "../../features/stacks/model/rollout-text.ts";
 import type { DeploymentJson, PlanJson } from "../../features/stacks/model/stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
 import { ApiError, apiRequest, jsonRequest } from "./engine.ts";
@@ -80,7 +82,10 @@ export function proposeStackRollback(name: string, revision: number | null): Pro
         async run() {
           const body = { IfUnchanged: plan.Token };
           const result = await apiRequest<DeploymentJson>("POST", `${path}?to=${target}`, body);
-          return findNewWarnings(plan, result.Warnings);
+          return [
+            ...findNewWarnings(plan, result.Warnings),
+            ...describeSnapshots(result.Snapshots ?? []),
+          ];
         },
       };
     },
@@ -107,8 +112,10 @@ export function proposeStackAbort(name: string): Proposal {
       preview: `All services return to their settings before the deployment, and those that it added are removed. ${dataRollbackNotice}`,
       action: "Abort",
       isDangerous: true,
-      run: async () =>
-        (await apiRequest<DeploymentJson>("POST", `${stackApiPath(name)}/abort`, {})).Warnings,
+      run: async () => {
+        const result = await apiRequest<DeploymentJson>("POST", `${stackApiPath(name)}/abort`, {});
+        return [...result.Warnings, ...describeSnapshots(result.Snapshots ?? [])];
+      },
     }),
   };
 }

@@ -16,6 +16,7 @@ import { warningList } from "./plan-view.ts";
 import { stackQuota } from "./quotas-view.ts";
 import { stackRoutes } from "./routes-view.ts";
 import { canariesSection } from "./stack-canaries.ts";
+import { deploymentSection } from "./stack-deployment.ts";
 import { StackForm } from "./stack-form.ts";
 import { proposeStackRollback, stackApiPath, stackLink } from "./stack-proposals.ts";
 import { proposeStackRemoval } from "./stack-removal.ts";
@@ -116,6 +117,7 @@ function servicesSection(props: Props): ComponentChild {
   const volumes = Object.values(overview.volumes).filter(({ stack }) => stack === name);
   const remove = () => propose(proposeStackRemoval(name, overview));
   return [
+    deploymentSection(name, propose),
     canariesSection(props, services),
     servicesTable(services, overview, "This stack has no services."),
     stackRoutes(overview, name),

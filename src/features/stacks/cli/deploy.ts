@@ -16,7 +16,7 @@ import {
 import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
 import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
-import type { DeploymentJson, PlanJson, SnapshotJson } from "../model/stack-plan.ts";
+import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;
@@ -88,14 +88,6 @@ export async function deployStack(
     printLine(cli, `Stack ${stack.name} is at revision ${result.Revision}`);
   }
   return result;
-}
-
-/** Returns the lines that tell how to restore the data of before a deployment. */
-export function describeSnapshots(snapshots: readonly SnapshotJson[]): string[] {
-  return snapshots.flatMap(({ Volume, ID, Revision }) => [
-    `To return volume ${Volume} to its data before revision ${Revision}, without the writes since, run:`,
-    `  shoal volume restore --at ${ID.slice(0, 8)} ${Volume}`,
-  ]);
 }
 
 export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): void {

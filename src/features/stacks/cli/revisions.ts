@@ -9,6 +9,7 @@ import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
 import { timeAgo } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
+import { describeSnapshots } from "../model/rollout-text.ts";
 import type {
   DeploymentJson,
   PlanJson,
@@ -16,7 +17,7 @@ import type {
   RevisionJson,
   StackFileJson,
 } from "../model/stack-plan.ts";
-import { describeSnapshots, printDeployment, stackPath } from "./deploy.ts";
+import { printDeployment, stackPath } from "./deploy.ts";
 import {
   messageFlag,
   parsePlanFormat,

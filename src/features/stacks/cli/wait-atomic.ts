@@ -1,21 +1,15 @@
 /** Follows an atomic deployment. The leader decides, so an interrupted command changes nothing. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { warn } from "../../../cli/cli.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
-import { isActivePhase, type RolloutPhase, stableMsMin } from "../model/rollout.ts";
+import { isActivePhase, stableMsMin } from "../model/rollout.ts";
+import { describeSnapshots, phaseTexts } from "../model/rollout-text.ts";
 import type { RevisionJson, RolloutJson } from "../model/stack-plan.ts";
-import { describeSnapshots } from "./deploy.ts";
 import { fetchHistory, fetchStack } from "./stack-state.ts";
 import { readLastLines } from "./task-output.ts";
 import { listProgress, pollIntervalMs, readPatiently, type Wait, waitForServices } from "./wait.ts";
-
-const phaseTexts: readonly (readonly [RolloutPhase, string])[] = [
-  ["images", "Pulling images"],
-  ["backup", "Backing up volumes"],
-  ["steps", "Running release steps"],
-  ["update", "Updating services"],
-];
 
 export async function waitForRollout(wait: Wait, number: number): Promise<void> {
   const { cli, stack, report } = wait;

@@ -152,8 +152,8 @@ class RunningJob {
       stop: () => this.#stopTasks(),
       live: null,
     }[job.mode];
-    const { swarmId, owner = swarmId, mode, retention, createsRepository } = job;
-    const request = { ...common, owner, mode, retention, createsRepository };
+    const { swarmId, owner = swarmId, mode, retention, keptIds, createsRepository } = job;
+    const request = { ...common, owner, mode, retention, keptIds, createsRepository };
     const directory = await findDirectory(this.#holder);
     const result = await store.backup({ ...request, directory, quiesce }, signal);
     return { error: null, ...result };

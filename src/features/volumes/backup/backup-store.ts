@@ -25,6 +25,8 @@ export interface BackupRequest {
   readonly mode: string;
   /** If null, all snapshots are kept. */
   readonly retention: BackupRetention | null;
+  /** The snapshots that do not expire. */
+  readonly keptIds?: readonly string[] | undefined;
   /** Whether a missing repository is created. */
   readonly createsRepository: boolean;
   /** Keeps containers from writing to the volume. If null, the volume is read while they run. */

@@ -98,7 +98,7 @@ async function cleanUp(restic: Restic, { volumeName, owner }: BackupRequest): Pr
 /** Returns the IDs of the owner's snapshots that are left over or have expired. */
 function findObsolete(
   listing: ResticListing,
-  { owner, retention }: Pick<BackupRequest, "owner" | "retention">,
+  { owner, retention, keptIds = [] }: Pick<BackupRequest, "owner" | "retention" | "keptIds">,
   createdId: string,
 ): readonly string[] {
   if (typeof owner === "string") return [];
@@ -109,7 +109,7 @@ function findObsolete(
   return (
     [...leftovers.filter(isRemovable), ...(expired ?? [])]
       // The new snapshot is not the newest one if a clock has been set back.
-      .filter(({ id }) => id !== createdId)
+      .filter(({ id }) => id !== createdId && !keptIds.includes(id))
       .flatMap(({ id }) => [id, confirmations.get(id) ?? []].flat())
   );
 }

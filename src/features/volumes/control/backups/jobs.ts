@@ -1,6 +1,8 @@
 /** Creates the assignment for a backup job, and applies its progress and result to the row. */
+
 import { after, type InstantMs } from "../../../../lib/clock.ts";
 import { nextBackupTime, readBackupPolicy } from "../../../../model/backup-policy.ts";
+import { featureLevels, hasLevel } from "../../../../model/feature-level.ts";
 import type { Secret } from "../../../../model/secret.ts";
 import { updateRow } from "../../../../store/actions.ts";
 import type { Action, View } from "../../../../store/types.ts";
@@ -34,6 +36,10 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
   if (job?.copyId !== volume.copyId || secret === undefined) return undefined;
   const owner = getBackupOwner(volume, view);
   const { id, kind, mode, phase, part, snapshot } = job;
+  const keptIds = listRecordedSnapshots(volume, view);
+  const node = view.table("nodes").get(volume.nodeId ?? "");
+  // A node of an earlier release would remove the recorded snapshots with the others.
+  const mayExpire = keptIds.length === 0 || hasLevel(node, featureLevels.releases);
   return {
     id,
     kind,
@@ -44,11 +50,19 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
     secret: toRepositorySecret(secret),
     swarmId: formatOwner(owner),
     owner,
-    retention: readBackupPolicy(volume.labels)?.retention ?? null,
+    retention: (mayExpire && readBackupPolicy(volume.labels)?.retention) || null,
+    ...(keptIds.length > 0 && { keptIds }),
     // A repository that has vanished is usually on a disk that is not mounted.
     createsRepository: !hasBackups(secret, view),
     isStarted: job.progress !== null,
   };
+}
+
+/** A rollback advises restoring these snapshots, so a later backup of the same day must not replace them. */
+function listRecordedSnapshots({ name }: ManagedVolume, view: View): readonly string[] {
+  return [...view.table("stackRevisions").all()]
+    .flatMap(({ rollout }) => rollout?.backups ?? [])
+    .flatMap(({ volume, snapshotId }) => (volume === name ? (snapshotId ?? []) : []));
 }
 
 /**

@@ -1,0 +1,19 @@
+/** The texts about atomic deployments that the CLI and the dashboard share. */
+import type { RolloutPhase } from "./rollout.ts";
+import type { SnapshotJson } from "./stack-plan.ts";
+
+/** The phases that do the work, in their order. */
+export const phaseTexts: readonly (readonly [RolloutPhase, string])[] = [
+  ["images", "Pulling images"],
+  ["backup", "Backing up volumes"],
+  ["steps", "Running release steps"],
+  ["update", "Updating services"],
+];
+
+/** Returns the lines that tell how to restore the data of before a deployment. */
+export function describeSnapshots(snapshots: readonly SnapshotJson[]): string[] {
+  return snapshots.flatMap(({ Volume, ID, Revision }) => [
+    `To return volume ${Volume} to its data before revision ${Revision}, without the writes since, run:`,
+    `  shoal volume restore --at ${ID.slice(0, 8)} ${Volume}`,
+  ]);
+}
