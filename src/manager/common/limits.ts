@@ -55,7 +55,7 @@ export const clockSkewMsMax = 10_000;
 
 /** An update waits this long for more responses after the error rate of its routes has risen. */
 export const trafficHoldMs = 20_000;
-/** @limit Stacks and revisions: Time for which a release step, or a task of an atomic deployment, may fit on no node. */
+/** @limit Stacks and revisions: Time for which a release step, or a task of an atomic deployment, may fit on no node, in milliseconds. It then fails. */
 export const unplaceableMsMax = 60_000;
 /** An update that has waited this long for a service to run is reported as held. */
 export const dependencyToleranceMs = 60_000;

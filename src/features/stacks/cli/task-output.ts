@@ -30,7 +30,8 @@ export class TaskOutput {
   /** Begins to follow a task that runs, or prints the rest of one that has ended. */
   async show({ ID: id, Status: status }: TaskJson, label: string): Promise<void> {
     const hasEnded = endedStates.includes(status.State);
-    if (status.State !== "running" && !(hasEnded && status.ContainerStatus?.ContainerID)) return;
+    const hasRun = status.State === "complete" || status.ContainerStatus !== undefined;
+    if (status.State !== "running" && !(hasEnded && hasRun)) return;
     const known = this.#tasks.get(id);
     const task = known ?? {
       label,

@@ -58,9 +58,9 @@ export function isActivePhase(phase: RolloutPhase | undefined): boolean {
   return phase !== undefined && !endedPhases.includes(phase);
 }
 
-/** @limit Stacks and revisions: Pause between two writes of an atomic deployment, after which it is undone. */
+/** @limit Stacks and revisions: Pause between two writes of an atomic deployment, in milliseconds. It is then undone. */
 export const writingPauseMsMax = 60_000;
-/** @limit Stacks and revisions: Backups before an atomic deployment. */
+/** @limit Stacks and revisions: Backups before an atomic deployment, in milliseconds. It then fails. */
 export const backupPhaseMsMax: number = 12 * 60 * 60_000;
 /** How long the new tasks must work before a deployment has succeeded. The Docker CLI waits as long. */
 export const stableMsMin = 5_000;

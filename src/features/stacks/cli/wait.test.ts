@@ -1,0 +1,100 @@
+/** What `--wait` prints, against the real controllers. Each poll lets two simulated seconds pass. */
+import { expect, onTestFinished, test } from "vitest";
+import { serve } from "../../../api/testing/serve.ts";
+import { runCli } from "../../../cli/testing/fixture-engine.ts";
+import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
+
+async function open() {
+  const stack = new ReleaseFixture();
+  const { services, tasks, stacks, networks, secrets, configs } = stack.backend;
+  const server = await serve(undefined, (backend) => ({
+    ...backend,
+    ...{ stacks, networks, secrets, configs },
+    services: {
+      ...services,
+      async list(...args) {
+        await stack.cluster.clock.advance(2_000);
+        return await services.list(...args);
+      },
+    },
+    tasks: {
+      ...tasks,
+      async *logs(reference) {
+        const task = await tasks.get(reference);
+        const { image, args } = task.spec.container;
+        const line = Buffer.from(`${[image, ...args].join(" ")}\n`);
+        const source = { taskId: task.id, serviceId: task.serviceId, nodeId: task.nodeId ?? "" };
+        yield { ...source, stream: "stdout", time: "2026-01-01T00:00:00Z", line };
+      },
+    },
+  }));
+  onTestFinished(() => server.close());
+  const env = { DOCKER_HOST: `unix://${server.socketPath}` };
+  const shoal = (...args: string[]) => runCli(["stack", ...args, "st"], env);
+  const deploy = (text: string, ...flags: string[]) =>
+    runCli(["stack", "deploy", "--resolve-image=never", ...flags, "-c", "-", "st"], env, text);
+  return { stack, shoal, deploy };
+}
+
+const file = (image: string, step: string) => `services:
+  web: {image: '${image}', pre_start: [{command: [${step}]}]}
+  worker: {image: '${image}'}`;
+const lastLines = /Last output of task \w+ of service st_web:\n {2}app:2 broken\n/;
+
+test("an atomic deployment shows its phases and the output of its step once", async () => {
+  const { deploy } = await open();
+  const { code, out } = await deploy(file("app:1", "migrate"), "--atomic", "--wait");
+  expect(code).toBe(0);
+  expect(out.split("\n").filter((line) => !/^(Creating|st_\w+:)/.test(line))).toEqual([
+    "Pulling images",
+    "Running release steps",
+    "st_web step 1 | app:1 migrate",
+    "Updating services",
+    "Stack st converged",
+    "",
+  ]);
+});
+
+test("a failed atomic deployment ends with the last lines and the cause, after its return", async () => {
+  const { stack, deploy } = await open();
+  await stack.deploy(file("app:1", "migrate"));
+  const { code, err } = await deploy(file("app:2", "broken"), "--atomic", "--wait");
+  expect(code).toBe(1);
+  expect(err).toMatch(lastLines);
+  expect(err).toMatch(/exited with code 3; the stack has returned to revision 1\n$/);
+});
+
+test("after a timeout, the managers continue, and the advised abort succeeds", async () => {
+  const { stack, deploy, shoal } = await open();
+  await stack.deploy(file("app:1", "migrate"));
+  const { err } = await deploy(file("app:2", "slow"), "--atomic", "--timeout", "1s");
+  expect(err).toMatch(/in the phase "steps", and the managers continue.*"shoal stack abort st"/);
+  expect((await shoal("abort")).out).toContain("steps of st_web are neither undone nor run again");
+  await stack.cluster.clock.advance(700_000);
+  expect([...stack.images("st_web"), ...stack.images("st_worker")]).toEqual(["app:1", "app:1"]);
+});
+
+test("a plain deployment names the service that it leaves behind", async () => {
+  const { stack, deploy } = await open();
+  await stack.deploy(file("app:1", "migrate"));
+  const { code, err } = await deploy(file("app:2", "broken"), "--wait");
+  expect(code).toBe(1);
+  expect(err).toMatch(lastLines);
+  expect(err).toContain(
+    'Service st_worker still has the version of the failed revision 2. Run "shoal stack abort st"',
+  );
+});
+
+test("the abort of a failed migration succeeds although the service has lost its tasks", async () => {
+  const { stack, shoal } = await open();
+  const withJob = (image: string) => `services:
+  web: {image: '${image}', depends_on: {migrate: {condition: service_completed_successfully}}}
+  migrate: {image: '${image}', deploy: {mode: replicated-job, restart_policy: {condition: none}}}`;
+  await stack.deploy(withJob("app:1"));
+  await stack.deploy(withJob("app:broken"));
+  // The replacement is still starting when the abort begins.
+  stack.cluster.plan = { ...stack.cluster.plan, startMs: () => 64_000 };
+  await stack.kill("st_web");
+  expect(await shoal("abort", "--wait")).toMatchObject({ code: 0, err: "" });
+  expect(stack.images("st_web")).toEqual(["app:1"]);
+});
