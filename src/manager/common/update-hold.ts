@@ -22,6 +22,8 @@ export function findUpdateHold(service: Service, view: View): string | null {
   if (service.release != null) return describeRelease(service, service.release, view);
   const reason = isJob(service.spec) ? null : dependencyWaitReason(service, view);
   if (reason === null || hasVersionStarted(service, view)) return null;
+  // A swarm that was restored from a backup has lost its tasks.
+  if (service.updateStatus?.reason?.kind === "waiting") return reason;
   // Without old tasks, the new ones are created, and wait by themselves.
   for (const task of view.table("tasks").by("service", service.id)) {
     const isCurrent = !isTerminal(task.desired) || task.stopReason === "sleep";

@@ -24,17 +24,21 @@ export function checkReleaseSteps(spec: ServiceSpec): void {
   );
 }
 
-/** Returns the release after a user has written `spec`. `service` is null for a new service. */
+/**
+ * Returns the release after a user has written `spec`. `service` is null for a new service.
+ * Failed steps run again unless the request only scales the service.
+ */
 export function nextRelease(
   view: View,
   service: Service | null,
   spec: ServiceSpec,
   now: InstantMs,
+  isDeployment = false,
 ): Pick<Service, "release"> {
   const current = service?.release ?? null;
   if (current === null && !hasReleaseSteps(spec)) return {};
   if (service !== null && isSameVersion(service.spec, spec)) {
-    const isScaled = !isDeepEqual(service.spec.mode, spec.mode);
+    const isScaled = !isDeployment && !isDeepEqual(service.spec.mode, spec.mode);
     if (current?.phase !== "failed" || isScaled) return {};
   } else if (service !== null && isSameVersion(selectRollbackSpec(view, service, spec), spec)) {
     // The change takes back a version that was never accepted, as a rollback would.

@@ -1,10 +1,11 @@
 /** Creates, updates and removes secrets and configs. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { theFollowingServices } from "../../model/mentions.ts";
 import type { Secret, SecretSpec } from "../../model/secret.ts";
-import type { ServiceSpec } from "../../model/service.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
 import {
   type FileNoun,
   validateFileReferences,
@@ -13,6 +14,7 @@ import {
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { lookUp } from "../common/lookup.ts";
+import { isHeld } from "../common/update-hold.ts";
 import type { AdmissionHooks } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { rpcError } from "./commit.ts";
@@ -94,6 +96,7 @@ export function removeFile(
   const noun = nouns[table];
   const users = new Set([
     ...view.table("services").by(noun, row.id),
+    ...listHeldUsers(view, table, row),
     ...listHooks(view, table).flatMap((hooks) => [...(hooks.listSecretUsers?.(view, row) ?? [])]),
   ]);
   const serviceNames = [...users].map(({ spec }) => spec.name);
@@ -136,6 +139,15 @@ export function checkFiles(view: View, spec: ServiceSpec): ActionGroup {
     }
   }
   return checks;
+}
+
+/** While an update is held, lost tasks return with the previous spec, and need its files. */
+function listHeldUsers(view: View, table: FileTable, { id }: Secret): readonly Service[] {
+  return [...view.table("services").all()].filter(
+    (service) =>
+      service.previousSpec?.task.container[table].some((reference) => reference.id === id) &&
+      isHeld(service, view),
+  );
 }
 
 /** No feature uses configs. */

@@ -106,6 +106,7 @@ export function updateService(
   requestedSpec: ServiceSpec,
   now: InstantMs,
   registryAuthFrom: "spec" | "previous-spec" = "spec",
+  isDeployment = false,
 ): { readonly service: Service; readonly group: ActionGroup } {
   const service = lookUp(view, "services", reference);
   requireVersion(service, version);
@@ -133,7 +134,7 @@ export function updateService(
     endpoint: planEndpoint(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
     ...beginUpdate(view, service, resolved, now),
-    ...nextRelease(view, service, resolved, now),
+    ...nextRelease(view, service, resolved, now, isDeployment),
     renewedAt: null,
     ...nextJobStatus(spec, service, now),
   };

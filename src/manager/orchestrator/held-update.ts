@@ -4,7 +4,7 @@
  */
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import type { UpdateStatus } from "../../model/service.ts";
+import type { Service, UpdateStatus } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { updateWaits, withMessage } from "../../model/update-reason.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -13,7 +13,7 @@ import { managersHaveLevel } from "../common/feature-levels.ts";
 import type { Slot } from "../common/slots.ts";
 import { findUpdateHold, yieldsVolumeToStep } from "../common/update-hold.ts";
 import type { ReconcileContext } from "./context.ts";
-import { withEarlierVersion } from "./earlier-version.ts";
+import { type TaskVersion, withEarlierVersion } from "./earlier-version.ts";
 import { stopForSleep } from "./sleep.ts";
 import { updateInProgress } from "./update.ts";
 
@@ -42,10 +42,10 @@ export function* stepHeldUpdate(
     yield* stopForSleep(context, slots);
     return "skip";
   }
-  const stable = yield* findStableTask(context, slots);
+  const stable = (yield* findStableTask(context, slots)) ?? findLostVersion(service);
   if (stable === null) return "skip";
   const contexts = new Map<number, ReconcileContext>();
-  const toContext = (task: Task) => {
+  const toContext = (task: TaskVersion) => {
     const found = contexts.get(task.specVersion) ?? withEarlierVersion(context, task);
     contexts.set(task.specVersion, found);
     return found;
@@ -87,6 +87,15 @@ function* findStableTask(
     if (task !== null && (best === null || rank(task) > rank(best))) best = task;
   });
   return best;
+}
+
+/** Returns the previous version if it should have tasks, as after the restore of a swarm. */
+function findLostVersion({ previousSpec, previousSpecVersion }: Service): TaskVersion | null {
+  if (previousSpec === null || previousSpecVersion === null) return null;
+  const { mode, labels: serviceLabels, task: spec, ports } = previousSpec;
+  if (mode.kind === "replicated" && mode.replicas === 0) return null;
+  const hostPorts = ports.filter((port) => port.mode === "host");
+  return { serviceLabels, spec, specVersion: previousSpecVersion, hostPorts };
 }
 
 function findCurrentTask({ live, newest }: Slot): Task | null {

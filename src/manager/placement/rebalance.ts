@@ -129,7 +129,8 @@ function* slotsInSteps(view: View, { id }: Service): Steps<Iterable<Slot>> {
   return (yield* groupBySlot(view.table("tasks").by("service", id))).values();
 }
 
-function isUpdating({ updateStatus }: Service): boolean {
+function isUpdating({ updateStatus, release }: Service): boolean {
+  if (release != null) return true;
   return updateStatus?.state === "updating" || updateStatus?.state === "rollback_started";
 }
 

@@ -1,7 +1,9 @@
 /** Release steps, with the real controllers. */
+
 import { describe, expect, test } from "vitest";
 import { taskPeers } from "../../../manager/dispatcher/assignments-peers.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
+import { removeRow } from "../../../store/actions.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
 import { noOptions } from "./testing/stack-fixture.ts";
 
@@ -84,6 +86,23 @@ describe("steps", () => {
     expect(stack.runs).toEqual(["st_web app:2 slow"]);
   });
 
+  test("leave the old version its secret, and a swarm without tasks gets that version back", async () => {
+    const stack = await deployed({ service: "secrets: [pw]", rest: "secrets: {pw: {file: x}}" });
+    await stack.deploy(file("app:2", ["slow"]));
+    await expect(stack.backend.secrets.remove("st_pw")).rejects.toThrow("is in use");
+    const replicas = stack.cluster.tasks(stack.service("st_web").id);
+    stack.cluster.proposer.commit(replicas.map((task) => removeRow("tasks", task)));
+    await stack.settle();
+    expect(stack.images("st_web")).toEqual(["app:1", "app:1"]);
+  });
+
+  test("start no old task of a service that was scaled to 0 for them", async () => {
+    const stack = await deployed();
+    await stack.update("st_web", scaleTo(0));
+    await stack.deploy(file("app:2", ["slow"]));
+    expect(stack.images("st_web")).toEqual([]);
+  });
+
   test("precede the canaries", async () => {
     const extras = { labels: "shoal.canary: '1'" };
     const stack = await deployed(extras);
@@ -147,7 +166,7 @@ describe("a failed step", () => {
     await stack.update("st_web", scaleTo(3));
     expect(stack.events).toEqual(["start st_web app:1 broken"]);
     expect(stack.service("st_web").updateStatus?.state).toBe("paused");
-    await stack.deploy(file("app:1", ["broken"], { deploy: "replicas: 3" }));
+    await stack.deploy(file("app:1", ["broken"]));
     expect(stack.runs).toHaveLength(2);
     await stack.deploy(file("app:1", ["migrate"]));
     expect(stack.images("st_web")).toEqual(["app:1", "app:1"]);

@@ -271,7 +271,7 @@ function decideService(
   const group =
     origin === "revision"
       ? restoreRevision(view, before, spec, now)
-      : updateService(view, id, meta.version, spec, now).group;
+      : updateService(view, id, meta.version, spec, now, "spec", origin === "file").group;
   if (!isEquivalentSpec(withNetworkIds(view, spec), before.spec)) {
     return { id, action: "update", group };
   }
