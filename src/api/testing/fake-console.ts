@@ -1,4 +1,5 @@
-/** The console of the fake backend, in which no service has a task to work in. */
+/** The console of the fake backend, in which no service has a task, and every port echoes. */
+import { PassThrough } from "node:stream";
 import type { Backend } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 
@@ -13,5 +14,5 @@ export const fakeConsole: Pick<Backend, "console" | "forwarder"> = {
     renewRun: missing("task"),
     removeRun: missing("task"),
   },
-  forwarder: { connect: missing("container") },
+  forwarder: { connect: async () => new PassThrough() },
 };

@@ -6,9 +6,9 @@
 import type { Duplex } from "node:stream";
 import type { TaskContainerLocator } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { adviseOnServiceName, refuseSleepingTask } from "../../features/console/control/advice.ts";
 import { openEngineConnection } from "../../io/cluster/client.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { adviseOnServiceName, refuseSleepingTask } from "../../manager/control/container-advice.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
 import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";

@@ -64,6 +64,11 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     return { url: path.replace(":id", Name), body: method === "POST" ? body : undefined };
   }
   const exec = { Cmd: [marker] };
+  if (path.endsWith("/run")) return { url: path.replace(":id", Name), body: exec };
+  if (path.includes("/runs/")) {
+    const { text } = await fixture.call("root", "POST", `/shoal/v1/services/${Name}/run`, exec);
+    return { url: path.replace(":id", JSON.parse(text).ID), body: undefined };
+  }
   if (resource === "exec") {
     const creator = stack === "shop" ? user : "root";
     await fixture.call(creator, "POST", `/containers/${containerIds[stack]}/exec`, exec);
@@ -91,7 +96,10 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     resource === "secret" || resource === "config" ? (`${resource}s` as const) : "services";
   const { version } = lookUp(fixture.store.view(), table, `${stack}_a`).meta;
   const query = `version=${version}&path=/a&stdout=1&h=1&w=1&stream=0&since=0&until=2&verbose=1&all=1&to=1&copy=${Name}`;
-  const url = path.replace(/:\w+/g, references[resource] ?? Name).replace("*", "shop/web/json");
+  const url = path
+    .replace(":port", "80")
+    .replace(/:\w+/g, references[resource] ?? Name)
+    .replace("*", "shop/web/json");
   const reach = path.endsWith("/reach") ? `&source=shop_a&target=${Name}` : "";
   return {
     url: `${url}?${query}${reach}`,
@@ -137,6 +145,9 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
         expect(results, name).toEqual([`${role} failed`]);
       } else if (name.endsWith("/wake")) {
         expect(text, name).toContain("it never sleeps");
+        expect(results, name).toEqual([`${role} failed`]);
+      } else if (name.endsWith("/signal")) {
+        expect(text, name).toContain("is not attached");
         expect(results, name).toEqual([`${role} failed`]);
       } else if (needsRestore.test(name)) {
         expect(text, name).toMatch(/none is in progress|is not a kept copy/);

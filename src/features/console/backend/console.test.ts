@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
+import { refuseSleepingTask } from "../../../manager/control/container-advice.ts";
 import type { Task } from "../../../model/task.ts";
 import { exitError } from "../../../model/task-reason.ts";
 import { aNode, aStatus, aTask } from "../../../model/testing/rows.ts";
@@ -12,7 +13,6 @@ import {
   containerIds,
   openAccessFixture,
 } from "../../access/backend/testing/access-fixture.ts";
-import { refuseSleepingTask } from "../control/advice.ts";
 import { liveRunsMax, runLeaseMs } from "../model/limits.ts";
 
 let fixture: AccessFixture;

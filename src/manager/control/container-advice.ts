@@ -1,8 +1,8 @@
 /** Names the next step when a container command of Docker is given a service, or a task that sleeps. */
-import { failure } from "../../../lib/errors.ts";
-import { findTaskByContainer } from "../../../manager/control/task-containers.ts";
-import { isAsleep } from "../../../model/sleep.ts";
-import type { View } from "../../../store/types.ts";
+import { failure } from "../../lib/errors.ts";
+import { isAsleep } from "../../model/sleep.ts";
+import type { View } from "../../store/types.ts";
+import { findTaskByContainer } from "./task-containers.ts";
 
 /** Returns null unless `reference` is the name of a service. */
 export function adviseOnServiceName(view: View, reference: string): string | null {
