@@ -175,8 +175,6 @@ function waitsForNode({ status, nodeId }: Task): boolean {
 function isUpdating(service: Service, live: readonly Task[], view: View): boolean {
   const state = service.updateStatus?.state;
   if (service.canary != null) return true;
-  // The old version serves for as long as the new one waits.
-  if (service.updateStatus?.reason?.kind === "waiting") return false;
   // An update has no status until the orchestrator has begun it.
   if (state === undefined) return live.some((task) => isDirty(task, service, view));
   return state !== "completed" && state !== "rollback_completed";
