@@ -12,7 +12,7 @@ import { checkOtherStacks, checkOutput, checkQuota } from "./judges/teams.ts";
 import { BrokenPromise, type PromiseName, recoveryMs } from "./promises.ts";
 import type { Fault, Outcome, Site } from "./site.ts";
 import { teams } from "./stack-file.ts";
-import { type Node, type Service, SwarmState, type Task, type Volume } from "./state.ts";
+import { isJob, type Node, type Service, SwarmState, type Task, type Volume } from "./state.ts";
 
 export interface RunOptions {
   readonly input?: string;
@@ -160,6 +160,7 @@ export class Operator {
         this.site.get<Volume[]>(node, "/shoal/v1/volumes"),
       ]);
       const state = new SwarmState({ services, tasks, nodes, volumes });
+      await this.#findRestoredJobs(node, state);
       this.alerts.observe(state, this.isDisturbed, this.site.now());
       this.healing.observe(state);
       for (const { team, file } of this.books) {
@@ -205,6 +206,20 @@ export class Operator {
       if (isDone(state)) return state;
       if (this.site.now() >= deadline) return null;
       await this.pause(deadline - limitMs);
+    }
+  }
+
+  /** Only the verdict tells a restored job from one whose run has failed or not begun. */
+  async #findRestoredJobs(node: string, state: SwarmState): Promise<void> {
+    const isIdle = (job: Service) =>
+      state.findDeviation(job) !== null && state.liveTasks(job).length === 0;
+    if (!state.services.filter(isJob).some(isIdle)) return;
+    const path = "/shoal/v1/services/health";
+    for (const { ID, Summary } of await this.site.get<{ ID: string; Summary: string }[]>(
+      node,
+      path,
+    )) {
+      if (/rollback has restored/.test(Summary)) state.restoredJobs.add(ID);
     }
   }
 

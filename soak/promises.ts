@@ -17,7 +17,8 @@ export const promises = {
     "Once the swarm has settled, every entry node serves every route, with the same valid certificate.",
   canaries: "A canary gets its share of a route's requests, and is aborted if it fails them.",
   "failing-updates": "An update whose new tasks fail a route's requests gets its failure action.",
-  atomic: "After a failed atomic deployment, every service runs the last good revision and can heal.",
+  atomic:
+    "After a failed atomic deployment, every service runs the last good revision and can heal.",
   healing: "What holds back a new version never keeps lost tasks of the old one from returning.",
   jobs: "Nothing but a request runs a job again.",
   steps: "A release step runs at most once for each request, and before any task of its version.",

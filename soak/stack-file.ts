@@ -206,7 +206,11 @@ function renderDatabase(team: Team, database: Database, migration: Migration | n
   const { name, release, labels, hasStep, image = images.server } = database;
   const { container, deploy } = renderCommon(team, release, null);
   const isBroken = migration?.isBroken === true && migration.schema === release;
-  const variables = { NAME: `${team.stack}_${name}`, STEPS: "1", ...(isBroken && { MIGRATION: "broken" }) };
+  const variables = {
+    NAME: `${team.stack}_${name}`,
+    STEPS: "1",
+    ...(isBroken && { MIGRATION: "broken" }),
+  };
   return {
     ...container,
     image,

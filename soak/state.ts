@@ -114,6 +114,8 @@ export class SwarmState {
   readonly tasks: readonly Task[];
   readonly nodes: readonly Node[];
   readonly volumes: readonly Volume[];
+  /** The IDs of the jobs that a rollback has restored, which therefore owe no run. */
+  readonly restoredJobs: Set<string> = new Set();
 
   constructor(rows: Pick<SwarmState, "services" | "tasks" | "nodes" | "volumes">) {
     this.services = rows.services.toSorted((a, b) => (a.Spec.Name < b.Spec.Name ? -1 : 1));
@@ -186,6 +188,7 @@ export class SwarmState {
       (task) => task.ServiceID === ID && task.JobIteration?.Index === JobStatus?.JobIteration.Index,
     );
     if (run.some(({ Status }) => Status.State === "complete")) return null;
+    if (this.restoredJobs.has(ID) && run.every(hasEnded)) return null;
     if (run.length === 0 && Spec.Labels?.["shoal.schedule"] !== undefined) return null;
     return "its run has not completed";
   }

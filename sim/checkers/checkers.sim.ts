@@ -59,7 +59,11 @@ const task = (changed: Partial<Task>): Task => ({
   ...changed,
 });
 const step = (number: number, changed: Partial<Task> = {}): Task =>
-  task({ desired: "running", oneOff: { kind: "step", number, count: 2, deadline: null, removeAt: null }, ...changed });
+  task({
+    desired: "running",
+    oneOff: { kind: "step", number, count: 2, deadline: null, removeAt: null },
+    ...changed,
+  });
 function serviceWithSteps(): Change {
   const spec = testServiceSpec({ labels: { "shoal.pre_start": '[{"command":["step"]}]' } });
   const after = { ...testService("s", spec), meta: task({}).meta };

@@ -175,6 +175,9 @@ export class StopChecker {
     // The task would end with its host anyway.
     if (task.stopReason === "node-shutdown" || isShuttingDown(this.#nodes.get(task.nodeId ?? "")))
       return;
+    // A release step needs the volume for itself.
+    const hasStep = this.#services.get(task.serviceId)?.release?.phase === "steps";
+    if (hasStep && task.volumes !== undefined) return;
     const others = [...this.#tasks.values()].filter(
       ({ row }) =>
         row.id !== task.id && row.serviceId === task.serviceId && slotKey(row) === slotKey(task),

@@ -131,7 +131,9 @@ function awaitRest(operator: Operator): Promise<SwarmState> {
       state.services.some(({ Spec }) => Spec.Labels?.["shoal.rebalance"] === "auto") &&
       operator.site.now() - changedAt < rebalancePauseMs;
     const unrest = findUnrest(state) ?? (mayMove ? "tasks keep being created" : null);
-    return unrest ?? (await findOpenSwitch(operator, state)) ?? (await findOpenRollout(operator, state));
+    return (
+      unrest ?? (await findOpenSwitch(operator, state)) ?? (await findOpenRollout(operator, state))
+    );
   };
   return operator.expect("recovery", "the swarm does not come to rest", findActivity, recoveryMs);
 }

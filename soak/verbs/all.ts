@@ -4,6 +4,7 @@ import { alertVerbs } from "./alerts.ts";
 import { atomicVerbs } from "./atomic.ts";
 import { backupVerbs } from "./backups.ts";
 import { choreVerbs } from "./chores.ts";
+import { consoleVerbs } from "./console.ts";
 import { deploymentVerbs } from "./deployments.ts";
 import { disasterVerbs } from "./disasters.ts";
 import { faultVerbs } from "./faults.ts";
@@ -34,6 +35,7 @@ export const verbs: readonly Verb[] = [
   ...rolloutVerbs,
   ...releaseVerbs,
   ...atomicVerbs,
+  ...consoleVerbs,
   ...serviceVerbs,
   ...scalingVerbs,
   ...sleepVerbs,

@@ -11,7 +11,8 @@ import { injectFault } from "./faults.ts";
 import { deployDraft, loseTask, writeRelease } from "./releases.ts";
 import { atRest, isDeployed, type Situation, settled, type Turn, type Verb, when } from "./verb.ts";
 
-const isPossible = (situation: Situation) => isDeployed(situation) && !situation.operator.site.isEarlierBuild;
+const isPossible = (situation: Situation) =>
+  isDeployed(situation) && !situation.operator.site.isEarlierBuild;
 
 function drawFlags({ book, random, state }: Turn): string {
   const canBackUp = state.volume(book.volume)?.Labels["shoal.backup"] !== undefined;
@@ -27,7 +28,10 @@ async function strike({ operator, random, stack }: Turn): Promise<void> {
   const state = await operator.look();
   const ids = state.servicesOf(stack).map(({ ID }) => ID);
   const busy = state.tasks
-    .filter((task) => ids.includes(task.ServiceID) && !hasEnded(task) && (task.OneOff ?? task.JobIteration))
+    .filter(
+      (task) =>
+        ids.includes(task.ServiceID) && !hasEnded(task) && (task.OneOff ?? task.JobIteration),
+    )
     .map((task) => state.hostnameOf(task));
   const node = random.pick([state.leader(), ...busy]) || random.pick(operator.nodes);
   await injectFault(operator, node, random.pick(["kill", random.pick(operator.site.faults)]));
@@ -46,11 +50,22 @@ async function follow(turn: Turn, { release }: Draft): Promise<RevisionJson> {
     revision = history?.findLast(({ Message }) => Message === `release ${release}`);
     if (revision !== undefined && !isInProgress(revision)) return null;
     const held = state.servicesOf(stack).find(isHeld);
-    if (held !== undefined) await operator.run(user, isPromoted ? `shoal service promote ${held.Spec.Name}` : `shoal service abort ${held.Spec.Name}`);
+    if (held !== undefined)
+      await operator.run(
+        user,
+        isPromoted
+          ? `shoal service promote ${held.Spec.Name}`
+          : `shoal service abort ${held.Spec.Name}`,
+      );
     const services = state.servicesOf(stack).map((one) => state.describe(one));
     return [JSON.stringify(revision?.Rollout), ...services].join("\n");
   };
-  await operator.expect("atomic", "an atomic deployment does not end", findProgress, 2 * recoveryMs);
+  await operator.expect(
+    "atomic",
+    "an atomic deployment does not end",
+    findProgress,
+    2 * recoveryMs,
+  );
   if (revision === undefined) throw new StepSkipped();
   return revision;
 }
@@ -64,8 +79,10 @@ async function deployAndWait(turn: Turn, draft: Draft, flags: string): Promise<b
   const { code, out, err } = await operator.run(user, line, { input });
   if (code !== 0 && /quota/.test(err) && !/ failed: /.test(err)) return false;
   const isUnderstood = code === 0 || / failed: |did not converge/.test(err);
-  if (!isUnderstood) throw new BrokenPromise("valid-commands", "an atomic deployment is refused", err);
-  if (/ converged$/m.test(out) && code === 0) await expectServing(turn, "shoal stack deploy --atomic --wait", false);
+  if (!isUnderstood)
+    throw new BrokenPromise("valid-commands", "an atomic deployment is refused", err);
+  if (/ converged$/m.test(out) && code === 0)
+    await expectServing(turn, "shoal stack deploy --atomic --wait", false);
   if (!/the stack has returned/.test(err)) return true;
   const summary = "a stack was said to have returned, but has a part of the failed release";
   await operator.expect("exit-code", summary, (now) => findRemains(now, stack, release, null));
@@ -90,11 +107,16 @@ const followAtomicRelease: Verb = {
       const now = await operator.look();
       const flawed = now.servicesOf(stack).find((one) => ![null, "errors"].includes(findFlaw(one)));
       const problem = flawed ? now.describe(flawed) : findUndeployed(stack, draft.file, now);
-      confirm(problem === null, "an atomic deployment succeeded without its release", problem ?? "");
+      confirm(
+        problem === null,
+        "an atomic deployment succeeded without its release",
+        problem ?? "",
+      );
       return;
     }
     const hasExcuse = draft.hasFlaw || operator.isDisturbed || /canar|abort|quota/.test(details);
-    if (!hasExcuse) throw new BrokenPromise("valid-commands", "a good atomic deployment has failed", details);
+    if (!hasExcuse)
+      throw new BrokenPromise("valid-commands", "a good atomic deployment has failed", details);
     // A stack that has never succeeded has nothing to return to.
     if (!history.some(({ Outcome }) => Outcome === "deployed")) return;
     const good = history.at(-1)?.Outcome === "deployed" ? state : null;

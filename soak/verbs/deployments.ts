@@ -19,7 +19,13 @@ export interface Draft {
 export function writeDraft(turn: Turn, edit = editStackFile): Draft {
   const { operator, book, random, stack, state } = turn;
   const release = operator.nextRelease();
-  const context = { random, team: book.team, themes: operator.themes, release, hasSteps: !operator.site.isEarlierBuild };
+  const context = {
+    random,
+    team: book.team,
+    themes: operator.themes,
+    release,
+    hasSteps: !operator.site.isEarlierBuild,
+  };
   const edited = book.file === null ? drawStackFile(context) : edit(book.file, context);
   // Nobody deploys a release again that they have aborted.
   const file = repairStackFile(edited, release, (server, name) =>
@@ -86,7 +92,8 @@ const deploy: Verb = {
     const { operator, book, random, stack, state } = turn;
     const { file, input, release, user, hasFlaw } = writeDraft(turn);
     // The Docker CLI may write a server before the migration that it awaits.
-    const needsShoal = operator.site.isSimulated || file.migration !== null || file.database?.hasStep;
+    const needsShoal =
+      operator.site.isSimulated || file.migration !== null || file.database?.hasStep;
     const tool = needsShoal || random.chance(750) ? "shoal" : "docker";
     const isTroubled =
       hasFlaw ||
