@@ -1,5 +1,5 @@
 /** Gives the same files to Docker Compose and to `shoal stack deploy`, and compares their journals. */
-import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
+import { chmod, copyFile, mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { must, programs } from "../../cluster-tests/lib/command.ts";
@@ -81,10 +81,11 @@ function compare(subject: string, actual: Observation | undefined, expected: Res
 function runCases(engine: EngineName, tool: Tool, needsSwarm: boolean): Promise<Observation[][]> {
   return withEngine(engine, async (node) => {
     if (needsSwarm) await node.init();
-    const tar = await busyboxTar(homeOf(node));
+    const base = await busyboxTar(homeOf(node));
     for (const image of Object.values(images)) {
+      const tar = join(node.folder, "image.tar");
+      await copyFile(base, tar);
       await writeFile(join(node.folder, "image"), `${image}\n`);
-      // The file of the second image replaces that of the first.
       await must("tar", ["--append", "--file", tar, "--directory", node.folder, "image"]);
       await node.docker("import", tar, image);
     }
