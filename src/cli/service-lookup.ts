@@ -1,17 +1,10 @@
 /** Asks the daemon for the IDs and the image digest that the flags of a service refer to. */
-import {
-  getStepImages,
-  isTag,
-  withStepImages,
-} from "../features/stacks/files/deploy/step-images.ts";
 import { errorMessage } from "../lib/errors.ts";
-import { getRegistryHost } from "../model/image-mounts.ts";
 import type { NetworkJson, ServiceSpecJson } from "../specs/engine-types.ts";
-import { normalizeImageReference, omitEmpty } from "../specs/service-values.ts";
+import { omitEmpty } from "../specs/service-values.ts";
 import { type Cli, warn } from "./cli.ts";
 import { DaemonError, filterQuery } from "./client.ts";
 import type { Flags } from "./flag.ts";
-import { registryAuthHeader } from "./registry-auth.ts";
 import type { ObjectIds } from "./service-spec.ts";
 import { type FileKind, parseFileReference, parseNetwork } from "./service-values.ts";
 
@@ -62,39 +55,8 @@ export async function pinImage(
   if (platforms.length > 0) task.Placement = { ...task.Placement, Platforms: platforms };
 }
 
-/** Pins the images of the release steps, like `pinImage`. Each lookup has the credentials of its own registry. */
-export async function pinStepImages(
-  cli: Cli,
-  spec: ServiceSpecJson,
-  withRegistryAuth: boolean,
-): Promise<void> {
-  const pinned = new Map<string, string>();
-  for (const image of new Set(getStepImages(spec).filter(isTag))) {
-    const headers = withRegistryAuth ? registryAuthHeader(cli.env, image) : {};
-    const found = await lookUpImage(cli, image, headers);
-    if (found === null) continue;
-    pinned.set(image, `${normalizeImageReference(image)}@${found.Descriptor.digest}`);
-  }
-  Object.assign(
-    spec,
-    withStepImages(spec, (image) => pinned.get(image) ?? image),
-  );
-}
-
-/** A service stores the credentials of one registry, so `--with-registry-auth` cannot serve a step in another. */
-export function warnAboutStepRegistries(cli: Cli, spec: ServiceSpecJson): void {
-  const hosts = new Set(getStepImages(spec).map(getRegistryHost));
-  hosts.delete(getRegistryHost(spec.TaskTemplate.ContainerSpec?.Image ?? ""));
-  for (const host of hosts) {
-    warn(
-      cli,
-      `service ${spec.Name}: --with-registry-auth sends only the credentials for the service's own image; if a release step needs credentials for ${host}, store them with \`shoal registry login\``,
-    );
-  }
-}
-
 /** Warns and returns null if the image cannot be resolved. */
-async function lookUpImage(
+export async function lookUpImage(
   cli: Cli,
   image: string,
   headers: Readonly<Record<string, string>>,

@@ -15,6 +15,7 @@ import {
   restoreServiceRevision,
   serviceHistory,
 } from "../../features/stacks/cli/revisions.ts";
+import { pinStepImages, warnAboutStepRegistries } from "../../features/stacks/cli/step-images.ts";
 import { getStepImages } from "../../features/stacks/files/deploy/step-images.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -56,7 +57,7 @@ import { goJson, parseTemplate } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
 import { serviceCreateFlags, serviceUpdateFlags } from "../service-flags.ts";
-import { lookUpIds, pinImage, pinStepImages, warnAboutStepRegistries } from "../service-lookup.ts";
+import { lookUpIds, pinImage } from "../service-lookup.ts";
 import { createSpec } from "../service-spec.ts";
 import { updateSpec } from "../service-update.ts";
 import { rebalance } from "./rebalance.ts";

@@ -5,6 +5,7 @@ import { validateLabelValues } from "../../../model/labels.ts";
 import { validateServiceSpec } from "../../../model/validate.ts";
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
+import { listLabelKeys } from "../files/error-location.ts";
 import { type Problem, problemsMax } from "../files/problems.ts";
 
 export interface SpecProblem extends Problem {
@@ -58,10 +59,6 @@ function* listErrors(spec: ServiceSpecJson, isComplete: boolean): Generator<Shoa
     if (key === undefined) return;
     remove(key);
   }
-}
-
-function listLabelKeys(message: string): readonly string[] {
-  return message.match(/\bshoal(\.[\w-]+)+/g) ?? [];
 }
 
 /** Returns the first label of the spec that a message names. */

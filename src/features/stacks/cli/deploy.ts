@@ -4,7 +4,6 @@ import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
-import { warnAboutStepRegistries } from "../../../cli/service-lookup.ts";
 import { failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import {
@@ -17,6 +16,7 @@ import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
 import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+import { warnAboutStepRegistries } from "./step-images.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;

@@ -55,3 +55,8 @@ export function findObjectKey(message: string, stack: string): string | null {
   if (kind === undefined) return null;
   return `${kind}s.${name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name}`;
 }
+
+/** Returns the keys of the `shoal.*` labels that a message names. */
+export function listLabelKeys(message: string): readonly string[] {
+  return message.match(/\bshoal(\.[\w-]+)+/g) ?? [];
+}
