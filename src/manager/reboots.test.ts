@@ -1,4 +1,5 @@
 // Runs the controllers for maintenance with the orchestrator, the scheduler and real rehearsals.
+
 import { expect, test } from "vitest";
 import { abandonedUpgradeController } from "../features/maintenance/control/abandoned-upgrade.ts";
 import { createRebootController } from "../features/maintenance/control/controller.ts";
@@ -27,8 +28,9 @@ import type { BootStatus } from "../model/node.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import { aMount } from "../model/testing/rows.ts";
 import { insertRow, updateRow } from "../store/actions.ts";
-import { requireCluster } from "./common/lookup.ts";
+import { lookUp, requireCluster } from "./common/lookup.ts";
 import { createService } from "./control/services.ts";
+import { createOneOffTask } from "./one-off/one-off-task.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 import type { RaftNode } from "./raft-node.ts";
@@ -276,6 +278,22 @@ test.for<[string, Partial<ServiceSpec>, boolean]>([
   if (isRefused) expect(() => reboot(nodeId)).toThrow("shop sleeps, and could not wake");
   reboot(nodeId, isRefused);
   expect(current()?.nodeId).toBe(nodeId);
+});
+
+test("a reboot waits for a command of shoal service run", async () => {
+  const { addService, reboot, fixture, view, clock } = start();
+  await addService({ mode: replicas(0) });
+  const oneOff = { kind: "run", deadline: null, removeAt: null } as const;
+  const { action } = createOneOffTask(
+    view(),
+    lookUp(view(), "services", "shop"),
+    oneOff,
+    { nodeId: "w1" },
+    clock.now(),
+    createTestRandom(),
+  );
+  fixture.proposer.commit([action]);
+  expect(() => reboot("w1")).toThrow('"shoal service run" of shop is running on it');
 });
 
 test("a reboot is refused for the quorum, autolock, an absent node, an update and a shared host", async () => {

@@ -73,11 +73,12 @@ function* findWorkInProgress(view: View, node: Node): Steps<string | null> {
   const [run] = yield* filterInSteps(view.table("tasks").by("node", node.id), (task) => {
     const service = view.table("services").get(task.serviceId);
     const isActive = service !== undefined && !isTerminal(task.status.state);
-    return (
-      isActive && (isJob(service.spec) || task.oneOff?.kind === "step") && !allowsReboot(service)
-    );
+    const isCommand = task.oneOff !== undefined && task.oneOff.kind !== "pull";
+    return isActive && (isJob(service.spec) || isCommand) && !allowsReboot(service);
   });
   if (run?.oneOff?.kind === "step") return `a release step of ${run.serviceName} is running on it`;
+  if (run?.oneOff?.kind === "run")
+    return `a "shoal service run" of ${run.serviceName} is running on it`;
   return run === undefined ? null : `job ${run.serviceName} is running on it`;
 }
 
