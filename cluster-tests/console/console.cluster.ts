@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { isLong, must, programs, run, until } from "../lib/command.ts";
+import { kill, pidsOf } from "../lib/kill.ts";
 import { buildPostgres, hasPostgres } from "../lib/postgres-image.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
@@ -147,6 +148,16 @@ test("a run reaches the stack's services, receives signals, and is removed", asy
   child.kill("SIGTERM");
   expect(await exited).toEqual({ code: 5, output: expect.stringMatching(/hello\n$/) });
   await expect.poll(() => swarm.tasks(manager, "shop_off"), { timeout: 20_000 }).toEqual([]);
+});
+
+test("a run survives a restart of its node's daemon, and its client attaches again", async () => {
+  const script = 'trap "echo done; exit 4" TERM; while :; do echo tick; sleep 0.2; done';
+  const { child, shows, exited } = start(program, ...split("service run shop_off sh -c"), script);
+  await shows(/tick/);
+  kill(await pidsOf(swarm.storage, worker, "shoald"));
+  await shows(/Lost the connection.*tick/s);
+  child.kill("SIGTERM");
+  expect(await exited).toMatchObject({ code: 4, output: expect.stringMatching(/done\n$/) });
 });
 
 test("a detached run has logs, and can be stopped", async () => {

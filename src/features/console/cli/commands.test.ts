@@ -1,8 +1,11 @@
 /** Tests the input that the commands refuse, and the runs that end before a client attaches. */
 import { once } from "node:events";
-import { type AddressInfo, createServer } from "node:net";
+import { type AddressInfo, connect, createServer } from "node:net";
+import { PassThrough } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
+import { runShoal } from "../../../cli/program.ts";
 import { FixtureEngine, type Routes } from "../../../cli/testing/fixture-engine.ts";
+import { clientConnectionsMax } from "../model/limits.ts";
 import { parsePortPair } from "./forward.ts";
 
 async function openEngine(routes: Routes = {}): Promise<FixtureEngine> {
@@ -45,6 +48,33 @@ test("a local port that is taken is named before the service is woken", async ()
   const { err } = await engine.run("service", "forward", "db", "0:81", `${port}:80`);
   expect(err).toContain(`cannot listen on 127.0.0.1:${port}: the port is in use`);
   expect(engine.requests).toEqual([]);
+});
+
+test("a connection beyond the limit is closed, and Ctrl-C closes those that wait for a task", async () => {
+  const tasks = [{ Name: "db.1.x", ContainerID: "c", Node: "w1", CanForward: true }];
+  const engine = await openEngine({
+    "GET /shoal/v1/services/db/ready-task": () => ({
+      json: { Task: tasks.pop() ?? null, Waiting: "" },
+    }),
+  });
+  const [out, err, interrupt] = [new PassThrough(), new PassThrough(), new AbortController()];
+  const terminal = {
+    out,
+    err,
+    input: () => new PassThrough(),
+    env: { DOCKER_HOST: engine.host },
+    now: Date.now,
+  };
+  const exited = runShoal(["service", "forward", "db", "0:80"], terminal, interrupt.signal);
+  const port = Number(/127.0.0.1:(\d+)/.exec(String(await once(out, "data")))?.[1]);
+  const closed = Array.from({ length: clientConnectionsMax + 1 }, () => {
+    const client = connect(port, "127.0.0.1").on("error", () => {});
+    return new Promise((resolve) => client.resume().once("close", resolve));
+  });
+  expect(String(await once(err, "data"))).toContain("64 connections are already open");
+  interrupt.abort();
+  await Promise.all(closed);
+  expect(await exited).toBe(0);
 });
 
 test("a node of an earlier release is named", async () => {
