@@ -11,7 +11,7 @@ import { RunJudge } from "./judges/runs.ts";
 import { checkOtherStacks, checkOutput, checkQuota } from "./judges/teams.ts";
 import { BrokenPromise, type PromiseName, recoveryMs } from "./promises.ts";
 import type { Fault, Outcome, Site } from "./site.ts";
-import { teams } from "./stack-file.ts";
+import { listFlawed, teams } from "./stack-file.ts";
 import { isJob, type Node, type Service, SwarmState, type Task, type Volume } from "./state.ts";
 
 export interface RunOptions {
@@ -164,10 +164,8 @@ export class Operator {
       this.alerts.observe(state, this.isDisturbed, this.site.now());
       this.healing.observe(state);
       for (const { team, file } of this.books) {
-        for (const name of ["web", "api"] as const) {
-          if (file?.[name]?.flaw || file?.migration?.isBroken)
-            this.alerts.noteFlaw(`${team.stack}_${name}`, this.site.now());
-        }
+        for (const name of file === null ? [] : listFlawed(file))
+          this.alerts.noteFlaw(`${team.stack}_${name}`, this.site.now());
       }
       return state;
     });

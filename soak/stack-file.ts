@@ -93,6 +93,13 @@ export function listRouteLabels(
   ];
 }
 
+/** Returns the services whose deployment may fail, by their own flaw or by that of what they await. */
+export function listFlawed({ web, api, database, migration }: StackFile): readonly string[] {
+  if (migration?.isBroken) return ["web", "api", "migrate", database?.name ?? "db"];
+  const hasFailingStep = migration?.style === "steps" && ["image", "constraint"].includes(web.flaw ?? "");
+  return [...(web.flaw ? ["web"] : []), ...(api?.flaw || hasFailingStep ? ["api"] : [])];
+}
+
 export function renderStackFile(
   team: Team,
   file: StackFile,
@@ -164,8 +171,8 @@ function renderOrder(name: string, migration: Migration | null) {
   if (name !== "web") return { environment, labels: { "shoal.depends_on": "web" } };
   // Only the last step changes the schema, and only it can fail.
   const steps = [
-    { command: ["/server", "once"], environment: ["STEP=1", "SCHEMA=0", "MIGRATION="] },
-    { command: ["/server", "once"], environment: ["STEP=2"] },
+    { command: ["/server", "once"], environment: ["STEP=1", "FLAW=", "SCHEMA=0", "MIGRATION="] },
+    { command: ["/server", "once"], environment: ["STEP=2", "FLAW="] },
   ];
   return {
     environment: { ...environment, STEPS: String(steps.length) },

@@ -89,7 +89,7 @@ const release: Verb = {
     const turn = await maybeSettled(first);
     const draft = writeRelease(turn);
     if (!(await deployDraft(turn, draft, "--prune"))) return;
-    if (draft.file.migration?.isBroken && canHeal(turn) && turn.random.chance(500))
+    if (draft.file.migration?.isBroken && canHeal(turn) && turn.random.chance(700))
       await loseTask(turn);
   },
 };
@@ -146,7 +146,7 @@ const runOneOffJob: Verb = {
       `--limit-memory ${memoryLimitBytes} --constraint node.role==worker`,
     ];
     await operator.must(user, `shoal service create ${flags.join(" ")} ${images.job} /server once`);
-    if (operator.faults.size === 0 && random.chance(500)) await renewSecret(await settled(turn));
+    if (operator.faults.size === 0 && random.chance(700)) await renewSecret(await settled(turn));
   },
 };
 
