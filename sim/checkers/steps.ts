@@ -58,15 +58,19 @@ export class StepChecker {
       const isInOrder = number === 1 || this.#succeeded.has(`${version}/${number - 1}`);
       return isInOrder ? null : `is release step ${number}, but the one before has not succeeded`;
     }
-    if (task.status.state === "complete" && before.status.state !== "complete") {
+    if (task.status.state === "complete" && before?.status.state !== "complete") {
       this.successCount += 1;
       this.#succeeded.add(`${version}/${number}`);
       if (number === count) this.#succeeded.add(version);
     }
     const isStopped =
-      task.status.state === "running" && isTerminal(task.desired) && !isTerminal(before.desired);
+      task.status.state === "running" &&
+      isTerminal(task.desired) &&
+      before !== null &&
+      !isTerminal(before.desired);
     const mayStop =
       task.stopReason === "job-timeout" ||
+      task.stopReason === "aborted" ||
       !this.#services.has(task.serviceId) ||
       this.#downNodes.has(task.nodeId ?? "");
     return isStopped && !mayStop ? "is a running release step, and is stopped" : null;

@@ -16,6 +16,7 @@ export type ApiErrorKind =
   | "unknown-route"
   | "unknown-cluster-route"
   | "unknown-depends-on-field"
+  | "unknown-atomic-field"
   | "unknown-copy-operation";
 
 const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
@@ -30,6 +31,7 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   // The following errors are those of earlier releases, for requests that they do not know.
   ["unknown-cluster-route", /no such path/],
   ["unknown-depends-on-field", /ServicesWithDependsOn/],
+  ["unknown-atomic-field", /unknown field "Atomic"/],
   ["unknown-copy-operation", /^the other node requested an unknown operation$/],
 ];
 

@@ -225,6 +225,8 @@ export interface JobStatus {
    * The time at which a rollback restored the job's spec. The run then gets no further tasks.
    */
   readonly restoredAt?: InstantMs;
+  /** True if the job was restored, and had completed before. */
+  readonly hasCompletedBefore?: true;
   /** Environment variables, as `NAME=value`, that only the tasks of one run get. */
   readonly variables?: { readonly iteration: number; readonly env: readonly string[] };
 }
@@ -286,6 +288,8 @@ export interface Service extends Stored {
   readonly updateStatus: UpdateStatus | null;
   /** Set until the current spec may start tasks. */
   readonly release?: Release | null;
+  /** The Raft index at which a user aborted the release steps. Those that are older stop. */
+  readonly stepsAbortedVersion?: number;
   /** The spec version whose images an atomic deployment has pulled on the nodes of the old tasks. */
   readonly pulledVersion?: number;
   /** Set while an update has canaries. */

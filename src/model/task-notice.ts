@@ -40,6 +40,7 @@ function stopNotice(task: Task): string | null {
   if (task.isEvicted === true) return "assigned node no longer meets constraints";
   if (stopReason === "volume-switch") return "stopped for a transfer or backup of its volume";
   if (stopReason === "sleep") return "the service went to sleep";
+  if (stopReason === "aborted") return "stopped by shoal service abort";
   if (stopReason === "job-timeout") return "stopped because the run exceeded shoal.job.timeout";
   if (stopReason === "node-blocked") return "withdrawn because its node could not start it";
   // A task on a silent node has no notice, so that API clients see the same as with Docker.

@@ -359,7 +359,7 @@ export interface Task extends Stored {
   readonly suspension?: Suspension | null;
   /**
    * Set if the task stopped because its node went silent, was shut down or could not start it, to
-   * release a managed volume, at the timeout of its job, or because its service went to sleep. Such a
+   * release a managed volume, at the timeout of its job, by the abort of a release step, or because its service went to sleep. Such a
    * stop is no restart attempt.
    */
   readonly stopReason?:
@@ -367,6 +367,7 @@ export interface Task extends Stored {
     | "node-shutdown"
     | "node-blocked"
     | "job-timeout"
+    | "aborted"
     | "original-returned"
     | "volume-switch"
     | "sleep"

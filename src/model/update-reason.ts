@@ -112,3 +112,8 @@ function rollback(
   const remark = "; the service keeps its new ports, because the earlier ones are not available";
   return updateMessage(keepsNewPorts ? text + remark : text, { kind, keepsNewPorts });
 }
+
+/** Returns only the cause from the message of an update that a failure has paused or rolled back. */
+export function toFailureCause(message: string): string {
+  return message.replace(/^update (?:paused|rolled back) due to /, "").replace("), which ", ") ");
+}

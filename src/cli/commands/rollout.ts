@@ -29,7 +29,11 @@ function command(name: string, summary: string, waits: boolean): CommandSpec {
 }
 
 export const rolloutCommands: readonly CommandSpec[] = [
-  command("abort", "Remove the canaries of an update and restore the previous spec", true),
+  command(
+    "abort",
+    "Stop the release steps or canaries of an update and restore the previous spec",
+    true,
+  ),
   command("pause", "Stop an update from replacing more tasks", false),
   command("promote", "Accept the canaries of an update and replace the other tasks", true),
   command("resume", "Continue a paused update", false),

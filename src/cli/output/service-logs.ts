@@ -96,7 +96,7 @@ class TaskNames {
     const node = await this.#names.node(details.get(contextKeys.node) ?? "");
     const task = await this.#cli.engine().json<TaskJson>("GET", `/tasks/${taskId}`);
     const service = await this.#names.service(details.get(contextKeys.service) ?? "");
-    const slot = task.Slot ? String(task.Slot) : "";
+    const slot = task.Slot || task.OneOff ? String(task.Slot ?? 0) : "";
     const slotOrNode = slot === "" ? (task.NodeID ?? "") : slot;
     let name = this.#options.noResolve ? taskId : `${service}.${slotOrNode}`;
     if (!this.#options.noResolve && !this.#options.noTaskIds) {

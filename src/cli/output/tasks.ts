@@ -34,7 +34,7 @@ export async function taskTable(
   const rows: TaskRow[] = [];
   for (const task of tasks) {
     const service = await names.service(task.ServiceID);
-    const slot = task.Slot ? String(task.Slot) : (task.NodeID ?? "");
+    const slot = task.Slot || task.OneOff ? String(task.Slot ?? 0) : (task.NodeID ?? "");
     const name = slot === "" ? service : `${service}.${slot}`;
     rows.push({ task, name, node: await names.node(task.NodeID ?? "") });
   }

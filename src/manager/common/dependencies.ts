@@ -61,13 +61,15 @@ export function isVersionAdmitted(service: Service, view: View): boolean {
   return isAdmitted;
 }
 
-/** Returns true for a rollback, and if a current task with the service's spec was allowed to start. */
+/** Returns true if a current task with the service's spec was allowed to start. For a rollback, any task counts. */
 export function hasVersionStarted(service: Service, view: View): boolean {
   if (isJob(service.spec)) return false;
-  if (service.updateStatus?.state.startsWith("rollback") === true) return true;
+  if (service.updateStatus?.state.startsWith("rollback") === true) {
+    return [...view.table("tasks").by("service", service.id)].some(wasAllowedToStart);
+  }
   const { forceUpdate } = service.spec.task;
   const hasStarted = (task: Task) =>
-    (task.isAdmitted || task.desired === "running" || task.runningAt != null) &&
+    wasAllowedToStart(task) &&
     (!isDirty(task, service, view) ||
       (task.spec.forceUpdate !== forceUpdate &&
         !isDirty({ ...task, spec: { ...task.spec, forceUpdate } }, service, view)));
@@ -75,6 +77,10 @@ export function hasVersionStarted(service: Service, view: View): boolean {
     if ((live.length > 0 || newest === null ? live : [newest]).some(hasStarted)) return true;
   }
   return false;
+}
+
+function wasAllowedToStart({ isAdmitted, desired, runningAt, status }: Task): boolean {
+  return isAdmitted || desired === "running" || runningAt != null || status.exitCode !== null;
 }
 
 export function hasDependencies({ spec }: Service): boolean {
@@ -122,11 +128,11 @@ function findGateReason(dependency: Dependency, service: Service, view: View): s
 }
 
 /**
- * A job that a rollback has restored has completed earlier. That does not count for a version that
+ * The earlier completion of a job that a rollback has restored counts, but not for a version that
  * was already waiting for the run that the rollback has rejected.
  */
 function isRestoredFor(job: Service, service: Service, view: View): boolean {
-  if (job.job?.restoredAt === undefined) return false;
+  if (job.job?.hasCompletedBefore !== true) return false;
   const isScheduled = service.job?.scheduledAt !== undefined;
   if (service.specVersion < job.specVersion && !isScheduled) return false;
   return ![...view.table("tasks").by("service", job.id)].some(

@@ -96,7 +96,14 @@ export function restoredJobStatus(
   const { scheduledAt: _, ...run } = service?.job ?? { iteration: 0, startedAt: null };
   if (spec.labels[scheduleLabel] !== undefined) return { job: { ...run, scheduledAt: now } };
   if (managersHaveLevel(view, featureLevels.releases)) {
-    return { job: { ...run, startedAt: run.startedAt ?? now, restoredAt: now } };
+    const tasks = [...view.table("tasks").by("service", service?.id ?? "none")];
+    const hasSucceeded =
+      service === null || tasks.some(({ status }) => status.state === "complete");
+    const restored = {
+      restoredAt: now,
+      ...(hasSucceeded && ({ hasCompletedBefore: true } as const)),
+    };
+    return { job: { ...run, startedAt: run.startedAt ?? now, ...restored } };
   }
   // A leader of an earlier release would let the job's dependents wait for ever.
   return service && hasCompleted(service, view) ? { job: run } : nextJobStatus(spec, service, now);

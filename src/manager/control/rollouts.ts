@@ -13,6 +13,7 @@ import { requireLevel } from "../common/feature-levels.ts";
 import { lookUp } from "../common/lookup.ts";
 import { isLive } from "../common/slots.ts";
 import { findOpenErrors } from "../common/update-errors.ts";
+import { findRunningStep } from "../common/update-hold.ts";
 import { describePromotion, enterPhase, promote } from "../orchestrator/canary-hold.ts";
 import { hasOutdatedTasks } from "./rollback-target.ts";
 
@@ -26,7 +27,7 @@ export function controlRollout(
 ): { readonly group: ActionGroup } {
   const service = lookUp(view, "services", reference);
   requireLevel(view, featureLevels.delivery, `shoal service ${operation}`);
-  const decide = { pause, resume, promote: promoteCanaries, abort: abortCanaries }[operation];
+  const decide = { pause, resume, promote: promoteCanaries, abort }[operation];
   const refuse = (reason: string) =>
     failure(
       "failed-precondition",
@@ -107,9 +108,14 @@ function promoteCanaries({ service, now, refuse }: Request): Partial<Service> {
   };
 }
 
-function abortCanaries(request: Request): Partial<Service> {
+/** Stops the release steps, or else removes the canaries. */
+function abort(request: Request): Partial<Service> {
   const { service, view, now, refuse } = request;
-  const { canary = null, updateStatus } = service;
+  const { canary = null, updateStatus, release } = service;
+  const hasSteps = release?.nextStep != null && release.phase !== "failed";
+  if (hasSteps || findRunningStep(view, service.id) !== undefined) {
+    return { stepsAbortedVersion: view.index };
+  }
   const hasOldTasks = () =>
     [...view.table("tasks").by("service", service.id)].some(
       (task) => isLive(task) && task.isCanary !== true,

@@ -1,7 +1,6 @@
 /** The verdicts on a service whose new version waits, or has failed, before it started a task. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob, type Service } from "../../model/service.ts";
-import { taskName } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
 import { hasCompleted, listAwaitedJobs, listDependencies } from "../common/dependencies.ts";
 import { dependencyToleranceMs } from "../common/limits.ts";
@@ -28,7 +27,7 @@ export function judgeWaitingUpdate(
   const summary = `its ${status?.message}, ${count}`;
   const step = findRunningStep(view, id);
   if (step !== undefined) {
-    const advice = `Follow the step with "docker service logs -f ${step.id}". "docker kill ${taskName(step)}" stops it.`;
+    const advice = `Follow the step with "docker service logs -f ${step.id}". "shoal service abort ${spec.name}" stops it.`;
     return { state: "updating", summary, advice };
   }
   const failedJob = listAwaitedJobs(service, view).find(

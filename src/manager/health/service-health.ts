@@ -18,6 +18,7 @@ import {
 } from "../common/disk-hold.ts";
 import { findRemovedFile } from "../common/file-names.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
+import { findRunningStep } from "../common/update-hold.ts";
 import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { describeAbsentData } from "./absent-data.ts";
@@ -209,7 +210,11 @@ function judgeService(
   }
   if (running < wanted) return { state: "starting", summary: count };
   if (wanted === 0) return { state: "stopped", summary: describeIdle(service, survey) };
+  const step = findRunningStep(view, service.id);
   const notes = [
+    ...(step
+      ? [`release step ${step.id} still runs, and "shoal service abort ${name}" stops it`]
+      : []),
     ...(update?.state === "rollback_completed" ? [describeRollback(update)] : []),
     ...(survey.failures > 0 ? [describeFailures(survey, now)] : []),
   ];

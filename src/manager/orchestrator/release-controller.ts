@@ -17,13 +17,20 @@ import { rollBackAutomatically, type UpdateFailure } from "./automatic-rollback.
 import { runEndedAt } from "./jobs.ts";
 import { advanceSteps, type StepContext } from "./release-steps.ts";
 
+const userAbort: UpdateFailure = {
+  cause: "due to a user's abort of its release steps",
+  error: "a user has aborted its release steps",
+};
+
 /** The controller's keys are service IDs. */
 export const releaseController: Controller = {
   name: "release",
   *keysForChange(change, view) {
     yield* dependentServiceIds(change, view);
     if (change.table === "services") {
-      if (change.after && (change.after.release || change.before?.release)) yield change.after.id;
+      const { before, after } = change;
+      const isAborted = before?.stepsAbortedVersion !== after?.stepsAbortedVersion;
+      if (after && (after.release || before?.release || isAborted)) yield after.id;
     } else if (change.table === "tasks") {
       const id = (change.after ?? change.before)?.serviceId ?? "";
       if (view.table("services").get(id)?.release != null) yield id;
@@ -41,13 +48,18 @@ export const releaseController: Controller = {
     const service = view.table("services").get(key);
     if (service === undefined) return noChange;
     const context = { service, view, now, random, builder: new DecisionBuilder() };
-    const { release } = service;
+    const { release, stepsAbortedVersion: abortedVersion = 0 } = service;
     for (const task of listOneOffTasks(view, key, "step")) {
-      if (task.desired !== "ready" || task.id === release?.task?.id) continue;
-      context.builder.add([setDesiredState(task, "remove", now)]);
+      if (task.desired === "ready" && task.id !== release?.task?.id) {
+        context.builder.add([setDesiredState(task, "remove", now)]);
+      } else if (task.desired === "running" && task.specVersion <= abortedVersion) {
+        context.builder.add([setDesiredState(task, "shutdown", now, { stopReason: "aborted" })]);
+      }
     }
-    const dependencyFailure = findDependencyFailure(context);
-    if (dependencyFailure !== null) takeBack(context, dependencyFailure);
+    const isAborted =
+      release && release.phase !== "failed" && release.requestedVersion < abortedVersion;
+    const cause = isAborted ? userAbort : findDependencyFailure(context);
+    if (cause !== null) takeBack(context, cause);
     else if (release?.phase === "steps") {
       const failure = advanceSteps(context, release);
       if (failure !== null) takeBack(context, failure);

@@ -145,7 +145,7 @@ function findLoss({ view }: StepContext, task: Task): string | null {
   const { state } = task.status;
   const node = `node ${nodeName(view, task.nodeId ?? "")}`;
   if (!isTerminal(state)) return hasStopped(task, view) ? `${node} is down` : null;
-  if (task.stopReason === "job-timeout") return null;
+  if (task.stopReason === "job-timeout" || task.stopReason === "aborted") return null;
   const isLost = state === "shutdown" || state === "orphaned" || hasEndedWithNode(task);
   return isLost ? `it ended with ${node}` : null;
 }

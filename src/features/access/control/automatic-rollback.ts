@@ -15,7 +15,9 @@ export function recordAuthor(
 ): Pick<Service, "updatedBy"> {
   const updatedBy = writer?.name ?? null;
   if (before === undefined || (before.updatedBy ?? null) === updatedBy) return {};
-  const isAbort = service.canary?.phase === "aborting" && before.canary?.phase !== "aborting";
+  const isAbort =
+    (service.canary?.phase === "aborting" && before.canary?.phase !== "aborting") ||
+    service.stepsAbortedVersion !== before.stepsAbortedVersion;
   const isRenewal = service.renewedAt != null && service.renewedAt !== before.renewedAt;
   const isUpdate = !isRenewal && !isOperationalChange(before.spec, service.spec);
   return isAbort || isUpdate ? { updatedBy } : {};

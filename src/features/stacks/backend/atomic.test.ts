@@ -47,7 +47,7 @@ async function expectVersion(stack: ReleaseFixture, image: string): Promise<void
 }
 
 function describeAlerts(stack: ReleaseFixture) {
-  const [findings, view] = [new Findings(), stack.cluster.store.view()];
+  const [findings, view] = [new Findings(false), stack.cluster.store.view()];
   for (const service of view.table("services").all()) {
     runToCompletion(findServiceTroubles(findings, service, view, stack.cluster.clock.now()));
   }
@@ -119,9 +119,14 @@ describe("a failed release", () => {
 
   test.each<[string, Version, RegExp, boolean]>([
     ["an image", { worker: "missing:2" }, /^image missing:2 of service st_worker could not/, false],
-    ["a step", { step: "broken" }, /^service st_web: .*release step 1 of 1 .*code 3$/, false],
+    [
+      "a step",
+      { step: "broken" },
+      /^service st_web: release step 1 of 1 \(task \w+\) exited with code 3$/,
+      false,
+    ],
     ["an awaited job", { rest: job("broken:1") }, /^service st_seed: the job has failed/, false],
-    ["a worker", { worker: "crash:2" }, /^service st_worker: update paused due to failure/, true],
+    ["a worker", { worker: "crash:2" }, /^service st_worker: failure or early/, true],
     [
       "a canary",
       { web: "crash:2", labels: "shoal.canary: '1'" },
@@ -187,6 +192,7 @@ describe("a failed release", () => {
     await stack.deployAtomically(file("app:1", { step: "broken" }));
     await stack.deployAtomically(file("app:2", { step: "broken" }));
     expect(await stack.outcomes()).toEqual(["failed", "failed"]);
+    await expect(stack.backend.stacks.abort("st", noOptions)).rejects.toThrow("did not run before");
     await stack.backend.stacks.rollBack("st", 1, noOptions);
     await stack.settle();
     expect(stack.images("st_web")).toEqual([]);

@@ -88,6 +88,18 @@ describe("a failed migration", () => {
   });
 });
 
+test("no rollback starts a service whose migration has never succeeded", async () => {
+  const stack = new ReleaseFixture();
+  await stack.deploy(file("app:slow"));
+  expect(await stack.outcomes()).toEqual(["updating"]);
+  await stack.deploy(file("app:2-broken"));
+  await stack.backend.stacks.abort("st", noOptions);
+  await stack.settle();
+  expect(stack.images("st_web")).toEqual([]);
+  await stack.deploy(file("app:3"));
+  expect(stack.images("st_web")).toEqual(["app:3", "app:3"]);
+});
+
 describe("a job does not run again", () => {
   test("for the rollback of its stack, until a user asks", async () => {
     const stack = new ReleaseFixture();

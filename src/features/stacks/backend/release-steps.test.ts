@@ -1,7 +1,10 @@
 /** Release steps, with the real controllers. */
 
 import { describe, expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { controlRollout } from "../../../manager/control/rollouts.ts";
 import { taskPeers } from "../../../manager/dispatcher/assignments-peers.ts";
+import { assessService } from "../../../manager/health/service-health.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { removeRow } from "../../../store/actions.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
@@ -102,6 +105,27 @@ describe("steps", () => {
     await stack.deploy(file("app:2", ["slow"]));
     expect(stack.images("st_web")).toEqual([]);
   });
+
+  test.each([false, true])(
+    "stop on the advised abort (after a rollback: %s)",
+    async (isRolledBack) => {
+      const stack = await deployed();
+      await stack.deploy(file("app:2", ["slow"]));
+      if (isRolledBack) await stack.backend.stacks.abort("st", noOptions);
+      await stack.settle();
+      const [view, now] = [stack.cluster.store.view(), stack.cluster.clock.now()];
+      const { summary, advice } = runToCompletion(
+        assessService(stack.service("st_web"), view, now),
+      );
+      expect(`${summary} ${advice}`).toContain('"shoal service abort st_web" stops it');
+      stack.cluster.proposer.commit(controlRollout(view, "st_web", "abort", now).group);
+      await stack.settle();
+      expect(stack.events).toEqual(["start st_web app:2 slow", "stop st_web app:2 slow"]);
+      expect(stack.service("st_web").updateStatus?.state).toBe("rollback_completed");
+      await stack.deploy(file("app:3", ["migrate"]));
+      expect(stack.images("st_web")).toEqual(["app:3", "app:3"]);
+    },
+  );
 
   test("precede the canaries", async () => {
     const extras = { labels: "shoal.canary: '1'" };

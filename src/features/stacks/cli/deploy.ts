@@ -73,8 +73,7 @@ export async function deployStack(
       body: { ...body, IfUnchanged: ifUnchanged, Message: message, File: file, ...atomic },
     });
   } catch (error) {
-    const isOldManager =
-      error instanceof DaemonError && /unknown field .*Atomic/i.test(error.message);
+    const isOldManager = classifyApiError(error) === "unknown-atomic-field";
     if (isAtomic && (isOldManager || isUnknownRoute(error))) throw unsupportedError("--atomic");
     if (!isUnknownRoute(error)) throw error;
     if (usesRevisions) throw unsupportedError("--if-unchanged and --message");

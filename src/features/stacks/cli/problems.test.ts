@@ -192,3 +192,9 @@ networks:
   n: {external: true} # could not be found`;
   expect(await run("deploy", [text], emptySwarm)).toEqual(listExpected(text, "0.yml:"));
 });
+
+test("a missing variable is reported once, without advice on escaping", async () => {
+  const image = `image: app:$\{UNSET_TAG:?set it}`;
+  const lines = await run("deploy", [`services:\n  a:\n    ${image}\n  b:\n    ${image}\n`]);
+  expect(lines).toEqual([expect.stringMatching(/^0.yml:3: .*missing a value: set it"$/)]);
+});

@@ -50,7 +50,7 @@ export function computeProgress(
   }
   if (updateReason === "waiting") {
     const isQueued = message.includes(waitsForDeployment) && { isQueued: true as const };
-    return { name, state: "open", text: message, ...isQueued };
+    return { name, state: "open", text: message.slice("update ".length), ...isQueued };
   }
   if (service.Spec.Labels?.[scheduleLabel] !== undefined) {
     return { name, state: "done", text: "scheduled" };

@@ -7,7 +7,13 @@ import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { isActivePhase, stableMsMin } from "../model/rollout.ts";
 import { describeSnapshots, phaseTexts } from "../model/rollout-text.ts";
 import type { RevisionJson, RolloutJson } from "../model/stack-plan.ts";
-import { fetchHistory, fetchStack } from "./stack-state.ts";
+import {
+  fetchHistory,
+  fetchStack,
+  fetchTasks,
+  type StackState,
+  selectMigrations,
+} from "./stack-state.ts";
 import { readLastLines } from "./task-output.ts";
 import { listProgress, pollIntervalMs, readPatiently, type Wait, waitForServices } from "./wait.ts";
 
@@ -28,13 +34,14 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
     await showPhases(wait, rollout, showSteps);
     if (hasFailed) {
       await showSteps();
-      throw await followFailure(wait, number, rollout);
+      throw await followFailure(wait, number, rollout, await listMigrated(wait, state, CreatedAt));
     }
     const progress = listProgress(state, { kind: "deploy" }).filter(({ name }) =>
       names.includes(name),
     );
-    if (phase === "update" || phase === "succeeded") report.showProgress(progress);
-    else if (phase === "steps") report.showProgress(progress.filter(({ isQueued }) => !isQueued));
+    if (["steps", "update", "succeeded"].includes(phase)) {
+      report.showProgress(progress.filter(({ isQueued }) => !isQueued));
+    }
     if (phase === "succeeded") return report.say("end", `Stack ${stack} converged`);
     const isHeld =
       phase === "update" &&
@@ -72,7 +79,12 @@ async function showPhases(
 }
 
 /** Waits until the stack has returned, prints the last lines of what has failed, and returns the error. */
-async function followFailure(wait: Wait, number: number, rollout: RolloutJson): Promise<Error> {
+async function followFailure(
+  wait: Wait,
+  number: number,
+  rollout: RolloutJson,
+  migrated: readonly string[],
+): Promise<Error> {
   const { cli, stack, report } = wait;
   const { Task: task, Message: message, Snapshots } = rollout;
   report.say("failure", `Revision ${number} has failed: ${message}`);
@@ -81,6 +93,8 @@ async function followFailure(wait: Wait, number: number, rollout: RolloutJson): 
     if (!(error instanceof ShoalError)) throw error;
     return `its return to the last good revision has not finished: ${errorMessage(error)}`;
   });
+  const kept = `The release steps and jobs of ${migrated.join(", ")} that have succeeded are not undone.`;
+  if (migrated.length > 0) warn(cli, escapeLine(kept));
   for (const line of [...describeSnapshots(Snapshots), ...lines]) warn(cli, line);
   return failure(
     "failed-precondition",
@@ -101,8 +115,7 @@ async function followRestoration(wait: Wait, number: number): Promise<string> {
       throw replaced(stack, number);
     }
     if (next !== undefined && !isActivePhase(next.Rollout?.Phase)) {
-      const target =
-        next.RollbackTo === null ? "its earlier services" : `revision ${next.RollbackTo}`;
+      const target = describeTarget(next, history);
       report.say("restoring", `Returning stack ${stack} to ${target}`);
       const names = failed.Services;
       await waitForServices(wait, { kind: "rollback", revision: next.Revision, names });
@@ -112,6 +125,27 @@ async function followRestoration(wait: Wait, number: number): Promise<string> {
       throw failure("unavailable", `see "shoal stack history ${stack}"`);
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
+}
+
+/** Returns the names of the services whose steps or jobs have changed something since `since`. */
+async function listMigrated({ cli }: Wait, state: StackState, since: string): Promise<string[]> {
+  const names: string[] = [];
+  for (const service of selectMigrations(state.services)) {
+    const tasks = await fetchTasks(cli, service, since).catch(() => []);
+    if (tasks.some(({ Status }) => Status.State === "complete"))
+      names.push(service.Spec.Name ?? "");
+  }
+  return names;
+}
+
+/** After several failures, the last good revision is itself a rollback, so its origin is named too. */
+function describeTarget({ RollbackTo: target }: RevisionJson, history: readonly RevisionJson[]) {
+  if (target === null) return "its earlier services";
+  const origin = history.reduceRight(
+    (number, { Revision, RollbackTo }) => (Revision === number ? (RollbackTo ?? number) : number),
+    target,
+  );
+  return `revision ${target}${origin === target ? "" : `, which restored revision ${origin}`}`;
 }
 
 function isRestoration({ Rollout }: RevisionJson): boolean {

@@ -64,6 +64,15 @@ test("a failed atomic deployment ends with the last lines and the cause, after i
   expect(err).toMatch(/exited with code 3; the stack has returned to revision 1\n$/);
 });
 
+test("a return names the steps that stay, and the revision that it comes from", async () => {
+  const { stack, deploy } = await open();
+  await stack.deploy(file("app:1", "migrate"));
+  await stack.deployAtomically(file("crash:2", "migrate"));
+  const { err } = await deploy(file("crash:3", "migrate"), "--atomic", "--wait");
+  expect(err).toContain("The release steps and jobs of st_web that have succeeded are not undone.");
+  expect(err).toMatch(/returned to revision 3, which restored revision 1\n$/);
+});
+
 test("after a timeout, the managers continue, and the advised abort succeeds", async () => {
   const { stack, deploy, shoal } = await open();
   await stack.deploy(file("app:1", "migrate"));

@@ -1,7 +1,9 @@
 /** Judges what has become of the spec that a revision gave a service. */
 
 import type { InstantMs } from "../../../lib/clock.ts";
+import { isVersionAdmitted } from "../../../manager/common/dependencies.ts";
 import { isDirty } from "../../../manager/common/dirty.ts";
+import { isLive } from "../../../manager/common/slots.ts";
 import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
 import { endedAt, isOwnFailure } from "../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../model/service.ts";
@@ -25,7 +27,14 @@ export function judgeCurrentSpec(view: View, service: Service, now: InstantMs): 
   if (state === undefined && !isJob(service.spec) && hasOutdatedTasks(view, service)) {
     return "updating";
   }
-  return hasNeverWorked(view, service, now) ? "failed" : "deployed";
+  if (hasNeverWorked(view, service, now)) return "failed";
+  return isWaitingToBegin(view, service) ? "updating" : "deployed";
+}
+
+/** Returns whether the first tasks of a version still wait for a job or for release steps. */
+function isWaitingToBegin(view: View, service: Service): boolean {
+  if (isJob(service.spec) || isVersionAdmitted(service, view)) return false;
+  return [...view.table("tasks").by("service", service.id)].some(isLive);
 }
 
 /** Returns whether tasks of the current spec have failed or fit on no node, and none has worked. */

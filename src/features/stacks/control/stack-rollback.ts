@@ -94,8 +94,9 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   const target = succeeded[0] ?? null;
   const steps = undoRevisions(view, stack, revisions, target, now);
   if (steps !== null) return { target, steps, warnings: [] };
-  // No revision has succeeded, and the first one created the stack. Parts of it may still run.
-  const earlier = revisions.slice(0, -1);
+  // No revision has succeeded, and the first one created the stack. Parts of it may still run,
+  // unless it was atomic.
+  const earlier = revisions.slice(0, -1).filter(({ rollout }) => rollout === undefined);
   const ended = earlier.findLast((revision) => getOutcome(revision) !== "superseded") ?? earlier[0];
   const partialSteps = ended && undoRevisions(view, stack, revisions, ended, now);
   if (partialSteps) return { target: null, steps: partialSteps, warnings: [], isPartial: true };

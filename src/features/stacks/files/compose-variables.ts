@@ -1,5 +1,7 @@
 /** Interpolation and env files by the rules of Docker Compose, which extend those of the Docker CLI. */
+
 import { failure } from "../../../lib/errors.ts";
+import { MissingVariable } from "./problems.ts";
 import { type Environment, getVariable, substitute } from "./substitute.ts";
 
 /** The maximum depth of variables within the defaults of other variables. */
@@ -41,9 +43,8 @@ export function substituteCompose(
     if (operator === "+") return isSet ? expand(operand, depth + 1) : "";
     if (isSet) return value;
     if (operator === "-") return expand(operand, depth + 1);
-    throw formatError(
-      `required variable ${name} is missing a value: ${expand(operand, depth + 1)}`,
-    );
+    const problem = `required variable ${name} is missing a value: ${expand(operand, depth + 1)}`;
+    throw new MissingVariable(formatError(problem).message, name);
   };
   const expand = (source: string, depth: number): string => {
     if (depth > nestingMax)

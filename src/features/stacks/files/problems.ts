@@ -20,6 +20,16 @@ export interface Problem {
   readonly isUnknownKey?: true;
 }
 
+/** One variable is one problem, however many keys use it. */
+export class MissingVariable extends ShoalError {
+  readonly variable: string;
+
+  constructor(message: string, variable: string) {
+    super("invalid", message);
+    this.variable = variable;
+  }
+}
+
 /** Records a problem. The reader then continues without the invalid value. */
 export type Report = (problem: Problem) => void;
 
@@ -60,7 +70,11 @@ export class ProblemList {
 
   readonly report: Report = (problem) => {
     // A service is read again for each service that extends it.
-    const identity = JSON.stringify([problem.path, problem.key, problem.error.message]);
+    const { path, key, error } = problem;
+    const identity =
+      error instanceof MissingVariable
+        ? error.variable
+        : JSON.stringify([path, key, error.message]);
     if (this.#problems.has(identity)) return;
     this.#isTruncated = this.#problems.size === problemsMax;
     if (this.#isTruncated) throw new StopReading();

@@ -1,5 +1,7 @@
 /** Interpolation in stack files: `$NAME` and `${NAME}`, with `:-`, `-`, `:?` and `?`. `$$` is a dollar sign. */
+
 import { failure } from "../../../lib/errors.ts";
+import { MissingVariable } from "./problems.ts";
 
 /**
  * The variables for interpolation. Null means that there is no environment, so every variable needs
@@ -35,8 +37,10 @@ export function substitute(
     const value = getVariable(environment, name);
     if (value !== undefined && !(colon === ":" && value === "")) return value;
     if (operator === "-") return operand;
-    if (operator === "?")
-      throw interpolationError(`required variable ${name} is missing a value: ${operand}`);
+    if (operator === "?") {
+      const problem = `required variable ${name} is missing a value: ${operand}`;
+      throw new MissingVariable(`invalid interpolation format for ${path}: "${problem}"`, name);
+    }
     if (environment === null) {
       throw failure(
         "invalid",

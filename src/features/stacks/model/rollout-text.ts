@@ -13,7 +13,7 @@ export const phaseTexts: readonly (readonly [RolloutPhase, string])[] = [
 /** Returns the lines that tell how to restore the data of before a deployment. */
 export function describeSnapshots(snapshots: readonly SnapshotJson[]): string[] {
   return snapshots.flatMap(({ Volume, ID, Revision }) => [
-    `To return volume ${Volume} to its data before revision ${Revision}, without the writes since, run:`,
+    `Only if the data of volume ${Volume} is damaged, return it to before revision ${Revision}, which discards all writes since:`,
     `  shoal volume restore --at ${ID.slice(0, 8)} ${Volume}`,
   ]);
 }

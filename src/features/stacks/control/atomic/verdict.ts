@@ -1,4 +1,5 @@
 /** Judges whether a service of an atomic deployment has failed, and whether it works. */
+
 import { after, type InstantMs } from "../../../../lib/clock.ts";
 import { withOneOffTasks } from "../../../../manager/common/all-tasks.ts";
 import { hasCompleted, taskWaitReason } from "../../../../manager/common/dependencies.ts";
@@ -10,6 +11,7 @@ import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { isAsleep } from "../../../../model/sleep.ts";
 import { compareAge, type Task } from "../../../../model/task.ts";
+import { toFailureCause } from "../../../../model/update-reason.ts";
 import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { PhaseResult, RolloutContext } from "./context.ts";
@@ -130,7 +132,7 @@ function describeFailure(
   const failed = tasks.findLast(isOwnFailure);
   const task = failed ?? tasks.findLast(({ runningAt }) => runningAt != null);
   return {
-    message: `service ${name}: ${clause}`,
+    message: `service ${name}: ${toFailureCause(clause)}`,
     // The message of a step names its exit code.
     error: failed?.oneOff && failed.status.exitCode ? undefined : (failed?.status.error ?? error),
     task: task && { id: task.id, serviceName: name },
