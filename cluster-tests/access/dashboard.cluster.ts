@@ -100,6 +100,7 @@ describe.skipIf(!hasBrowser)(
     test("edits settings, and shows the events of other nodes", showsDetails);
     test("previews scaling and draining with the scheduler", previewsChanges);
     test("promotes a held canary", promotesCanary);
+    test("names what a failed deployment has left behind, and aborts it", abortsDeployment);
     test("deploys uploaded files, and refuses a changed secret", deploysUploads);
     test("keeps the tasks of an unpinned stack, and asks before it discards edits", keepsEdits);
     test("charts the usage of tasks on another node", showsUsage);
@@ -363,6 +364,28 @@ async function promotesCanary(): Promise<void> {
   await browser.click("Promote");
   await page.confirm("Promote");
   await expect.poll(() => page.readText(".verdict"), poll).toMatch(/^(updating|healthy)/);
+}
+
+async function abortsDeployment(): Promise<void> {
+  const common = "image: busybox, command: sleep 1d, stop_grace_period: 0s";
+  const update = "deploy: {update_config: {monitor: 100ms}, labels: {shoal.alert: 'off'}}";
+  const file = (version: string, step: string) => `services:
+  web: {${common}, ${update}, environment: [V=${version}], pre_start: [{command: "${step}"}]}
+  worker: {${common}, ${update}, environment: [V=${version}]}`;
+  const env = swarm.dockerEnvironment(first);
+  const deploy = (input: string, ...flags: string[]) =>
+    must(join(programs, "shoal"), ["stack", "deploy", ...flags, "-c", "-", "blog"], { env, input });
+  await deploy(file("1", "true"), "--wait");
+  await deploy(file("2", "false"));
+  await browser.evaluate(`location.hash = "#/stacks/blog"`);
+  await browser.untilShown("Service blog_worker still has the version of the failed revision 2.");
+  await page.checkLayout("stack-left-behind");
+  await browser.click("Abort");
+  await page.confirm("Abort");
+  await browser.until(`!document.body.innerText.includes("has failed")`);
+  const variables = "{{.Spec.TaskTemplate.ContainerSpec.Env}}";
+  expect(await docker("service", "inspect", "-f", variables, "blog_worker")).toContain("V=1");
+  await docker("stack", "rm", "blog");
 }
 
 async function deploysUploads(): Promise<void> {

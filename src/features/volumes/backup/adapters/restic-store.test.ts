@@ -56,6 +56,18 @@ test.runIf(hasRootAndCore)(
   },
 );
 
+test.runIf(hasRootAndCore)("retention leaves the snapshots that are to be kept", async () => {
+  const { store, request, shell } = setUpStore();
+  shell("echo rows >file", "db");
+  const backUp = async (keptIds: readonly string[]) =>
+    (await store.backup({ ...request, ...live, retention: { last: 1 }, keptIds }, signal)).snapshot
+      .id;
+  const first = await backUp([]);
+  const second = await backUp([first]);
+  const snapshots = await store.snapshots(request.repository, "db");
+  expect(snapshots.map(({ id }) => id)).toEqual([first, second]);
+});
+
 test.runIf(hasRootAndCore)(
   "snapshots without a lineage are listed, restored and retained, and earlier data stays",
   async () => {

@@ -14,6 +14,7 @@ import { createStore } from "../../../../store/store.ts";
 import type { ActionGroup } from "../../../../store/types.ts";
 import type { BackupOutcome } from "../../../../wire/backups.ts";
 import { controlFeatures } from "../../../control-features.ts";
+import type { StackRevision } from "../../../stacks/model/revision.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import { requireVolume } from "../lookup.ts";
 import { volumeNotice } from "../status.ts";
@@ -99,6 +100,16 @@ function setUp(...names: string[]) {
       commit([removeRow("secrets", old)]);
       commit([insertRow("secrets", { id: "s2", spec: { ...old.spec, name } })]);
     },
+    /** Records a snapshot in the revision of a stack, as a deployment with a backup does. */
+    record(name: string, snapshotId: string) {
+      const rollout = { phase: "succeeded", backups: [{ volume: name, jobId: "j", snapshotId }] };
+      const row = { id: "st/1", stack: "st", number: 1, rollout } as unknown as StackRevision;
+      commit([insertRow("stackRevisions", row)]);
+    },
+    upgradeNode() {
+      const description = testDescription({ featureLevel: featureLevels.releases });
+      commit([updateRow("nodes", lookUp(store.view(), "nodes", "n1"), { description })]);
+    },
     downgradeNode() {
       const description = testDescription({ featureLevel: featureLevels.delivery });
       commit([updateRow("nodes", lookUp(store.view(), "nodes", "n1"), { description })]);
@@ -161,6 +172,17 @@ test("a node of an earlier release is told to limit its tags and its retention t
   const { request, job } = setUp("a");
   request("a");
   expect(job("a")?.swarmId).toBe("cluster.0,shoal-lineage=a");
+});
+
+test("the retention spares a snapshot that a revision records, also on an earlier release", () => {
+  const { request, job, change, record, upgradeNode } = setUp("a");
+  change("a", { labels: { "shoal.backup": "offsite", "shoal.backup.keep": "1" } });
+  request("a");
+  expect(job("a")?.retention).toEqual({ last: 1 });
+  record("a", "abc");
+  expect(job("a")?.retention).toBeNull();
+  upgradeNode();
+  expect(job("a")).toMatchObject({ retention: { last: 1 }, keptIds: ["abc"] });
 });
 
 test("a scheduled backup is tried three times, and is overdue at the second scheduled time", () => {
