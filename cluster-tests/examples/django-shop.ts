@@ -82,9 +82,11 @@ export class Shop {
       buildDjangoBase(swarm.storage),
       buildPostgres(swarm.storage),
     ]);
-    await Promise.all(
-      builders.flatMap((node) => [swarm.docker(node, ...base), swarm.docker(node, ...postgres)]),
-    );
+    // Each import has another ID, so a second copy of postgres:15 would update the database.
+    await Promise.all([
+      swarm.docker(this.manager, ...postgres),
+      ...builders.map((node) => swarm.docker(node, ...base)),
+    ]);
     this.addresses = await swarm.addresses();
     this.#stepServer = await listenForWebhooks(await findHostAddress(swarm), ({ path }, reply) => {
       this.stepRuns.push(path.slice(1));
@@ -212,8 +214,8 @@ export class Shop {
       const container = victim?.Status.ContainerStatus?.ContainerID ?? "";
       await this.swarm.docker(hosts.get(victim?.NodeID ?? "") ?? "", "kill", container);
       await services.until(name, "a replacement of the killed task", (tasks) => {
-        const others = tasks.filter((task) => isRunning(task) && task.ID !== victim?.ID);
-        return others.length === count || null;
+        const live = tasks.filter((task) => task.DesiredState === "running" && isRunning(task));
+        return live.filter(({ ID }) => ID !== victim?.ID).length === count || null;
       });
     };
     await Promise.all(Object.entries(replicas).map(heal));
