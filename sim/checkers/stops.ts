@@ -145,7 +145,8 @@ export class StopChecker {
     const tracked = this.#tasks.get(row.id) ?? {
       row,
       index,
-      mayBeStopped: false,
+      // While an update is held, a lost task returns with the version that the update replaces.
+      mayBeStopped: isHeld(this.#services.get(row.serviceId)),
       longestSilenceMs: 0,
       lostPowerAt: null,
     };
@@ -200,6 +201,10 @@ export class StopChecker {
       );
     }
   }
+}
+
+function isHeld(service: Service | undefined): boolean {
+  return service?.release != null || service?.updateStatus?.reason?.kind === "waiting";
 }
 
 function isStopRequested(task: Task): boolean {
