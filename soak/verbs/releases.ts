@@ -121,7 +121,7 @@ const hasService = ({ state, book }: Situation, name: string) =>
 
 async function renewSecret(turn: Turn): Promise<void> {
   const { operator, book, random, stack, user } = turn;
-  if (book.file === null || random.chance(500)) {
+  if (book.file === null || random.chance(500) || operator.site.isEarlierBuild) {
     const draft = writeDraft(turn, (file, { release }) => ({ ...file, token: `token ${release}` }));
     await deployDraft(turn, draft, `--prune=${random.chance(300)}`);
   } else {
