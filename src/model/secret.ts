@@ -20,6 +20,8 @@ export interface Secret extends Stored {
   readonly spec: FileSpec;
   /** Set once newer content has replaced this row. It is the name that the row had until then. */
   readonly contentOf?: string;
+  /** The IDs of the contents that `shoal secret update` has withdrawn in favor of this one. */
+  readonly replaces?: readonly string[];
 }
 export interface Config extends Stored {
   readonly spec: FileSpec;

@@ -100,7 +100,12 @@ export interface UpdateTraffic {
   /** The record applies only while the update has this `startedVersion`. */
   readonly startedVersion: number;
   /** The responses before the update, with which a new leader continues to compare. */
-  readonly baseline: { readonly requests: number; readonly errors: number };
+  readonly baseline: {
+    readonly requests: number;
+    readonly errors: number;
+    /** True if no response before the update is known. */
+    readonly isAssumed?: true;
+  };
   /** The error rate has risen, and the update waits for more responses until this time at most. */
   readonly heldUntil: InstantMs | null;
   /** The error rates in words, if they fail the update. */

@@ -225,6 +225,7 @@ export const tableIndexes: TableIndexes = {
   },
   secrets: {
     name: { unique: "name-taken", indexValues: (row: Secret) => [row.spec.name.toLowerCase()] },
+    replaces: { unique: null, indexValues: (row: Secret) => row.replaces ?? [] },
   },
   configs: {
     name: { unique: "name-taken", indexValues: (row: Config) => [row.spec.name.toLowerCase()] },

@@ -127,7 +127,7 @@ export interface Indexes {
     | "http-proxy"
     | "writes-volume";
   networks: "name" | "vni" | "subnet" | "ingress" | "http";
-  secrets: "name";
+  secrets: "name" | "replaces";
   configs: "name";
   hostedManifests: "repository" | "tag";
   volumes: "name" | "node" | "state" | "kept-from";

@@ -21,10 +21,13 @@ export type FileTable = "secrets" | "configs";
  */
 const keptNameLengthMax = 55;
 const idPartLength = 8;
+/** @limit Stacks and revisions: Updates of a secret that a revision can follow. An older revision cannot be restored. */
+const withdrawnIdsMax = 100;
 
 /**
  * Returns the actions that rename `row`, create a row with `spec`, and point every service that
  * uses it to the new row. This starts a rolling update, but runs no job and no release step.
+ * `withdraws` is true if no rollback of a stack may bring the old content back.
  */
 export function renewFile(
   view: View,
@@ -33,6 +36,7 @@ export function renewFile(
   spec: SecretSpec,
   random: Random,
   now: InstantMs,
+  withdraws = false,
 ): ActionGroup {
   const id = random.id();
   const { name } = row.spec;
@@ -46,11 +50,17 @@ export function renewFile(
     oldIds.has(reference.id) ? { ...reference, id, name } : reference;
   const toRetiredReference = (reference: FileReference): FileReference =>
     reference.id === row.id ? { ...reference, name: retiredName } : reference;
+  // A rollback to another version undoes that version, and not the withdrawal.
+  const selectForPrevious = (service: Service) =>
+    withdraws && selectRollbackSpec(view, service, service.spec) !== service.spec
+      ? toNewReference
+      : toRetiredReference;
+  const replaces = [...(row.replaces ?? []), row.id].slice(-withdrawnIdsMax);
   return [
     updateRow(table, row, { spec: { ...row.spec, name: retiredName }, contentOf: name }),
-    insertRow(table, { id, spec }),
+    insertRow(table, { id, spec, ...(withdraws && { replaces }) }),
     ...affectedServices.map((service) =>
-      updateServiceFiles(view, service, table, toNewReference, toRetiredReference, now),
+      updateServiceFiles(view, service, table, toNewReference, selectForPrevious(service), now),
     ),
     ...retiredRows
       .filter((retiredRow) => !isStillNeeded(view, table, retiredRow.id, affectedServices))

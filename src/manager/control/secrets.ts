@@ -68,7 +68,7 @@ export function updateFile(
       hooks.checkSecretContent?.(spec);
       hooks.checkSecretRenewal?.(view, row, spec);
     }
-    return { group: renewFile(view, table, row, spec, random, now) };
+    return { group: renewFile(view, table, row, spec, random, now, isRenewalRequested) };
   }
   if (
     spec.name !== name ||

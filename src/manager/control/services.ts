@@ -23,6 +23,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { lookUp } from "../common/lookup.ts";
 import { findOpenErrors, keepFailingStatus } from "../common/update-errors.ts";
+import { withUpdatedSecrets } from "../common/updated-files.ts";
 import { hooksOf } from "../hooks.ts";
 import { enterPhase } from "../orchestrator/canary-hold.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
@@ -187,7 +188,9 @@ function rollbackTarget(
 ): Pick<Service, "previousSpec" | "previousSpecVersion"> {
   const { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null } = service;
   if (hasNeverStarted(service)) return { previousSpec: null, previousSpecVersion: null };
-  const isSameDeployment = renewedAt !== null && after(renewedAt, sameDeploymentMsMax) > now;
+  const isWithdrawn = previousSpec && withUpdatedSecrets(view, previousSpec) !== previousSpec;
+  const isSameDeployment =
+    renewedAt !== null && !isWithdrawn && after(renewedAt, sameDeploymentMsMax) > now;
   const target = (isSameDeployment && previousSpec) || selectRollbackSpec(view, service, next);
   return {
     previousSpec: target,

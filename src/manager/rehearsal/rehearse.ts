@@ -217,7 +217,10 @@ class Run {
   #record(change: Change): void {
     if (change.table === "services" && change.after !== null) {
       const { before, after: service } = change;
-      if (before?.specVersion !== service.specVersion) this.#undone.add(service.id);
+      // A service that only follows the rollback of its dependency has not failed itself.
+      const { wasHeld, failedStepsVersion } = service.updateStatus ?? {};
+      const isFollower = wasHeld === true && failedStepsVersion === undefined;
+      if (before?.specVersion !== service.specVersion && !isFollower) this.#undone.add(service.id);
       // Canaries that wait for a blocked node renew their deadline forever, which is no progress.
       const hasAdvanced =
         before?.specVersion !== service.specVersion ||

@@ -37,14 +37,6 @@ const rulesByState: { readonly [S in HealthState]?: RuleName } = {
   waiting: "SwarmServiceShort",
   "not-ready": "SwarmServiceShort",
 };
-/** The states that a failed deployment can explain. */
-const deploymentStates: readonly HealthState[] = [
-  "held",
-  "update-failed",
-  "crash-loop",
-  "given-up",
-  "failed",
-];
 /** The states that the absence of a node can explain. */
 const nodeStates: readonly HealthState[] = [
   "waiting",
@@ -82,8 +74,6 @@ export function* findServiceTroubles(
     stack: getStack(spec.labels) ?? "",
   };
   const hide = (text: string) => scrub(text, listValues(service, view));
-  const withStackAdvice = (advice: string | null) =>
-    [adviseOnStack(view, subject.stack, now), advice].filter(Boolean).join(" ") || null;
   if (route !== null) findings.add(key, [{ ...route, subject, specVersion }]);
   if (missingMetric !== null) {
     const describe = () => ({ cause: `the metric ${missingMetric} is missing` });
@@ -91,7 +81,10 @@ export function* findServiceTroubles(
   }
   if (failure !== null) {
     const own = fillName(alertRules.SwarmUpdateRolledBack.advice, spec.name);
-    const describe = () => ({ cause: hide(failure), advice: withStackAdvice(own) });
+    const describe = () => ({
+      cause: hide(failure),
+      advice: [adviseOnStack(view, subject.stack, now) ?? [], own].flat().join(" "),
+    });
     findings.add(key, [{ rule: "SwarmUpdateRolledBack", subject, specVersion, describe }]);
   }
   const describe = () => {
@@ -99,9 +92,7 @@ export function* findServiceTroubles(
     return {
       summary: health.state === "failed" ? `Job ${spec.name} has failed` : null,
       cause: health.error ? `${hide(health.error)} (${summary})` : summary,
-      advice: deploymentStates.includes(health.state)
-        ? withStackAdvice(health.advice)
-        : health.advice,
+      advice: health.advice,
     };
   };
   const cause = nodeStates.includes(health.state) ? yield* findCause(service, view) : null;

@@ -13,7 +13,7 @@ import { checkTaskAccess } from "../../access/control/check.ts";
 import { mayUseNode, withWorkerConstraint } from "../../access/control/managers.ts";
 import { hideVolumeErrors, redactText } from "../../access/control/redact.ts";
 import { chooseTask } from "../control/ready-task.ts";
-import { createRun, describeRun, removeRun, renewRun } from "../control/runs.ts";
+import { createRun, describeRun, removeRun, renewRun, selectRunSpec } from "../control/runs.ts";
 
 /** For a user, `restrictBackend` has already resolved each reference among the visible rows. */
 export function createConsoleBackend(
@@ -66,7 +66,8 @@ export function createConsoleBackend(
     async createRun(reference, request) {
       const { created } = await change(reference, (view) => {
         const service = lookUp(view, "services", reference);
-        const spec = user === null ? service.spec : withWorkerConstraint(service.spec, user, view);
+        const released = selectRunSpec(view, service);
+        const spec = user === null ? released : withWorkerConstraint(released, user, view);
         return createRun(view, { ...service, spec }, request, clock.now(), random);
       });
       return created;

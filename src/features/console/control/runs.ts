@@ -1,4 +1,5 @@
 /** Creates, renews, describes and removes the one-off tasks of `shoal service run`. */
+
 import type { RunRequest } from "../../../backend/console.ts";
 import { assert } from "../../../lib/assert.ts";
 import { after, type InstantMs } from "../../../lib/clock.ts";
@@ -10,6 +11,7 @@ import { nodeName } from "../../../manager/common/lookup.ts";
 import { setDesiredState } from "../../../manager/common/rows.ts";
 import { isLive } from "../../../manager/common/slots.ts";
 import { templateTask } from "../../../manager/common/task-volumes.ts";
+import { isHeld } from "../../../manager/common/update-hold.ts";
 import { findWrittenVolumes } from "../../../manager/common/writers.ts";
 import {
   createOneOffTask,
@@ -19,7 +21,7 @@ import {
 import { wakeService } from "../../../manager/orchestrator/sleep.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { resolveSecretVariables } from "../../../model/secret-env.ts";
-import type { Service } from "../../../model/service.ts";
+import type { Service, ServiceSpec } from "../../../model/service.ts";
 import { type ContainerSpec, hasEndedWithNode, type Task, taskName } from "../../../model/task.ts";
 import { isBefore, isTerminal } from "../../../model/task-state.ts";
 import { validateServiceSpec } from "../../../model/validate.ts";
@@ -27,6 +29,12 @@ import { checkRow, insertRow, updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import type { CreatedRunJson, RunJson } from "../model/json.ts";
 import { detachedRunKeptMs, liveRunsMax, runLeaseMs } from "../model/limits.ts";
+
+/** A version that waits for its migration must not run against the data yet. */
+export function selectRunSpec(view: View, service: Service): ServiceSpec {
+  const { spec, previousSpec } = service;
+  return previousSpec !== null && isHeld(service, view) ? previousSpec : spec;
+}
 
 /** `service` is the stored row, whose spec may have an additional constraint for the caller. */
 export function createRun(

@@ -1,4 +1,5 @@
 // Follows the proxies' reports to the state of a route, and to the outcome of an update.
+
 import { describe, expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { controlRollout } from "../../../manager/control/rollouts.ts";
@@ -6,6 +7,7 @@ import { rollBackService } from "../../../manager/control/services.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
 import { defaultUpdate } from "../../../model/defaults.ts";
 import type { RolloutOperation, UpdateConfig } from "../../../model/service.ts";
+import { updateRow } from "../../../store/actions.ts";
 import { describeRoutes } from "./status.ts";
 import { routedSpec } from "./testing/route-fixture.ts";
 import { SiteFixture } from "./testing/site-fixture.ts";
@@ -397,6 +399,29 @@ describe("an update", () => {
     expect(outcome(site)).toMatch(/^update paused due to HTTP errors/);
     expect(site.service.previousSpec?.task.forceUpdate).toBe(1);
   });
+
+  test.each([
+    [0, true],
+    [1.75, true],
+    [1.75, false],
+  ])(
+    "of an atomic deployment is judged after an election at %d s (fails: %s)",
+    async (seconds, fails) => {
+      const site = await new SiteFixture(1, { order: "start-first" }).start();
+      site.fails = (release) => fails && release === 2;
+      site.deploy(2);
+      const { service, swarm } = site;
+      swarm.commit([updateRow("services", service, { pulledVersion: service.specVersion })]);
+      await site.run(seconds);
+      site.elect();
+      // The proxies report nothing until they have found the new leader.
+      await swarm.cluster.clock.advance(seconds === 0 ? 0 : 6_000);
+      await site.run(30);
+      expect(outcome(site)).toMatch(
+        fails ? /^update paused due to HTTP errors: [^,]*$/ : /completed/,
+      );
+    },
+  );
 
   test("is still judged if the leader changes while it is held", async () => {
     const site = await new SiteFixture(1).start();

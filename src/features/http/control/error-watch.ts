@@ -2,6 +2,7 @@
  * Watches the error rates that the proxies report. It stores which routes keep failing, and the
  * verdict on updates that replace tasks. A row is written only when one of these changes.
  */
+
 import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
@@ -19,6 +20,7 @@ import {
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, Change, View } from "../../../store/types.ts";
 import { countErrors, countResponses, type RouteTraffic } from "../model/traffic.ts";
+import { assumeBaseline, holdAfterElection } from "./atomic-updates.ts";
 import { confirmErrors, findSuspectedDeployment, hasRoute } from "./failing-routes.ts";
 import {
   beginSpell,
@@ -93,7 +95,18 @@ export class HttpErrorWatch implements SessionPart {
 
   /** A route that failed under the previous leader fails until this one has seen it recover. */
   start(view: View): void {
-    for (const { id, failingRoutes = [] } of view.table("services").all()) {
+    for (const service of view.table("services").all()) {
+      const { id, failingRoutes = [], updateStatus } = service;
+      const startedVersion = updateStatus?.startedVersion;
+      if (isRollingOut(service) && startedVersion !== undefined && assumeBaseline(service)) {
+        const write = (rows: View) =>
+          holdAfterElection(
+            rows.table("services").get(id),
+            startedVersion,
+            this.#context.clock.now(),
+          );
+        this.#context.writer.write(`http-election/${id}`, write, () => {});
+      }
       for (const { route, requests, errors, ...origin } of failingRoutes) {
         const spell = beginSpell(this.#elapsed.now());
         const trouble = { spell, origin, failure: { requests, errors } };
@@ -219,7 +232,9 @@ export class HttpErrorWatch implements SessionPart {
     const newShare = estimateNewShare(view, service);
     if (newShare > 0 && watch.update?.startedVersion !== startedVersion) {
       const verdict = readUpdateTraffic(service);
-      const baseline = verdict?.baseline ?? watch.lastGood ?? selectBaseline(watch.history);
+      const known = verdict?.baseline ?? watch.lastGood ?? selectBaseline(watch.history);
+      const baseline =
+        known ?? (watch.history.latest.requests === 0 ? assumeBaseline(service) : null);
       const trial = baseline && { baseline, suspicion: null, failure: verdict?.failure ?? null };
       watch.update = { startedVersion, trial, holdCount: 0, verdict };
     }

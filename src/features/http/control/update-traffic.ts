@@ -138,5 +138,7 @@ function isEnough(newRequests: number, errors: number): boolean {
 }
 
 function compare(seen: Tally, baseline: Tally): string {
-  return `${Math.round(seen.errors)} of ${Math.round(seen.requests)} requests got a 5xx status (${formatRate(errorRate(seen))}), compared with ${formatRate(errorRate(baseline))} before the update`;
+  const count = `${Math.round(seen.errors)} of ${Math.round(seen.requests)} requests got a 5xx status (${formatRate(errorRate(seen))})`;
+  if ("isAssumed" in baseline) return count;
+  return `${count}, compared with ${formatRate(errorRate(baseline))} before the update`;
 }

@@ -1,8 +1,13 @@
 /** Atomic deployments, with the real controllers. */
+
 import { describe, expect, test } from "vitest";
+import { present } from "../../../lib/assert.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
+import { assessService } from "../../../manager/health/service-health.ts";
+import { updateRow } from "../../../store/actions.ts";
 import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
 import { Findings } from "../../alerts/detection/trouble.ts";
+import { selectRunSpec } from "../../console/control/runs.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
 import { defineStack, noOptions } from "./testing/stack-fixture.ts";
 
@@ -210,6 +215,81 @@ describe("a failed release", () => {
   });
 });
 
+test("a release that has succeeded stays the last good one after a crash", async () => {
+  const stack = await deployed();
+  await stack.begin(file("app:2"));
+  await stack.cluster.clock.advance(20_000);
+  const [worker] = stack.cluster.running(stack.service("st_worker").id);
+  const status = {
+    ...present(worker, "the worker").status,
+    state: "failed",
+    appliedAt: stack.cluster.clock.now(),
+  } as const;
+  stack.cluster.proposer.commit([updateRow("tasks", present(worker, "the worker"), { status })]);
+  await stack.cluster.clock.advance(6_000);
+  await stack.deployAtomically(file("app:3", { step: "broken" }));
+  await expectVersion(stack, "app:2");
+});
+
+describe("after shoal secret update", () => {
+  const withSecret = (image: string, step = "migrate") => `
+services: {web: {image: '${image}', secrets: [pw], pre_start: [{command: [${step}]}]}}
+secrets: {pw: {external: true}}`;
+  async function open() {
+    const stack = new ReleaseFixture();
+    const { secrets } = stack.backend;
+    const spec = { name: "pw", labels: {}, data: btoa("first"), templating: null };
+    await secrets.create(spec);
+    await stack.deployAtomically(withSecret("app:1"));
+    const update = async (content: string) => {
+      const { id, meta } = await secrets.get("pw");
+      await secrets.update(id, meta.version, { ...spec, data: btoa(content) }, true);
+      await stack.cluster.clock.advance(20_000);
+    };
+    const describeTask = async () => {
+      const { container } = present(
+        stack.cluster.running(stack.service("st_web").id)[0],
+        "a task",
+      ).spec;
+      return `${container.image} ${atob((await secrets.get(container.secrets[0]?.id ?? "")).spec.data)}`;
+    };
+    return { stack, update, describeTask };
+  }
+
+  test("a failed step replaces no task, and a rollback keeps the new content", async () => {
+    const { stack, update, describeTask } = await open();
+    await stack.deployAtomically(withSecret("app:2"));
+    await update("second");
+    await update("third");
+    stack.events.length = 0;
+    await stack.deployAtomically(withSecret("app:3", "broken"));
+    expect(stack.events).toEqual(["start st_web app:3 broken"]);
+    await stack.backend.stacks.rollBack("st", null, noOptions);
+    await stack.settle();
+    expect(await describeTask()).toBe("app:1 third");
+  });
+
+  test.each([
+    ["slow", "app:2 second", ["deployed", "deployed"]],
+    ["slow-broken", "app:1 second", ["deployed", "rolled back", "deployed"]],
+  ])("during the step %s, the stack ends with the new content", async (step, task, outcomes) => {
+    const { stack, update, describeTask } = await open();
+    await stack.deployAtomically(withSecret("app:2", step));
+    await update("second");
+    await stack.cluster.clock.advance(600_000);
+    expect([await describeTask(), await stack.outcomes()]).toEqual([task, outcomes]);
+    await stack.deployAtomically(withSecret("app:3", "broken"));
+    expect(await describeTask()).toBe(task);
+  });
+});
+
+test("a console has the serving version while the new one waits", async () => {
+  const stack = await deployed();
+  await stack.deployAtomically(file("app:2", { step: "slow" }));
+  const { task } = selectRunSpec(stack.cluster.store.view(), stack.service("st_web"));
+  expect(task.container.image).toBe("app:1");
+});
+
 describe("the name of a renewed secret", () => {
   const withSecret = (content: string, image: string) => `
 services: {web: {image: '${image}', secrets: [pw]}}
@@ -257,6 +337,15 @@ test("a plain deployment that fails names the services that it leaves behind, an
   await stack.backend.stacks.abort("st", noOptions);
   await stack.settle();
   await expectVersion(stack, "app:1");
+});
+
+test("the advice on a service whose deployment has failed begins with its stack", async () => {
+  const stack = await deployed();
+  await stack.deploy(file("app:2", { worker: "crash:2" }));
+  const [view, now] = [stack.cluster.store.view(), stack.cluster.clock.now()];
+  expect(runToCompletion(assessService(stack.service("st_worker"), view, now)).advice).toMatch(
+    /^Services st_cron, st_web still have .*"shoal stack abort st".* For this service alone: Run/,
+  );
 });
 
 test("--backup is refused if no volume has backups, and nothing changes", async () => {

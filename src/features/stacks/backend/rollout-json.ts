@@ -1,4 +1,5 @@
 /** Describes atomic deployments, and what a rollback does not undo, for the API. */
+import { findRunningStep } from "../../../manager/common/update-hold.ts";
 import { hasReleaseSteps } from "../../../manager/control/next-release.ts";
 import { isJob } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
@@ -50,4 +51,13 @@ export function describeKeptData(
     ...(Snapshots.length > 0 && { Snapshots }),
     ...(KeptEffects.length > 0 && { KeptEffects }),
   };
+}
+
+/** A rollback lets a step finish, so a user who is about to restore data must know of it. */
+export function warnAboutRunningSteps(view: View, stack: string): string[] {
+  return [...view.table("services").by("stack", stack)].flatMap(({ id, spec: { name } }) => {
+    const step = findRunningStep(view, id);
+    if (step === undefined) return [];
+    return `release step ${step.id} of service ${name} keeps running; "shoal service abort ${name}" stops it`;
+  });
 }

@@ -400,7 +400,9 @@ describe("revisions", () => {
     await stacks.rollBack("st", null, noOptions);
     const [reference] = swarm.service("st_web").spec.task.container.secrets;
     expect((await secrets.get(reference?.id ?? "")).spec.data).toBe(btoa("one"));
-    await secrets.remove("st_key");
+    expect(reference?.name).toBe("st_key");
+    const [rejected] = (await secrets.list()).filter(({ id }) => id !== reference?.id);
+    await secrets.remove(rejected?.id ?? "");
     await expect(stacks.rollBack("st", 2, noOptions)).rejects.toThrow(
       "used secret st_key, which was removed",
     );

@@ -26,7 +26,7 @@ import { hasDrifted, listStackRevisions } from "../control/stack-revisions.ts";
 import { planStackAbort, planStackRollback, wasEdited } from "../control/stack-rollback.ts";
 import type { RevisionOutcome, ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { RevisionJson } from "../model/stack-plan.ts";
-import { describeKeptData, writeRollout } from "./rollout-json.ts";
+import { describeKeptData, warnAboutRunningSteps, writeRollout } from "./rollout-json.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 import { exportStack } from "./stack-export.ts";
 
@@ -43,7 +43,14 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
   const selectRollback = (name: string, revision: number | null) => (view: View) => {
     const { target, ...rest } = planStackRollback(view, name, revision, clock.now());
     const remarks = describeKeptData(view, name, rest.steps, target);
-    return { ...rest, rollbackTo: target?.number ?? null, file: target?.file ?? null, remarks };
+    const warnings = [...rest.warnings, ...warnAboutRunningSteps(view, name)];
+    return {
+      ...rest,
+      warnings,
+      rollbackTo: target?.number ?? null,
+      file: target?.file ?? null,
+      remarks,
+    };
   };
 
   return {
@@ -80,7 +87,8 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
         const { target, steps } = planStackAbort(view, name, clock.now());
         const [rollbackTo, file] = [target?.number ?? null, target?.file ?? null];
         const remarks = describeKeptData(view, name, steps, target);
-        return { steps, rollbackTo, file, remarks, isAbort: true } as const;
+        const warnings = warnAboutRunningSteps(view, name);
+        return { steps, rollbackTo, file, remarks, warnings, isAbort: true } as const;
       };
       return await deployer.deploy(name, select, deploymentOptions);
     },

@@ -1,6 +1,6 @@
 /** The flags that several `shoal stack` commands share. */
 
-import type { Cli } from "../../../cli/cli.ts";
+import { type Cli, warn } from "../../../cli/cli.ts";
 import { quietFlag } from "../../../cli/common-flags.ts";
 import type { FlagSpec, Flags } from "../../../cli/flag.ts";
 import { nsPerMs } from "../../../lib/clock.ts";
@@ -116,6 +116,10 @@ export function parseWaitFlags(
       if (goal.kind === "atomic") await waitForRollout(wait, goal.revision);
       else report.say("end", `Stack ${stack} ${await waitForServices(wait, goal)}`);
     } finally {
+      if (cli.signal.aborted && (goal.kind === "atomic" || goal.kind === "deploy")) {
+        const advice = `see "shoal stack history ${stack}", or undo it with "shoal stack abort ${stack}"`;
+        warn(cli, `The deployment continues; ${advice}`);
+      }
       await report.close();
     }
   };

@@ -9,7 +9,10 @@ async function open() {
   const { services, tasks, stacks, networks, secrets, configs } = stack.backend;
   const server = await serve(undefined, (backend) => ({
     ...backend,
-    ...{ stacks, networks, secrets, configs },
+    stacks,
+    networks,
+    secrets,
+    configs,
     services: {
       ...services,
       async list(...args) {
@@ -78,7 +81,10 @@ test("after a timeout, the managers continue, and the advised abort succeeds", a
   await stack.deploy(file("app:1", "migrate"));
   const { err } = await deploy(file("app:2", "slow"), "--atomic", "--timeout", "1s");
   expect(err).toMatch(/in the phase "steps", and the managers continue.*"shoal stack abort st"/);
-  expect((await shoal("abort")).out).toContain("steps of st_web are neither undone nor run again");
+  expect(await shoal("abort")).toMatchObject({
+    out: expect.stringContaining("steps of st_web are neither undone nor run again"),
+    err: expect.stringContaining('keeps running; "shoal service abort st_web" stops it'),
+  });
   await stack.cluster.clock.advance(700_000);
   expect([...stack.images("st_web"), ...stack.images("st_worker")]).toEqual(["app:1", "app:1"]);
 });

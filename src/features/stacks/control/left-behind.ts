@@ -3,7 +3,9 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import { isHeld } from "../../../manager/common/update-hold.ts";
+import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
 import { isJob, type Service } from "../../../model/service.ts";
+import type { HealthState } from "../../../model/service-health.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import type { RevisionOutcome } from "../model/revision.ts";
@@ -13,10 +15,37 @@ import { listStackRevisions } from "./stack-revisions.ts";
 import { planStackAbort } from "./stack-rollback.ts";
 
 const failures: readonly RevisionOutcome[] = ["failed", "paused", "partly rolled back"];
+const failedStates: readonly HealthState[] = [
+  "held",
+  "update-failed",
+  "crash-loop",
+  "given-up",
+  "failed",
+];
 const namedServicesMax = 10;
 
 /** Returns whole sentences, or null if the latest deployment has not failed or no abort would help. */
 export function adviseOnStack(view: View, stack: string, now: InstantMs): string | null {
+  const known = adviceCache.get(view) ?? new Map<string, string | null>();
+  adviceCache.set(view, known);
+  if (!known.has(stack)) known.set(stack, findAdvice(view, stack, now));
+  return known.get(stack) ?? null;
+}
+
+/** Every service of a stack asks, and the answer reads all of them. */
+const adviceCache = new WeakMap<View, Map<string, string | null>>();
+
+/** Puts the advice on the stack before that on a service whose deployment has failed. */
+export function withStackAdvice(verdict: Verdict, { service, view, now }: VerdictContext): Verdict {
+  const stack = getStack(service.spec.labels);
+  const isFailure = stack !== undefined && failedStates.includes(verdict.state);
+  const advice = isFailure ? adviseOnStack(view, stack, now) : null;
+  if (advice === null) return verdict;
+  const own = verdict.advice ? ` For this service alone: ${verdict.advice}` : "";
+  return { ...verdict, advice: advice + own };
+}
+
+function findAdvice(view: View, stack: string, now: InstantMs): string | null {
   const revisions = listStackRevisions(view, stack);
   const latest = listStackOutcomes(view, revisions, now).at(-1);
   if (latest === undefined || !failures.includes(latest.outcome)) return null;

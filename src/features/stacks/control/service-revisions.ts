@@ -4,6 +4,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findRemovedFile, withCurrentFileNames } from "../../../manager/common/file-names.ts";
+import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
@@ -120,9 +121,12 @@ export function computeOutcome(
   return judgeCurrentSpec(view, service, now);
 }
 
-/** Returns whether the service has the archived spec, apart from its scale. */
+/** Returns whether the service has the archived spec, apart from its scale and updates of its secrets. */
 export function matchesRevision(view: View, { spec }: Service, archived: ArchivedSpec): boolean {
-  return isEquivalentSpec(withScale(archived, spec), archiveSpec(view, spec));
+  return isEquivalentSpec(
+    withUpdatedSecrets(view, withScale(archived, spec)),
+    withUpdatedSecrets(view, archiveSpec(view, spec)),
+  );
 }
 
 export function archiveSpec(view: View, spec: ServiceSpec): ArchivedSpec {

@@ -46,9 +46,13 @@ export function listStackOutcomes(
 }
 
 /** The leader's verdict on an atomic deployment can precede or outweigh those of its services. */
-function withRollout(judged: StackOutcome, { rollout }: StackRevision): StackOutcome {
+function withRollout(judged: StackOutcome, { rollout, isAbort }: StackRevision): StackOutcome {
   const phase = rollout?.phase;
   if (phase === "failing" || phase === "failed") return { ...judged, outcome: "failed" };
+  // Its tasks have worked, so a later crash does not make an older revision the last good one.
+  if (phase === "succeeded" && !isAbort && judged.outcome === "failed") {
+    return { outcome: "deployed", services: [] };
+  }
   return isActivePhase(phase) ? { ...judged, outcome: "updating" } : judged;
 }
 

@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
+import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { differsOnlyInScale, isOnTrial } from "../../../manager/control/rollback-target.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
 import type { Service } from "../../../model/service.ts";
@@ -224,7 +225,7 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
   const latest = revisions.at(-1);
   // A stack that runs its latest revision leaves that revision, and the earlier ones that equal it.
   const isLeft = latest !== undefined && latest === succeeded[0] && !wasEdited(view, latest);
-  const target = succeeded.find((revision) => !isLeft || !hasSameServices(revision, latest));
+  const target = succeeded.find((revision) => !isLeft || !hasSameServices(view, revision, latest));
   if (target !== undefined) return target;
   const others = revisions.filter((revision) => revision !== latest && revision.services !== null);
   const explainSkip = (revision: StackRevision) => {
@@ -241,11 +242,12 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
   );
 }
 
-/** Returns whether a service has changed since the revision, other than by scaling or a forced restart. */
+/** Returns whether a service has changed since the revision, other than by scaling, a forced restart or an update of a secret. */
 export function wasEdited(view: View, { stack, services }: StackRevision): boolean {
   return (services ?? []).some((archived) => {
     const service = findStackService(view, stack, archived.name);
-    return service === undefined || isEdit(archived, archiveSpec(view, service.spec));
+    if (service === undefined) return true;
+    return isEdit(withUpdatedSecrets(view, archived), archiveSpec(view, service.spec));
   });
 }
 
@@ -254,9 +256,14 @@ function isEdit(before: ArchivedSpec, { task, ...rest }: ArchivedSpec): boolean 
   return !differsOnlyInScale({ ...rest, task: { ...task, forceUpdate } }, before);
 }
 
-function hasSameServices({ services: a }: StackRevision, { services: b }: StackRevision): boolean {
+function hasSameServices(
+  view: View,
+  { services: a }: StackRevision,
+  { services: b }: StackRevision,
+): boolean {
   if (a === null || b === null || a.length !== b.length) return false;
-  return a.every((spec, index) => isEquivalentSpec(spec, b[index] ?? spec));
+  const follow = (spec: ArchivedSpec) => withUpdatedSecrets(view, spec);
+  return a.every((spec, index) => isEquivalentSpec(follow(spec), follow(b[index] ?? spec)));
 }
 
 /** Returns the existing services that the revisions defined. A revision that failed has no list of them. */
@@ -322,6 +329,6 @@ function toRemoval({ spec: { name } }: Service): DeploymentStep {
 }
 
 function toRestoration(view: View, archived: ArchivedSpec, number: number | null): DeploymentStep {
-  const spec = readArchivedSpec(view, archived, number);
+  const spec = readArchivedSpec(view, withUpdatedSecrets(view, archived), number);
   return { kind: "service", name: spec.name, spec, origin: "revision" };
 }

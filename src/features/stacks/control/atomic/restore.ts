@@ -1,6 +1,8 @@
 /** Returns a stack to its last good revision after an atomic deployment has failed. */
+
 import { ShoalError } from "../../../../lib/errors.ts";
 import type { Steps } from "../../../../lib/steps.ts";
+import { withUpdatedSecrets } from "../../../../manager/common/updated-files.ts";
 import { sortByDependencies } from "../../../../model/depends-on.ts";
 import { checkRow, updateRow } from "../../../../store/actions.ts";
 import type { ActionGroup } from "../../../../store/types.ts";
@@ -67,7 +69,11 @@ export function* continueRestoration(context: RolloutContext): Steps {
     const steps: DeploymentStep[] = [
       ...removals.map(({ spec: { name } }) => ({ kind: "remove-service", name }) as const),
       ...sortByDependencies(specs).map((archived) => {
-        const spec = readArchivedSpec(view, archived, revision.rollbackTo);
+        const spec = readArchivedSpec(
+          view,
+          withUpdatedSecrets(view, archived),
+          revision.rollbackTo,
+        );
         return { kind: "service", name: spec.name, spec, origin: "revision" } as const;
       }),
     ];

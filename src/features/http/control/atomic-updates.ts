@@ -1,0 +1,41 @@
+/**
+ * An atomic deployment must not succeed without a verdict on its responses. Its updates are
+ * therefore judged even by a leader that has seen no earlier request.
+ */
+import { after, type InstantMs } from "../../../lib/clock.ts";
+import { isRouted } from "../../../model/http-routes.ts";
+import type { Service, UpdateTraffic } from "../../../model/service.ts";
+import { withMessage } from "../../../model/update-reason.ts";
+import { updateRow } from "../../../store/actions.ts";
+import type { Action } from "../../../store/types.ts";
+
+/** How long a new leader collects responses before an update may continue. */
+const takeoverMs = 15_000;
+
+/** Returns a baseline without errors, or null if the site is known to have failed or the update is plain. */
+export function assumeBaseline(service: Service): UpdateTraffic["baseline"] | null {
+  const { spec, specVersion, pulledVersion, failingRoutes = [] } = service;
+  const applies = pulledVersion === specVersion && isRouted(spec.labels);
+  return applies && failingRoutes.length === 0
+    ? { requests: 200, errors: 0, isAssumed: true }
+    : null;
+}
+
+/** Holds the update that was in progress at an election, even if it has completed since. */
+export function holdAfterElection(
+  service: Service | undefined,
+  startedVersion: number,
+  now: InstantMs,
+): Action | null {
+  const status = service?.updateStatus;
+  if (service === undefined || status?.startedVersion !== startedVersion) return null;
+  const known = status.traffic?.startedVersion === startedVersion ? status.traffic : undefined;
+  const baseline = known?.baseline ?? assumeBaseline(service);
+  const isOpen = status.state === "updating" || status.state === "completed";
+  if (!isOpen || baseline === null || known?.failure != null) return null;
+  const traffic = { startedVersion, baseline, heldUntil: after(now, takeoverMs), failure: null };
+  const reopened = withMessage(status, "update in progress");
+  return updateRow("services", service, {
+    updateStatus: { ...reopened, state: "updating", completedAt: null, traffic },
+  });
+}
