@@ -90,6 +90,8 @@ export function findJobProblem(
   if (tasks.some(({ jobIteration }) => jobIteration !== job?.iteration)) {
     return "tasks of an earlier run are left";
   }
+  // A rollback runs no job, and lets only the tasks that have started finish.
+  if (job?.restoredAt !== undefined) return null;
   // A failed task also counts as finished if its restart condition is "none".
   const ended = tasks.filter(
     ({ status }) =>

@@ -196,6 +196,8 @@ function findServiceProblem(
       cluster.world.now(),
     );
   }
+  // A first version whose release steps have failed must not start.
+  if (service.release?.phase === "failed" && service.previousSpec === null) return null;
   const pendingTasks = findPendingTasks(view, service);
   if (typeof pendingTasks === "string") return pendingTasks;
   // A pending replacement does not leave its slot empty while the old task is still running.
