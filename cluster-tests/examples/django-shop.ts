@@ -46,7 +46,7 @@ class Migration(migrations.Migration):
 
 export class Shop {
   readonly swarm: Swarm;
-  readonly orders = new Orders();
+  readonly orders: Orders = new Orders();
   /** The copy of the example in which the guide's commands run. */
   readonly directory: string;
   /** The manager that builds the images and receives the commands. */

@@ -16,7 +16,7 @@ export interface Draft {
   readonly hasFlaw: boolean;
 }
 
-export function writeDraft(turn: Turn, edit = editStackFile): Draft {
+export function writeDraft(turn: Turn, edit: typeof editStackFile = editStackFile): Draft {
   const { operator, book, random, stack, state } = turn;
   const release = operator.nextRelease();
   const context = {

@@ -40,6 +40,8 @@ export function nextRelease(
   if (service !== null && isSameVersion(service.spec, spec)) {
     const isScaled = !isDeployment && !isDeepEqual(service.spec.mode, spec.mode);
     if (current?.phase !== "failed" || isScaled) return {};
+    // Its own steps had succeeded when another part of its deployment failed.
+    if (current.nextStep === null) return { release: null };
   } else if (service !== null && isSameVersion(selectRollbackSpec(view, service, spec), spec)) {
     // The change takes back a version that was never accepted, as a rollback would.
     return { release: null };

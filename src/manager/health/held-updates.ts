@@ -1,4 +1,5 @@
 /** The verdicts on a service whose new version waits, or has failed, before it started a task. */
+import { getStack } from "../../features/access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
@@ -13,7 +14,10 @@ export function judgeFailedRelease({ spec, release }: Service, count: string): V
     state: "update-failed",
     summary: `its new version is not allowed to start, ${count}`,
     error: release?.failure ?? null,
-    advice: `Read the output of its steps with "docker service logs ${spec.name}", correct the cause, and deploy it again.`,
+    advice:
+      release?.isAtomic === true
+        ? `"shoal stack history ${getStack(spec.labels)}" names the cause. Correct it, and deploy the stack again.`
+        : `Read the output of its steps with "docker service logs ${spec.name}", correct the cause, and deploy it again.`,
   };
 }
 

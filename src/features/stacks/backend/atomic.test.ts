@@ -205,6 +205,29 @@ describe("a failed release", () => {
     await expectVersion(stack, "app:2");
   });
 
+  test("keeps a service that it was to prune in the revision that a later rollback restores", async () => {
+    const stack = await deployed({ rest: "  old: {image: 'old:1'}" });
+    await stack.deployAtomically(file("app:2", { step: "broken" }), true);
+    await stack.deployAtomically(file("app:3"), true);
+    await stack.backend.stacks.rollBack("st", null, noOptions);
+    await stack.settle();
+    expect(stack.images("st_old")).toEqual(["old:1"]);
+  });
+
+  test("of a first deployment warns about a late service, and repeats no step that has succeeded", async () => {
+    const stack = new ReleaseFixture();
+    const rest =
+      "  cache: {image: 'redis:7'}\n  api: {image: 'api:1', pre_start: [{command: [seed]}]}";
+    for (const image of ["app:1", "app:2"]) {
+      const { Warnings } = await stack.begin(file(image, { step: "slow-broken", rest }));
+      expect(Warnings).toEqual([
+        expect.stringMatching(/^service st_cache is new, and starts only/),
+      ]);
+      await stack.cluster.clock.advance(700_000);
+    }
+    expect(stack.runs.filter((run) => run.startsWith("st_api"))).toHaveLength(1);
+  });
+
   test("does not bring back the services of a stack that is being removed", async () => {
     const stack = await deployed();
     await stack.deployAtomically(file("app:2", { step: "slow" }));

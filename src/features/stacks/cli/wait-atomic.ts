@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { warn } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { isActivePhase, stableMsMin } from "../model/rollout.ts";
@@ -22,7 +23,10 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
   let heldAt: number | null = null;
   for (;;) {
     const [history, state] = await readPatiently(wait, async () => {
-      const rows = await fetchHistory(cli, stack);
+      const rows = await fetchHistory(cli, stack).catch((error: unknown) => {
+        if (!(error instanceof DaemonError) || error.status !== 404) throw error;
+        throw failure("not-found", `stack ${stack} was removed during its deployment`);
+      });
       return [rows, await fetchStack(cli, stack)] as const;
     });
     const { Rollout: rollout, CreatedAt = "" } =

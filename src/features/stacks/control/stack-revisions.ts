@@ -103,15 +103,19 @@ export function finishStackRevision(
     .filter(({ id }) => rollout?.removals.includes(id) !== true)
     .map(({ spec }) => spec);
   const phase = rollout && phasesAfterWrites[rollout.phase];
+  // An abort writes only what it undoes, but its revision stands for the whole one that it restores.
+  const restored = row.isAbort && view.table("stackRevisions").get(`${stack}/${row.rollbackTo}`);
+  const restoredNames = (restored?.services ?? []).map(({ name }) => name);
+  const names = new Set([...written.names, ...restoredNames]);
   const services = specs
-    .filter(({ name }) => written.names.has(name))
+    .filter(({ name }) => names.has(name))
     .map((spec) => archiveSpec(view, spec))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
   const isRestorable = measureJson(services) <= stackRevisionBytesMax;
   const changes = {
     state: "written",
     services: isRestorable ? services : null,
-    otherServices: specs.map(({ name }) => name).filter((name) => !written.names.has(name)),
+    otherServices: specs.map(({ name }) => name).filter((name) => !names.has(name)),
     file: measureJson(written.file) <= stackFileBytesMax ? written.file : null,
     ...(phase && { rollout: { ...rollout, phase, phaseStartedAt: now } }),
   } as const;

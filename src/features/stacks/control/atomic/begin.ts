@@ -1,11 +1,19 @@
 /** Begins an atomic deployment: its services are written, but wait for the leader. */
+
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
+import {
+  hasDependencies,
+  listAwaitedJobs,
+  listDependencies,
+} from "../../../../manager/common/dependencies.ts";
 import { requireLevel } from "../../../../manager/common/feature-levels.ts";
 import { findVolume, serviceVolumes } from "../../../../manager/common/task-volumes.ts";
 import { newRelease } from "../../../../manager/control/next-release.ts";
+import { hasNeverStarted } from "../../../../manager/control/rollback-target.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
+import { isJob, type Service } from "../../../../model/service.ts";
 import { checkRow } from "../../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../../store/types.ts";
 import { requestBackup } from "../../../volumes/control/backups/requests.ts";
@@ -62,7 +70,31 @@ export function planRollout(
     removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
     backups: (backup?.names ?? []).map((volume) => ({ volume, jobId: null, snapshotId: null })),
   };
-  return { rollout, warnings: backup?.warnings ?? [] };
+  const warnings = [...warnAboutLateServices(view, written, stack), ...(backup?.warnings ?? [])];
+  return { rollout, warnings };
+}
+
+/** A new service with an image of its own, such as a database, may be what a step needs. */
+function warnAboutLateServices(view: View, written: View, stack: string): readonly string[] {
+  const services = [...written.table("services").by("stack", stack)];
+  const early = new Set([
+    ...services.filter(({ release }) => release?.nextStep != null),
+    ...services.flatMap((service) => listAwaitedJobs(service, written)),
+  ]);
+  if (early.size === 0) return [];
+  const isNew = ({ id }: Service) => {
+    const before = view.table("services").get(id);
+    return before === undefined || hasNeverStarted(before);
+  };
+  const images = new Set([...early].map(({ spec }) => spec.task.container.image));
+  for (const one of early) for (const other of listDependencies(one, written)) early.add(other);
+  return services
+    .filter((service) => isNew(service) && !early.has(service) && !hasDependencies(service))
+    .filter(({ spec }) => !isJob(spec) && !images.has(spec.task.container.image))
+    .map(
+      ({ spec }) =>
+        `service ${spec.name} is new, and starts only after the release steps; if they need it, name it in their service's depends_on`,
+    );
 }
 
 function selectVolumes(view: View, written: View, stack: string, context: StepContext) {
