@@ -10,6 +10,7 @@ import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { findHoldReason } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
+import { dependencyWaitReason } from "../common/dependencies.ts";
 import {
   adviseOnDiskHold,
   describeDiskHold,
@@ -189,6 +190,11 @@ function judgeService(
         error: canary.error,
         advice: `Run "shoal service abort ${name}", or correct the spec and update the service again.`,
       };
+    }
+    const dependency = dependencyWaitReason(service, view);
+    if (dependency !== null) {
+      const summary = `its next task ${dependency}, so no running one is replaced, ${count}`;
+      return { state: "updating", summary, advice: "The update continues when that service runs." };
     }
     if (service.canary != null)
       return { state: "updating", summary: `${update.message}, ${count}` };

@@ -1,9 +1,11 @@
 /** Wakes a sleeping service while a task of another service waits for it through `depends_on`. */
+
 import { withOneOffTasks } from "../../../manager/common/all-tasks.ts";
 import { type Controller, noChange } from "../../../manager/common/controller.ts";
 import { listDependencies } from "../../../manager/common/dependencies.ts";
 import type { Service } from "../../../model/service.ts";
 import { isAsleep, toAwake } from "../../../model/sleep.ts";
+import { findHoldReason } from "../../../model/update-reason.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { View } from "../../../store/types.ts";
 
@@ -11,7 +13,7 @@ export const sleepingDependencyController: Controller = {
   name: "sleeping-dependencies",
   *keysForChange({ table, before, after }, view) {
     if (table === "services" && after !== null && isAsleep(after)) yield after.id;
-    const isWaiting = table === "services" && after?.updateStatus?.reason?.kind === "waiting";
+    const isWaiting = table === "services" && after !== null && needsNewTasks(after);
     const isReady = table === "tasks" && after?.desired === "ready" && before?.desired !== "ready";
     const dependent = isWaiting ? after : isReady && view.table("services").get(after.serviceId);
     for (const service of dependent ? listDependencies(dependent, view) : []) {
@@ -38,10 +40,16 @@ export function findWaitingDependent(service: Service, view: View): Service | nu
   const name = service.spec.name.toLowerCase();
   for (const dependent of view.table("services").by("dependency", name)) {
     if (!listDependencies(dependent, view).some(({ id }) => id === service.id)) continue;
-    if (dependent.updateStatus?.reason?.kind === "waiting") return dependent;
+    if (needsNewTasks(dependent)) return dependent;
     for (const { desired, oneOff } of withOneOffTasks(view, dependent.id)) {
       if (desired === "ready" || (desired === "running" && oneOff !== undefined)) return dependent;
     }
   }
   return null;
+}
+
+/** An update or a rollback stops no task before the dependencies of its replacement run. */
+function needsNewTasks({ updateStatus: status }: Service): boolean {
+  const isActive = status?.state === "updating" || status?.state === "rollback_started";
+  return isActive && findHoldReason(status) === null;
 }

@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { present } from "../../../lib/assert.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
+import type { Task } from "../../../model/task.ts";
 import { updateRow } from "../../../store/actions.ts";
 import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
 import { Findings } from "../../alerts/detection/trouble.ts";
@@ -304,6 +305,44 @@ secrets: {pw: {external: true}}`;
     await stack.deployAtomically(withSecret("app:3", "broken"));
     expect(await describeTask()).toBe(task);
   });
+});
+
+test.each(["promotion", "rollback", "step"])("a %s wakes a sleeping dependency", async (kind) => {
+  const labels = "shoal.canary: '1'";
+  const stack = await deployed({ labels });
+  const promote = async () => {
+    await stack.backend.stacks.promote("st");
+    await stack.settle();
+  };
+  if (kind !== "step") await stack.deployAtomically(file("app:2", { labels }));
+  if (kind === "rollback") await promote();
+  const db = stack.service("st_db");
+  const since = stack.cluster.clock.now();
+  const sleep = { id: "s", phase: "asleep", since, specVersion: db.specVersion } as const;
+  stack.cluster.proposer.commit([updateRow("services", db, { sleep })]);
+  await stack.settle();
+  expect(stack.images("st_db")).toEqual([]);
+  if (kind === "step") await stack.deployAtomically(file("app:2", { labels }));
+  if (kind === "rollback") await stack.backend.stacks.rollBack("st", null, noOptions);
+  else await promote();
+  await stack.settle();
+  const image = kind === "rollback" ? "app:1" : "app:2";
+  expect(stack.images("st_web")).toEqual([image, image]);
+});
+
+test("a deployment fails if an update waits for a dependency that has stopped", async () => {
+  const labels = "shoal.canary: '1'";
+  const stack = await deployed({ labels });
+  await stack.deployAtomically(file("app:2", { labels }));
+  const startMs = ({ serviceName }: Task) => (serviceName === "st_db" ? null : 50);
+  stack.cluster.plan = { ...stack.cluster.plan, startMs };
+  await stack.kill("st_db");
+  await stack.backend.stacks.promote("st");
+  await stack.cluster.clock.advance(700_000);
+  const [, failed] = await stack.backend.stacks.history("st");
+  expect(failed?.Rollout?.Message).toContain(
+    "still waits for service st_db to run after 10 minutes",
+  );
 });
 
 test("a console has the serving version while the new one waits", async () => {

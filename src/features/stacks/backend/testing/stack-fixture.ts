@@ -28,6 +28,7 @@ import { aNetwork } from "../../../../model/testing/rows.ts";
 import { insertRow } from "../../../../store/actions.ts";
 import type { UserSpec } from "../../../access/model/user.ts";
 import { httpProxyController } from "../../../http/control/proxy-tasks.ts";
+import { sleepingDependencyController } from "../../../sleep/control/dependencies.ts";
 import { rolloutController } from "../../control/atomic/controller.ts";
 import { readYaml } from "../../files/adapters/yaml.ts";
 import { toDesiredStack } from "../../files/desired-stack.ts";
@@ -68,6 +69,7 @@ export class StackFixture {
 
   constructor(seed = 1) {
     const controllers = [
+      sleepingDependencyController,
       ...orchestratorControllers,
       httpProxyController,
       allocatorController,

@@ -9,7 +9,7 @@ import {
 } from "../../../../manager/common/dependencies.ts";
 import { requireLevel } from "../../../../manager/common/feature-levels.ts";
 import { findVolume, serviceVolumes } from "../../../../manager/common/task-volumes.ts";
-import { newRelease } from "../../../../manager/control/next-release.ts";
+import { hasReleaseSteps, newRelease } from "../../../../manager/control/next-release.ts";
 import { hasNeverStarted } from "../../../../manager/control/rollback-target.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
@@ -90,7 +90,10 @@ function warnAboutLateServices(view: View, written: View, stack: string): readon
   for (const one of early) for (const other of listDependencies(one, written)) early.add(other);
   return services
     .filter((service) => isNew(service) && !early.has(service) && !hasDependencies(service))
-    .filter(({ spec }) => !isJob(spec) && !images.has(spec.task.container.image))
+    .filter(
+      ({ spec }) =>
+        !isJob(spec) && !hasReleaseSteps(spec) && !images.has(spec.task.container.image),
+    )
     .map(
       ({ spec }) =>
         `service ${spec.name} is new, and starts only after the release steps; if they need it, name it in their service's depends_on`,

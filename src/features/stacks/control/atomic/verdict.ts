@@ -1,8 +1,12 @@
 /** Judges whether a service of an atomic deployment has failed, and whether it works. */
 
-import { after, type InstantMs } from "../../../../lib/clock.ts";
+import { after, type InstantMs, laterInstant } from "../../../../lib/clock.ts";
 import { withOneOffTasks } from "../../../../manager/common/all-tasks.ts";
-import { hasCompleted, taskWaitReason } from "../../../../manager/common/dependencies.ts";
+import {
+  dependencyWaitReason,
+  hasCompleted,
+  taskWaitReason,
+} from "../../../../manager/common/dependencies.ts";
 import { isDirty } from "../../../../manager/common/dirty.ts";
 import { progressDeadlineMs, unplaceableMsMax } from "../../../../manager/common/limits.ts";
 import { isLive } from "../../../../manager/common/slots.ts";
@@ -11,7 +15,7 @@ import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { isAsleep } from "../../../../model/sleep.ts";
 import { compareAge, type Task } from "../../../../model/task.ts";
-import { toFailureCause } from "../../../../model/update-reason.ts";
+import { findHoldReason, toFailureCause } from "../../../../model/update-reason.ts";
 import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { PhaseResult, RolloutContext } from "./context.ts";
@@ -50,8 +54,15 @@ export function judgeService(context: RolloutContext, service: Service): PhaseRe
   const outcome = judgeCurrentSpec(view, service, now);
   const hasExited = (task: Task) => isOwnFailure(task) || task.status.state === "complete";
   if (outcome === "failed" && tasks.some(hasExited)) return fail("its tasks do not keep running");
-  if (status?.reason?.kind === "waiting" && isOverdue(context, status.startedAt)) {
-    return fail(`its ${status.message} after ${progressDeadlineMs / 60_000} minutes`);
+  const dependency = outcome === "updating" ? dependencyWaitReason(service, view) : null;
+  if (dependency !== null && status !== null && findHoldReason(status) === null) {
+    const progressAt = tasks.reduce(
+      (at, { meta }) => laterInstant(at, meta.createdAt),
+      status.startedAt,
+    );
+    const minutes = progressDeadlineMs / 60_000;
+    if (isOverdue(context, progressAt))
+      return fail(`it still ${dependency} after ${minutes} minutes`);
   }
   return outcome === "deployed" && isStable(context, service, tasks) ? "done" : "waiting";
 }
