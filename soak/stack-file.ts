@@ -96,7 +96,8 @@ export function listRouteLabels(
 /** Returns the services whose deployment may fail, by their own flaw or by that of what they await. */
 export function listFlawed({ web, api, database, migration }: StackFile): readonly string[] {
   if (migration?.isBroken) return ["web", "api", "migrate", database?.name ?? "db"];
-  const hasFailingStep = migration?.style === "steps" && ["image", "constraint"].includes(web.flaw ?? "");
+  const hasFailingStep =
+    migration?.style === "steps" && ["image", "constraint"].includes(web.flaw ?? "");
   return [...(web.flaw ? ["web"] : []), ...(api?.flaw || hasFailingStep ? ["api"] : [])];
 }
 
