@@ -28,5 +28,11 @@ export interface Release {
   readonly failure?: string;
 }
 
+/** The Raft indexes between which other services may have been written to wait for the steps. */
+export interface FailedSteps {
+  readonly requestedVersion: number;
+  readonly endedVersion: number;
+}
+
 /** @limit Stacks and revisions: Release steps of a service without `shoal.job.timeout`, in milliseconds. */
 export const defaultStepsTimeoutMs: number = 30 * 60_000;

@@ -3,7 +3,7 @@
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { WithChecksum } from "./reason.ts";
-import type { Release } from "./release.ts";
+import type { FailedSteps, Release } from "./release.ts";
 import { scheduleLabel } from "./schedule.ts";
 import type { Labels, Stored } from "./stored.ts";
 import type { DataLocation, TaskSpec } from "./task.ts";
@@ -89,8 +89,6 @@ export interface UpdateStatus {
   readonly failure?: string;
   /** True if the leader has rolled the update back before it replaced a task. */
   readonly wasHeld?: true;
-  /** The `requestedVersion` of the release that was rolled back, if its steps had not succeeded. */
-  readonly failedStepsVersion?: number;
   /** Use `readUpdateTraffic` to read this field, because it remains set if the update is resumed. */
   readonly traffic?: UpdateTraffic;
 }
@@ -293,6 +291,8 @@ export interface Service extends Stored {
   readonly updateStatus: UpdateStatus | null;
   /** Set until the current spec may start tasks. */
   readonly release?: Release | null;
+  /** Set if the last change took a version back before its release steps had succeeded. */
+  readonly failedSteps?: FailedSteps | null;
   /** The Raft index at which a user aborted the release steps. Those that are older stop. */
   readonly stepsAbortedVersion?: number;
   /** The spec version whose images an atomic deployment has pulled on the nodes of the old tasks. */

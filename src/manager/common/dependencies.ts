@@ -142,9 +142,9 @@ function isRestoredFor(job: Service, service: Service, view: View): boolean {
 
 /** Returns whether `dependency` was rolled back before its steps succeeded, after `service` got its spec. */
 export function hasFailedSteps(dependency: Service, service: Service): boolean {
-  const requestedVersion = dependency.updateStatus?.failedStepsVersion;
-  if (requestedVersion === undefined || dependency.specVersion < service.specVersion) return false;
-  return mayAwaitSteps(service, requestedVersion);
+  const { failedSteps: steps } = dependency;
+  if (steps == null || service.specVersion > steps.endedVersion) return false;
+  return mayAwaitSteps(service, steps.requestedVersion);
 }
 
 /** No task shows whether a job's spec is new, so only a job that was written after the request waits. */

@@ -34,7 +34,7 @@ export function nextRelease(
   spec: ServiceSpec,
   now: InstantMs,
   isDeployment = false,
-): Pick<Service, "release"> {
+): Pick<Service, "release" | "failedSteps"> {
   const current = service?.release ?? null;
   if (current === null && !hasReleaseSteps(spec)) return {};
   if (service !== null && isSameVersion(service.spec, spec)) {
@@ -44,13 +44,19 @@ export function nextRelease(
     if (current.nextStep === null) return { release: null };
   } else if (service !== null && isSameVersion(selectRollbackSpec(view, service, spec), spec)) {
     // The change takes back a version that was never accepted, as a rollback would.
-    return { release: null };
+    return { release: null, ...markFailedSteps(view, service) };
   }
   const isAtomic = current?.isAtomic === true && current.phase !== "failed";
   if (!hasReleaseSteps(spec) && !isAtomic) return { release: null };
   const release = newRelease(view, service, now);
   const nextStep = hasReleaseSteps(spec) ? 0 : null;
   return { release: { ...release, nextStep, isAtomic, phase: isAtomic ? "queued" : "steps" } };
+}
+
+/** Keeps the services that wait for the steps of a rejected version from starting without them. */
+export function markFailedSteps(view: View, { release }: Service): Pick<Service, "failedSteps"> {
+  if (release?.nextStep == null) return {};
+  return { failedSteps: { requestedVersion: release.requestedVersion, endedVersion: view.index } };
 }
 
 /** Returns a release without steps that waits for an atomic deployment. */

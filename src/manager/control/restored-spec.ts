@@ -12,7 +12,6 @@ import {
   type Service,
   type ServiceSpec,
   specVersionOfThisWrite,
-  type UpdateStatus,
 } from "../../model/service.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { hasCompleted } from "../common/dependencies.ts";
@@ -20,7 +19,7 @@ import { managersHaveLevel } from "../common/feature-levels.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { hooksOf } from "../hooks.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
-import { hasReleaseSteps } from "./next-release.ts";
+import { hasReleaseSteps, markFailedSteps } from "./next-release.ts";
 import { hasNeverStarted } from "./rollback-target.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
@@ -66,6 +65,7 @@ export function restoreSpec(
     endpoint: keepsEndpoint ? service.endpoint : planEndpoint(view, { ...service, spec }),
     renewedAt: null,
     ...endRelease(service, spec),
+    ...markFailedSteps(view, service),
     ...restoredJobStatus(view, spec, service, now),
   };
   return { changes, checks: [...checks, ...fileChecks], keepsNewPorts };
@@ -78,11 +78,6 @@ function endRelease(service: Service, spec: ServiceSpec): Pick<Service, "release
   const lacksSteps = hasNeverStarted(service) && release.nextStep !== null && hasReleaseSteps(spec);
   const failure = "update paused, because no version has passed its release steps; deploy it again";
   return { release: lacksSteps ? { ...release, phase: "failed", task: null, failure } : null };
-}
-
-/** Keeps the services that wait for the steps of a rejected version from starting without them. */
-export function markFailedSteps({ release }: Service): Pick<UpdateStatus, "failedStepsVersion"> {
-  return release?.nextStep == null ? {} : { failedStepsVersion: release.requestedVersion };
 }
 
 /** A rollback is no request to run a job. `service` is null if the rollback creates the job again. */

@@ -31,7 +31,7 @@ import { requireRoomForTasks } from "../swarm-size.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";
 import { checkReleaseSteps, nextRelease } from "./next-release.ts";
-import { markFailedSteps, restoredJobStatus, restoreSpec } from "./restored-spec.ts";
+import { restoredJobStatus, restoreSpec } from "./restored-spec.ts";
 import {
   differsOnlyInScale,
   hasNeverStarted,
@@ -135,6 +135,7 @@ export function updateService(
     endpoint: planEndpoint(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
     ...beginUpdate(view, service, resolved, now),
+    ...(service.failedSteps != null && { failedSteps: null }),
     ...nextRelease(view, service, resolved, now, isDeployment),
     renewedAt: null,
     ...nextJobStatus(spec, service, now),
@@ -273,10 +274,7 @@ function beginRollback(
   details: Pick<UpdateStatus, "message" | "restoresRevision">,
 ): Partial<Service> {
   const isKept = !isUnaccepted(view, service);
-  const status = {
-    ...updateInProgress({ view, now }, details.message),
-    ...markFailedSteps(service),
-  };
+  const status = updateInProgress({ view, now }, details.message);
   return {
     previousSpec: isKept ? service.spec : null,
     previousSpecVersion: isKept ? service.specVersion : null,

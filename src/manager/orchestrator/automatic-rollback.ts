@@ -6,7 +6,7 @@ import { rolledBack } from "../../model/update-reason.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { findRemovedFile } from "../common/file-names.ts";
-import { markFailedSteps, type RestoredSpec, restoreSpec } from "../control/restored-spec.ts";
+import { type RestoredSpec, restoreSpec } from "../control/restored-spec.ts";
 import { hooksOf } from "../hooks.ts";
 import type { ReconcileContext } from "./context.ts";
 
@@ -35,7 +35,6 @@ export function rollBackAutomatically(
     completedAt: null,
     ...rolledBack(cause, restoration.keepsNewPorts),
     failure: abbreviate(error, 2_000),
-    ...markFailedSteps(service),
     ...details,
   };
   return updateRow("services", service, {

@@ -218,8 +218,7 @@ class Run {
     if (change.table === "services" && change.after !== null) {
       const { before, after: service } = change;
       // A service that only follows the rollback of its dependency has not failed itself.
-      const { wasHeld, failedStepsVersion } = service.updateStatus ?? {};
-      const isFollower = wasHeld === true && failedStepsVersion === undefined;
+      const isFollower = service.updateStatus?.wasHeld === true && service.failedSteps == null;
       if (before?.specVersion !== service.specVersion && !isFollower) this.#undone.add(service.id);
       // Canaries that wait for a blocked node renew their deadline forever, which is no progress.
       const hasAdvanced =

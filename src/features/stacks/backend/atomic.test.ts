@@ -367,7 +367,8 @@ secrets: {pw: {file: ${content}, labels: {shoal.renew: auto}}}`;
     if (isAtomic) await stack.deployAtomically(withSecret("wrong", "crash:1"));
     else {
       await stack.deploy(withSecret("wrong", "crash:1"));
-      expect((await stack.backend.stacks.abort("st", noOptions)).Warnings).toEqual([]);
+      const { Warnings } = await stack.backend.stacks.abort("st", noOptions);
+      expect(Warnings).toEqual([expect.stringContaining("st_pw has its earlier content again")]);
       await stack.settle();
     }
     expect(readSecret(stack)).toEqual(["right"]);
@@ -375,6 +376,18 @@ secrets: {pw: {file: ${content}, labels: {shoal.renew: auto}}}`;
     await stack.update("st_web", (spec) => spec);
     await stack.deploy(withSecret("next", "app:1"));
     expect(readSecret(stack)).toEqual(["next"]);
+  });
+
+  test("returns on the advised abort after the service has rolled itself back", async () => {
+    const stack = new ReleaseFixture();
+    const rollsBack = (text: string) =>
+      text.replace("[pw]", "[pw], deploy: {update_config: {failure_action: rollback}}");
+    await stack.deploy(rollsBack(withSecret("right", "app:1")));
+    await stack.deploy(rollsBack(withSecret("wrong", "crash:1")));
+    const { Advice } = (await stack.backend.stacks.history("st")).at(-1) ?? {};
+    expect(Advice).toMatch(/^The secret st_pw still has .*"shoal stack abort st"/);
+    await stack.backend.stacks.abort("st", noOptions);
+    expect(readSecret(stack)).toEqual(["right"]);
   });
 
   test("stays, with a warning, while another service uses the newer content", async () => {

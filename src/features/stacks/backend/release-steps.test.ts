@@ -209,6 +209,18 @@ describe("a failed step", () => {
     }
   });
 
+  test("is not waited for once a user has set the earlier image again", async () => {
+    const others = (image: string) => ({
+      rest: `  worker: {image: '${image}', depends_on: [web]}`,
+    });
+    const stack = await deployed(others("app:1"));
+    const { spec } = stack.service("st_web");
+    await stack.deploy(file("app:2", ["slow"], others("app:2")));
+    await stack.update("st_web", () => spec);
+    expect(stack.events).toEqual(["start st_web app:2 slow"]);
+    expect(stack.service("st_worker").spec.task.container.image).toBe("app:1");
+  });
+
   test("whose node is lost is not repeated until a user asks", async () => {
     const stack = await deployed();
     await stack.deploy(file("app:2", ["slow"]));

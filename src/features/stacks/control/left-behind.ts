@@ -10,6 +10,7 @@ import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import type { RevisionOutcome } from "../model/revision.ts";
 import { findStackService } from "./deployment-steps.ts";
+import { listRejectedFiles } from "./restored-names.ts";
 import { listStackOutcomes } from "./stack-outcome.ts";
 import { listStackRevisions } from "./stack-revisions.ts";
 import { planStackAbort } from "./stack-rollback.ts";
@@ -48,13 +49,17 @@ export function withStackAdvice(verdict: Verdict, { service, view, now }: Verdic
 function findAdvice(view: View, stack: string, now: InstantMs): string | null {
   const revisions = listStackRevisions(view, stack);
   const latest = listStackOutcomes(view, revisions, now).at(-1);
-  if (latest === undefined || !failures.includes(latest.outcome)) return null;
+  const [file] = latest?.outcome === "rolled back" ? listRejectedFiles(view, stack) : [];
+  if (latest === undefined || !(failures.includes(latest.outcome) || file)) return null;
   if (revisions.at(-1)?.rollout?.phase === "failing") return null;
   try {
     if (planStackAbort(view, stack, now).isPartial) return null;
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
     return null;
+  }
+  if (file !== undefined) {
+    return `The ${file} still has the content of the failed revision. Run "shoal stack abort ${stack}" to restore it.`;
   }
   const names = latest.services.flatMap(({ name, outcome }) => {
     const service = findStackService(view, stack, name);

@@ -43,7 +43,16 @@ export function restoreFileNames(
       ({ noun, restored, holder }) =>
         `${noun} ${holder.spec.name} keeps its newer content, because it is used or owned outside the restored services; stack ${stack} runs with the earlier content, which is named ${restored.spec.name}`,
     );
-  return { group, warnings };
+  const notices = exchanges.map(
+    ({ noun, holder }) =>
+      `${noun} ${holder.spec.name} has its earlier content again; the newer one is named ${toRetiredName(holder)}`,
+  );
+  return { group, warnings: [...notices, ...warnings] };
+}
+
+/** Names the files whose content is newer than the one that the stack's services have. */
+export function listRejectedFiles(view: View, stack: string): readonly string[] {
+  return listExchanges(view, stack).map(({ noun, holder }) => `${noun} ${holder.spec.name}`);
 }
 
 function listExchanges(view: View, stack: string): readonly Exchange[] {
