@@ -12,10 +12,14 @@ import type { Action } from "../../../store/types.ts";
 /** How long a new leader collects responses before an update may continue. */
 const takeoverMs = 15_000;
 
+export function isAtomicUpdate({ pulledVersion, specVersion }: Service): boolean {
+  return pulledVersion === specVersion;
+}
+
 /** Returns a baseline without errors, or null if the site is known to have failed or the update is plain. */
 export function assumeBaseline(service: Service): UpdateTraffic["baseline"] | null {
-  const { spec, specVersion, pulledVersion, failingRoutes = [] } = service;
-  const applies = pulledVersion === specVersion && isRouted(spec.labels);
+  const { spec, failingRoutes = [] } = service;
+  const applies = isAtomicUpdate(service) && isRouted(spec.labels);
   return applies && failingRoutes.length === 0
     ? { requests: 200, errors: 0, isAssumed: true }
     : null;

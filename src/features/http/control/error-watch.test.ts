@@ -423,6 +423,16 @@ describe("an update", () => {
     },
   );
 
+  test("of an atomic deployment fails if a lost node leaves all requests to its new task", async () => {
+    const site = await new SiteFixture(3, { order: "start-first", delayNs: 20e9 }).start();
+    site.deploy(2);
+    const { service, swarm } = site;
+    swarm.commit([updateRow("services", service, { pulledVersion: service.specVersion })]);
+    site.fails = () => site.listReleases().includes(2);
+    await site.run(90);
+    expect(outcome(site)).toMatch(/^update paused due to HTTP errors/);
+  });
+
   test("is still judged if the leader changes while it is held", async () => {
     const site = await new SiteFixture(1).start();
     site.fails = (release) => release === 2;

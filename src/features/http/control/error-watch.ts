@@ -20,7 +20,7 @@ import {
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, Change, View } from "../../../store/types.ts";
 import { countErrors, countResponses, type RouteTraffic } from "../model/traffic.ts";
-import { assumeBaseline, holdAfterElection } from "./atomic-updates.ts";
+import { assumeBaseline, holdAfterElection, isAtomicUpdate } from "./atomic-updates.ts";
 import { confirmErrors, findSuspectedDeployment, hasRoute } from "./failing-routes.ts";
 import {
   beginSpell,
@@ -240,7 +240,13 @@ export class HttpErrorWatch implements SessionPart {
     }
     const { update } = watch;
     const before = newShare > 0 ? (update?.trial ?? null) : null;
-    const seen = { ...added, at: this.#elapsed.now(), newShare, isExcused };
+    const seen = {
+      ...added,
+      at: this.#elapsed.now(),
+      newShare,
+      isExcused,
+      isStrict: isAtomicUpdate(service),
+    };
     const trial = before && advanceTrial(before, seen, service.spec.update?.maxFailureRatio ?? 0);
     if (!isExcused) watch.history = remember(watch.history, added, trial?.suspicion == null);
     if (update === null || trial === null) return;

@@ -71,6 +71,8 @@ export interface Observation extends Tally {
   readonly newShare: number;
   /** True if errors are expected, because the service or its database has just had no task. */
   readonly isExcused: boolean;
+  /** True if errors count although old tasks seem to have them too, as they do while a node is lost. */
+  readonly isStrict?: boolean;
 }
 
 export function advanceTrial(trial: Trial, seen: Observation, maxFailureRatio: number): Trial {
@@ -97,7 +99,7 @@ export function advanceTrial(trial: Trial, seen: Observation, maxFailureRatio: n
   }
   // Even if the new tasks have failed every request, the old ones have failed the rest.
   const oldErrors = errors - newRequests;
-  if (oldErrors > (usualRate + sharedRateMin) * (requests - newRequests)) {
+  if (!seen.isStrict && oldErrors > (usualRate + sharedRateMin) * (requests - newRequests)) {
     if (oldErrors < errorsMin) return { ...trial, suspicion };
     return { baseline: { requests, errors }, suspicion: null, failure: null };
   }
