@@ -92,6 +92,8 @@ describe("a manager", () => {
       "POST /containers/:id/exec",
       "POST /containers/:id/resize",
       "POST /containers/:id/wait",
+      "POST /shoal/v1/containers/:id/forward/:port",
+      "POST /shoal/v1/containers/:id/signal",
       "PUT /containers/:id/archive",
     ]);
   });

@@ -116,8 +116,8 @@ test("both kinds of rollback use the current name of a config that only the prev
   const { id, meta, spec } = service();
   write(updateService(store.view(), id, meta.version, testServiceSpec(), instant(0)).group);
   renew("two");
-  const [restored] = restoreSpec(store.view(), service(), spec, instant(0), "keep-current").changes
-    .spec.task.container.configs;
+  const [restored] = restoreSpec(store.view(), service(), spec, instant(0), "leader").changes.spec
+    .task.container.configs;
   const row = store
     .view()
     .table("configs")

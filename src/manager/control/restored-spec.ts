@@ -35,29 +35,32 @@ export interface RestoredSpec {
 }
 
 /**
- * Throws if the swarm can no longer run the spec. `takenPorts` decides what happens if another
- * service has one of its ports: a user can free that port, but the leader must not wait for it.
+ * Throws if the swarm can no longer run the spec. A user is also refused if another service has
+ * taken one of its ports or host names, and can free it. The leader restores the spec without it,
+ * because the failed version would stay otherwise.
  */
 export function restoreSpec(
   view: View,
   service: Service,
   earlier: ServiceSpec,
   now: InstantMs,
-  takenPorts: "refuse" | "keep-current",
+  requester: "user" | "leader",
 ): RestoredSpec {
   requireSameMode(earlier, service);
   const named = keepDecidedCount(withCurrentFileNames(view, earlier), service);
   const { networks, checks } = resolveNetworks(view, named, service.spec);
   const resolved = { ...named, task: { ...named.task, networks } };
-  const keepsNewPorts = takenPorts === "keep-current" && !arePortsFree(view, service, resolved);
+  const keepsNewPorts = requester === "leader" && !arePortsFree(view, service, resolved);
   const { ports, endpointMode } = service.spec;
   const spec = keepsNewPorts ? { ...resolved, ports, endpointMode } : resolved;
   checkDependencies(view, spec);
   checkServiceLabels(view, spec, service.spec);
-  for (const hooks of hooksOf(view, "admission")) hooks.checkRollback?.(view, spec, service);
+  for (const hooks of requester === "user" ? hooksOf(view, "admission") : []) {
+    hooks.checkRollback?.(view, spec, service);
+  }
   const fileChecks = checkFiles(view, spec);
   requireRoomForTasks(view, spec, service);
-  const keepsEndpoint = takenPorts === "keep-current" && isDeepEqual(spec.ports, ports);
+  const keepsEndpoint = requester === "leader" && isDeepEqual(spec.ports, ports);
   const changes = {
     spec,
     // With the old version, only timestamps would distinguish this rollback's tasks from earlier ones.

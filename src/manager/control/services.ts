@@ -261,7 +261,7 @@ function restoreOnRequest(
   now: InstantMs,
   details: Pick<UpdateStatus, "message" | "restoresRevision">,
 ): ActionGroup {
-  const { changes, checks } = restoreSpec(view, service, spec, now, "refuse");
+  const { changes, checks } = restoreSpec(view, service, spec, now, "user");
   const rollback = beginRollback(view, service, now, details);
   return [updateRow("services", service, { ...changes, ...rollback }), ...checks];
 }

@@ -57,7 +57,7 @@ export function tryRestoration(
     if (refusal !== null) return refusal;
   }
   try {
-    return restoreSpec(view, service, spec, now, "keep-current");
+    return restoreSpec(view, service, spec, now, "leader");
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
     return `the previous spec is refused: ${error.message.replace(/^rpc error: .*? desc = /, "")}`;
