@@ -35,6 +35,7 @@ export function findProgramPaths(): ProgramPaths {
       "src/dashboard/page",
       "dist/src/dashboard/page",
       "dist/src/features/stacks/files/deploy",
+      "dist/src/features/stacks/model",
       "dist/src/features/alerts/model",
       "node_modules/preact/dist",
       "node_modules/@xterm/xterm/lib",
