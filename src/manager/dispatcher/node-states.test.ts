@@ -127,6 +127,17 @@ describe("a node that returns with a suspended task", () => {
     },
   );
 
+  test("stores a terminal state before it is ready, even if the task is not suspended yet", async () => {
+    const t = setUp();
+    t.addTask("a", "n1", "running");
+    await t.clock.advance(30_000);
+    const order: string[] = [];
+    t.store.watch(({ changes }) => order.push(changes.map(({ table }) => table).join()));
+    t.connect("n1", { statuses: [{ taskId: "a", status: status("failed") }] });
+    await t.clock.advance(100);
+    expect(order).toEqual(["tasks", "nodes"]);
+  });
+
   test("is marked ready only after that task's terminal state is stored", async () => {
     const t = await suspended("running");
     const order: string[] = [];

@@ -142,8 +142,11 @@ export class NodeStates {
   }
 
   #hasUnstoredStatuses(nodeId: string, view: View): boolean {
+    // The suspension of a down node's tasks may be on its way, and overtake their statuses.
+    const isDown = view.table("nodes").get(nodeId)?.state === "down";
     for (const task of view.table("tasks").by("node", nodeId)) {
-      if (isSuspended(task) && this.#options.writer.isPending(`task/${task.id}`)) return true;
+      if ((isDown || isSuspended(task)) && this.#options.writer.isPending(`task/${task.id}`))
+        return true;
     }
     return false;
   }
