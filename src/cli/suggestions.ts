@@ -3,7 +3,7 @@
 import { defaultSocketPath } from "../io/ssh/ssh-destination.ts";
 import { closestNames } from "../lib/edit-distance.ts";
 import { errorMessage } from "../lib/errors.ts";
-import { findMissingObjects, type MissingObject } from "../model/api-text.ts";
+import { classifyApiError, findMissingObjects, type MissingObject } from "../model/api-text.ts";
 import type { ServiceJson } from "../specs/engine-types.ts";
 import type { Cli } from "./cli.ts";
 import { escapeLine } from "./output/escape.ts";
@@ -44,6 +44,9 @@ export function commandHint(path: string, word: string, commandNames: readonly s
 export async function errorHint(cli: Cli, error: unknown): Promise<string> {
   if (error instanceof UnreachableError)
     return otherManagerHint(cli, error) || (await contextHint(cli, error));
+  if (classifyApiError(error) === "unknown-route") {
+    return "\n\nThe daemon does not know this command. It is not Shoal's, or it must be upgraded first.";
+  }
   const missing = findMissingObjects(errorMessage(error));
   return (await serviceHint(cli, missing)) || (await shareHint(cli, missing));
 }

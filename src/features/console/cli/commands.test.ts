@@ -28,6 +28,7 @@ test.each([
   ["forward db 70000:80", 1, "invalid port"],
   ["forward db 0.0.0.0:80:80", 1, "always 127.0.0.1"],
   ["exec -it db sh", 1, "not a TTY"],
+  ["exec db -it sh", 1, "put the options before"],
   ["run -it db sh", 125, "not a TTY"],
   ["run --stop -d db.0.x", 125, "no other options"],
 ])("service %s is refused without a request", async (words, code, message) => {
@@ -38,6 +39,14 @@ test.each([
   });
   expect(engine.requests).toEqual([]);
 });
+
+test.each(["run db true", "exec db true", "forward db 0:80"])(
+  "service %s says that a daemon of an earlier release must be upgraded",
+  async (words) => {
+    const engine = await openEngine();
+    expect((await engine.run("service", ...words.split(" "))).err).toContain("must be upgraded");
+  },
+);
 
 test("a local port that is taken is named before the service is woken", async () => {
   const server = createServer().listen(0, "127.0.0.1");

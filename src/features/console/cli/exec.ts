@@ -17,7 +17,14 @@ export const exec: CommandSpec = {
   flagsFirst: true,
   flags: processFlags,
   run: async ({ cli, args: [reference = "", ...words], flags }) => {
-    const Cmd = words[0] === "--" ? words.slice(1) : words;
+    const [first = ""] = words;
+    if (/^-./.test(first) && first !== "--") {
+      throw failure(
+        "invalid",
+        `${JSON.stringify(first)} is not a command; put the options before the name of the service`,
+      );
+    }
+    const Cmd = first === "--" ? words.slice(1) : words;
     const options = readProcessOptions(cli, flags);
     const task = await waitForReadyTask(cli, reference);
     const body = {

@@ -88,7 +88,9 @@ export function computeProgress(
     oldCount === 0
       ? `${doneCount} of ${desiredCount} ${isJob ? "completed" : "running"}`
       : `${doneCount} of ${desiredCount} updated, ${oldCount} running the previous version`;
-  const text = reason === "" ? count : `${count}: ${reason}`;
+  // Without a subject, the reason would seem to be that of the previous version.
+  const isStarting = oldCount > 0 && parseTaskReason(reason)?.kind === "not-ready";
+  const text = reason === "" ? count : `${count}${isStarting ? "; a new task is" : ":"} ${reason}`;
   // If a task will be restarted, its replacement is created as soon as it is marked for shutdown.
   // So if the newest task is marked for shutdown, the restart policy has given up.
   const hasGivenUp = unconverged.some(
