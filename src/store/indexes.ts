@@ -10,7 +10,7 @@ import { listCandidateNames, parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
 import { isExclusive, leaseDurationMs } from "../model/exclusive.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
-import { isHttpNetwork, isRouted, proxyContainerId, readRouting } from "../model/http-routes.ts";
+import { isHttpNetwork, proxyContainerId } from "../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
@@ -18,6 +18,7 @@ import { rebalanceMode } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
 import { readScalePolicy } from "../model/scale-policy.ts";
 import type { Config, Secret } from "../model/secret.ts";
+import { listClaimedHosts, listForBothSpecs } from "../model/served-spec.ts";
 import type { Service } from "../model/service.ts";
 import { slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
@@ -114,21 +115,25 @@ export const tableIndexes: TableIndexes = {
     // The only value is "yes", for services with the label `shoal.scale`.
     scaled: { unique: null, indexValues: ({ spec }) => (readScalePolicy(spec) ? ["yes"] : []) },
     // The only value is "yes", for services with HTTP routes.
-    routed: { unique: null, indexValues: ({ spec }) => (isRouted(spec.labels) ? ["yes"] : []) },
-    "http-host": { unique: null, indexValues: ({ spec }) => readRouting(spec.labels).hosts },
+    routed: {
+      unique: null,
+      indexValues: (row) => (listClaimedHosts(row).length > 0 ? ["yes"] : []),
+    },
+    "http-host": { unique: null, indexValues: listClaimedHosts },
     "http-restorable-host": { unique: null, indexValues: listRestorableHosts },
     // The names that the service in `shoal.http.forward-auth` can have.
     "http-auth-service": {
       unique: null,
-      indexValues: ({ spec: { labels } }) => {
-        const address = readLabel(shoalLabels.httpForwardAuth, labels);
-        return address === null ? [] : listCandidateNames(address.service, labels);
-      },
+      indexValues: (row) =>
+        listForBothSpecs(row, ({ labels }) => {
+          const address = readLabel(shoalLabels.httpForwardAuth, labels);
+          return address === null ? [] : listCandidateNames(address.service, labels);
+        }),
     },
     // The names that the secrets in the HTTP labels can have.
     "http-secret": {
       unique: null,
-      indexValues: ({ spec }) => [...new Set(listHttpSecrets(spec.labels).flat())],
+      indexValues: (row) => listForBothSpecs(row, ({ labels }) => listHttpSecrets(labels).flat()),
     },
   },
   tasks: {

@@ -12,7 +12,9 @@ import { expandHostname } from "../../model/expand.ts";
 import { readRouting } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
+import { portKey } from "../../model/port.ts";
 import { scopeAliases } from "../../model/scoped-names.ts";
+import { getServedSpec } from "../../model/served-spec.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -178,9 +180,13 @@ export function serviceEndpoint(
 }
 
 /** Returns the service's ingress ports. */
-export function getIngressPorts({ endpoint, spec }: Service): readonly IngressPort[] {
-  const ports = endpoint?.ports.filter(({ mode }) => mode === "ingress") ?? [];
-  return ports.map((port) => {
+export function getIngressPorts(service: Service): readonly IngressPort[] {
+  const spec = getServedSpec(service);
+  const ports = service.endpoint?.ports.filter(({ mode }) => mode === "ingress") ?? [];
+  const served = spec === service.spec ? [] : spec.ports;
+  return ports.map((requested) => {
+    const earlier = served.find((one) => portKey(one) === portKey(requested));
+    const port = earlier ? { ...requested, target: earlier.target } : requested;
     const clientAddress = clientAddressMode(spec.labels, port);
     return clientAddress === "nat" ? port : { ...port, clientAddress };
   });

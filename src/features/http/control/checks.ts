@@ -17,6 +17,7 @@ import { byObject } from "../../../model/mentions.ts";
 import type { Network, NetworkSpec } from "../../../model/network.ts";
 import type { PublishedPort } from "../../../model/port.ts";
 import type { Secret, SecretSpec } from "../../../model/secret.ts";
+import { getServedSpec } from "../../../model/served-spec.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { hostsMax } from "../model/host.ts";
@@ -248,7 +249,10 @@ export function checkSecretRenewal(view: View, secret: Secret, spec: SecretSpec)
 /** Returns the services whose HTTP labels name the secret. */
 export function listSecretUsers(view: View, secret: Secret): readonly Service[] {
   return [...view.table("services").by("http-secret", secret.spec.name.toLowerCase())].filter(
-    ({ spec }) => listHttpSecrets(spec.labels).some((names) => findSecret(view, names) === secret),
+    (service) =>
+      [service.spec, getServedSpec(service)]
+        .flatMap(({ labels }) => listHttpSecrets(labels))
+        .some((names) => findSecret(view, names) === secret),
   );
 }
 

@@ -1,6 +1,8 @@
 /** Finds the deployment after which a route began to fail, and describes the failure. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { formatRoute, readRouting } from "../../../model/http-routes.ts";
+import { getServedSpec } from "../../../model/served-spec.ts";
 import type { FailingRoute, Service, SuspectedDeployment } from "../../../model/service.ts";
 import { findHoldReason } from "../../../model/update-reason.ts";
 import type { View } from "../../../store/types.ts";
@@ -13,8 +15,10 @@ import { reportLagMs } from "./update-traffic.ts";
 /** A deployment is not to blame if the route still worked this long after its update had ended. */
 const provenMs = 60_000;
 
-export function hasRoute({ spec }: Service, route: string): boolean {
-  return readRouting(spec.labels).routes.some((one) => formatRoute(one) === route);
+export function hasRoute(service: Service, route: string): boolean {
+  return readRouting(getServedSpec(service).labels).routes.some(
+    (one) => formatRoute(one) === route,
+  );
 }
 
 export interface Onset {

@@ -12,11 +12,18 @@ import { findStrippedPrefix, readScheme, readSiteRules } from "../model/site-rul
 import { getOwner } from "./hosts.ts";
 import { refuse } from "./refusal.ts";
 
-/** Returns the service, the reason why the routes admit no client, or null without the label. */
-export function findAuthService(view: View, spec: ServiceSpec): Service | string | null {
+/**
+ * Returns the service, the reason why the routes admit no client, or null without the label.
+ * `select` chooses which spec of the other service counts.
+ */
+export function findAuthService(
+  view: View,
+  spec: ServiceSpec,
+  select: (service: Service) => Service = (service) => service,
+): Service | string | null {
   const address = readSiteRules(spec.labels)?.forwardAuth;
   if (address === undefined) return null;
-  const find = (name: string) => [...view.table("services").by("name", name)];
+  const find = (name: string) => [...view.table("services").by("name", name)].map(select);
   const own = listCandidateNames(address.service, spec.labels)
     .flatMap(find)
     .find((other) => getOwner(other) === getOwner({ spec }));

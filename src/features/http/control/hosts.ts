@@ -11,6 +11,7 @@ import { listCandidateNames } from "../../../model/depends-on.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { findTcpScheme, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { asServed, getServedSpec, listClaimedHosts } from "../../../model/served-spec.ts";
 import type { Service } from "../../../model/service.ts";
 import { compareCreation, type Labels } from "../../../model/stored.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
@@ -35,10 +36,8 @@ export const httpHostController: Controller = {
       return isDeepEqual(change.before?.settings, change.after?.settings) ? [] : listNames(view);
     }
     if (change.table !== "services") return [];
-    const [before, after] = [change.before, change.after].map((row) => row?.spec.labels ?? {});
-    if (before === undefined || after === undefined) return [];
-    const hosts = [...readRouting(before).hosts, ...readRouting(after).hosts];
-    return hosts.length === 0 || isDeepEqual(before, after) ? [] : hosts;
+    const hosts = [change.before, change.after].flatMap(listClaimedHosts);
+    return hosts.length === 0 || hasSameLabels(change.before, change.after) ? [] : hosts;
   },
   keysAtStart: listNames,
   reconcile(name, view, now, random) {
@@ -59,6 +58,12 @@ export const httpHostController: Controller = {
   },
 };
 
+/** Compares the labels of the requested specs, and those of the served ones. */
+export function hasSameLabels(before: Service | null, after: Service | null): boolean {
+  const read = (row: Service | null) => row && [row.spec.labels, getServedSpec(row).labels];
+  return isDeepEqual(read(before), read(after));
+}
+
 export function getOwner({ spec }: Pick<Service, "spec">): string {
   return getStack(spec.labels) ?? "";
 }
@@ -77,7 +82,10 @@ export function decideClaim(
   if (findBuiltInTarget(settings, name) !== undefined) {
     return { stack: "", source: chooseSource(name, {}, settings.acme) };
   }
-  const claimants = listClaimants(view, name);
+  // A name that only a waiting update has gets its certificate in advance.
+  const claimants = listClaimants(view, name).map((service) =>
+    readRouting(getServedSpec(service).labels).hosts.includes(name) ? asServed(service) : service,
+  );
   const current = findHost(view, name)?.stack;
   const first = claimants.find((service) => getOwner(service) === current) ?? claimants[0];
   if (first === undefined) return null;
@@ -158,8 +166,8 @@ function listNames(view: View): ReadonlySet<string> {
     Object.values(getHttpSettings(view).builtInHosts).filter((n) => n !== null),
   );
   for (const { name } of view.table("httpHosts").all()) names.add(name);
-  for (const { spec } of view.table("services").by("routed", "yes")) {
-    for (const name of readRouting(spec.labels).hosts) names.add(name);
+  for (const service of view.table("services").by("routed", "yes")) {
+    for (const name of listClaimedHosts(service)) names.add(name);
   }
   return names;
 }

@@ -19,10 +19,11 @@ import {
   isProxyTask,
 } from "../../../manager/common/proxy-network.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { isHttpNetwork, isRouted, proxyContainerId } from "../../../model/http-routes.ts";
+import { isHttpNetwork, proxyContainerId } from "../../../model/http-routes.ts";
 import { shoalLabels } from "../../../model/labels.ts";
 import type { Network, NetworkSpec } from "../../../model/network.ts";
 import { automaticMtu, smallestUnderlay } from "../../../model/overlay-mtu.ts";
+import { listClaimedHosts } from "../../../model/served-spec.ts";
 import { insertRow, removeRow } from "../../../store/actions.ts";
 import type { Action, Change, View } from "../../../store/types.ts";
 import { findObstacle, listSelectedNodes } from "./entry-nodes.ts";
@@ -58,7 +59,7 @@ function isRelevantChange({ table, before, after: row }: Change, view: View): bo
     case "http":
       return true;
     case "services":
-      return isRouted(before?.spec.labels ?? {}) !== isRouted(row?.spec.labels ?? {});
+      return (listClaimedHosts(before).length === 0) !== (listClaimedHosts(row).length === 0);
     case "networks":
       return before === null && row !== null && isHttpNetwork(row);
     case "tasks":

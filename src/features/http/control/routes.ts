@@ -1,14 +1,17 @@
 /** Resolves the routes of a host name, and converts them to what the proxies receive. */
 
+import { hasNeverStarted } from "../../../manager/control/rollback-target.ts";
 import { canaryShare } from "../../../model/canary.ts";
 import { findTcpScheme, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { readScalePolicy } from "../../../model/scale-policy.ts";
+import { asServed } from "../../../model/served-spec.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
 import { prefersNearest } from "../../distance/model/zones.ts";
 import { findClosingLabel } from "../model/ignored-labels.ts";
+import { isBelow } from "../model/label-parsers.ts";
 import { readSiteRules } from "../model/site-rules.ts";
 import { findAuthService } from "./forward-auth.ts";
 import { decideClaim, getOwner, listClaimants } from "./hosts.ts";
@@ -40,9 +43,15 @@ export function resolveRoutes(view: View, host: string): readonly ResolvedRoute[
   }
   const owner = decideClaim(view, host)?.stack;
   const served = new Set<string>();
-  for (const service of listClaimants(view, host)) {
+  const claimants = listClaimants(view, host).map(asServed);
+  const answeredPaths = claimants
+    .filter((service) => !hasNeverStarted(service) && getOwner(service) === owner)
+    .flatMap((service) => listTargets(service, host).map(({ path }) => path));
+  for (const service of claimants) {
     const isOwner = name === undefined && getOwner(service) === owner;
     for (const { path, target } of listTargets(service, host)) {
+      // A service that may not start yet takes no requests from one that answers them.
+      if (hasNeverStarted(service) && answeredPaths.some((one) => isBelow(path, one))) continue;
       const duplicate = served.has(path) ? "an older service of its stack has this route" : null;
       const conflict = isOwner ? duplicate : `${host} belongs to another stack`;
       if (conflict === null) served.add(path);
@@ -71,29 +80,27 @@ function listTargets({ id, spec }: Service, host: string): ProxyHost["routes"] {
     }));
 }
 
-/** Returns null if no route uses the name. */
+/** Returns null if no route uses the name yet. */
 export function toProxyHost(view: View, name: string): ProxyHost | null {
   const claim = decideClaim(view, name);
   if (claim === null) return null;
-  return {
-    name,
-    stack: claim.stack,
-    ...describeTls(view, name, claim.source),
-    routes: resolveRoutes(view, name)
-      .filter(({ conflict }) => conflict === null)
-      .map(({ path, target }) => ({ path, target })),
-  };
+  const routes = resolveRoutes(view, name)
+    .filter(({ conflict }) => conflict === null)
+    .map(({ path, target }) => ({ path, target }));
+  if (routes.length === 0) return null;
+  return { name, stack: claim.stack, ...describeTls(view, name, claim.source), routes };
 }
 
 /** Returns null if the service has no route. */
 export function toProxyService(view: View, id: string): ProxyService | null {
-  const service = view.table("services").get(id);
+  const row = view.table("services").get(id);
+  const service = row && asServed(row);
   const { ports } = readRouting(service?.spec.labels ?? {});
   if (service === undefined || ports.length === 0) return null;
   const { name, labels } = service.spec;
   const passwords = findPasswords(view, labels);
   const rules = readSiteRules(labels);
-  const authService = findAuthService(view, service.spec);
+  const authService = findAuthService(view, service.spec, asServed);
   return {
     id,
     name,

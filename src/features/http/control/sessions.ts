@@ -6,16 +6,18 @@ import {
   findProxyTask,
   isProxyTask,
 } from "../../../manager/common/proxy-network.ts";
+import { hasNeverStarted } from "../../../manager/control/rollback-target.ts";
 import type {
   NodeSession,
   SessionContext,
   SessionPart,
 } from "../../../manager/dispatcher/session-part.ts";
 import { featureLevels, hasLevel } from "../../../model/feature-level.ts";
-import { readRouting } from "../../../model/http-routes.ts";
+import { listClaimedHosts } from "../../../model/served-spec.ts";
 import type { Change, View } from "../../../store/types.ts";
 import type { ProxyHost, ProxyService } from "../../../wire/http.ts";
 import { isServingEntry } from "./entry-nodes.ts";
+import { hasSameLabels } from "./hosts.ts";
 import { closeIfRuled, toProxyHost, toProxyService, toProxySettings } from "./routes.ts";
 
 /** The items that all entry nodes have received, and those that may have changed since. */
@@ -55,9 +57,9 @@ export class HttpSessions implements SessionPart {
   }
 
   start(view: View): void {
-    for (const { id, spec } of view.table("services").by("routed", "yes")) {
-      this.#services.stale.add(id);
-      for (const host of readRouting(spec.labels).hosts) this.#hosts.stale.add(host);
+    for (const service of view.table("services").by("routed", "yes")) {
+      this.#services.stale.add(service.id);
+      for (const host of listClaimedHosts(service)) this.#hosts.stale.add(host);
     }
     for (const { name } of view.table("httpHosts").all()) this.#hosts.stale.add(name);
     this.#isStale = this.#hosts.stale.size + this.#services.stale.size > 0;
@@ -118,11 +120,13 @@ export class HttpSessions implements SessionPart {
   #markStale({ table, before, after }: Change, view: View): boolean {
     switch (table) {
       case "services": {
-        const [was, is] = [before, after].map((row) => readRouting(row?.spec.labels ?? {}).hosts);
+        const [was, is] = [before, after].map(listClaimedHosts);
         const isRouted = Boolean(was?.length || is?.length);
         if (isRouted) this.#services.stale.add((after ?? before)?.id ?? "");
-        const identify = (row: typeof before) => [row?.spec.name, row?.spec.labels];
-        if (isDeepEqual(identify(before), identify(after))) return isRouted;
+        const identify = (row: typeof before) => row && [row.spec.name, hasNeverStarted(row)];
+        const isSame =
+          isDeepEqual(identify(before), identify(after)) && hasSameLabels(before, after);
+        if (isSame) return isRouted;
         for (const name of [before, after].flatMap((row) => row?.spec.name.toLowerCase() ?? [])) {
           for (const { id } of view.table("services").by("http-auth-service", name)) {
             this.#services.stale.add(id);

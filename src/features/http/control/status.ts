@@ -2,8 +2,9 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
-import { formatRoute, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
+import { formatRoute, isPlainHttp } from "../../../model/http-routes.ts";
 import type { Node } from "../../../model/node.ts";
+import { listClaimedHosts } from "../../../model/served-spec.ts";
 import type { Service } from "../../../model/service.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
@@ -84,7 +85,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
   const names = new Set(Object.values(settings.builtInHosts).filter((name) => name !== null));
   const tasks = new Map<string, RouteStatus["Tasks"]>();
   for (const service of [...view.table("services").by("routed", "yes")].filter(isOwn)) {
-    for (const name of readRouting(service.spec.labels).hosts) names.add(name);
+    for (const name of listClaimedHosts(service)) names.add(name);
     tasks.set(service.id, countTasks(view, service));
     yield;
   }

@@ -1,6 +1,8 @@
 /** Describes where a route leads and whom it admits, and why its service cannot answer. */
+
 import { formatRoute } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { asServed } from "../../../model/served-spec.ts";
 import type { Service } from "../../../model/service.ts";
 import { isAsleep } from "../../../model/sleep.ts";
 import type { View } from "../../../store/types.ts";
@@ -73,7 +75,7 @@ export function findClosure(view: View, service: Service): Problem | null {
   if (typeof passwords === "string") {
     return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
   }
-  const authService = findAuthService(view, spec);
+  const authService = findAuthService(view, spec, asServed);
   if (typeof authService === "string") {
     const Message = `the route refuses all requests, because of its label shoal.http.forward-auth: ${authService}`;
     return { isFatal: true, Summary: "no authentication service", Message };
@@ -103,7 +105,7 @@ function findReleaseProblem(view: View, { spec }: Service): Problem | null {
 
 /** The service that is asked raises the alert. */
 function findAuthProblem(view: View, { spec }: Service): Problem | null {
-  const asked = findAuthService(view, spec);
+  const asked = findAuthService(view, spec, asServed);
   if (asked === null || typeof asked === "string" || isAsleep(asked)) return null;
   const isDown = ![...view.table("tasks").by("service", asked.id)].some((task) =>
     isReadyTask(task, view),
