@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { removeNetwork } from "../../../manager/control/networks.ts";
+import { healthyPlan } from "../../../manager/testing/cluster-fixture.ts";
 import { type RouteLeader, startLeader } from "../../../manager/testing/route-leader.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { HttpAssignment } from "../../../wire/http.ts";
@@ -60,6 +61,23 @@ test("a change sends only what has changed", async () => {
   await swarm.remove("api");
   expect(take(leader, "n1")).toMatchObject([
     { hosts: [], removedHosts: ["b.test"], removedServices: [id] },
+  ]);
+});
+
+test("the routes of a new version are sent when its release step has succeeded", async () => {
+  const { swarm, leader } = await setUp();
+  take(leader, "n1");
+  swarm.cluster.plan = {
+    ...healthyPlan,
+    end: ({ oneOff }) => (oneOff === undefined ? null : { afterMs: 3_000, state: "complete" }),
+  };
+  const next = routedSpec("web", "b.test:8080", { "shoal.pre_start": '[{"command":["true"]}]' });
+  const container = { ...next.task.container, env: ["VERSION=2"] };
+  await swarm.put({ ...next, task: { ...next.task, container } });
+  expect(take(leader, "n1")).toEqual([]);
+  await swarm.settle();
+  expect(take(leader, "n1")).toMatchObject([
+    { hosts: [{ name: "b.test" }], removedHosts: ["a.test"], services: [{ ports: [8080] }] },
   ]);
 });
 

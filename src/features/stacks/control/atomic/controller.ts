@@ -39,7 +39,8 @@ export const rolloutController: Controller = {
       const isActive = view.table("stackRevisions").count("active", "yes") > 0;
       if (stack !== undefined && (isActive || change.after?.release?.isAtomic)) yield stack;
     }
-    const isPrompt = change.table === "tasks" && change.after?.jobIteration !== undefined;
+    const task = change.table === "tasks" ? change.after : null;
+    const isPrompt = task?.jobIteration !== undefined || task?.oneOff?.kind === "pull";
     if (!isPrompt && change.table !== "volumes") return;
     for (const { stack } of view.table("stackRevisions").by("active", "yes")) yield stack;
   },
