@@ -49,6 +49,8 @@ const patienceMs: Readonly<Record<string, number>> = {
   waiting: 3_000,
 };
 const actionsMax = 5;
+/** A rollback runs no steps, so a service that was rolled back before its first start waits for a deployment. */
+const needsDeploymentPattern = /no version has passed its release steps/;
 const dataLossPattern = /^shoal volume (promote|restore|forget|adopt)/;
 
 export async function healAll(operator: Operator): Promise<void> {
@@ -290,7 +292,7 @@ class Recovery {
     this.#actions.set(service.ID, actions);
     const advised = findCommands(verdict);
     const remedy = advised.find((line) => !isReading(line) && isAcceptable(line, verdict, book));
-    const hasFlaw = findFlaw(service) !== null;
+    const hasFlaw = findFlaw(service) !== null || needsDeploymentPattern.test(verdict.Error);
     if (actions.length >= actionsMax || (remedy === undefined && !hasFlaw)) return false;
     this.#verdicts.delete(service.ID);
     await this.#operator.must("root", `shoal service explain ${service.Spec.Name}`);

@@ -2,7 +2,7 @@
  * The verbs that lose a node, the quorum or all nodes for good. Each is the last step of its
  * episode, and leaves the recovery to the advice that Shoal gives.
  */
-import { drawDatabase, drawStackFile } from "../edits.ts";
+import { drawDatabase, drawStackFile, releaseAll } from "../edits.ts";
 import { alertDelayMs } from "../judges/alerts.ts";
 import { outputOf } from "../judges/commands.ts";
 import { ObedientOperator } from "../judges/obedience.ts";
@@ -34,6 +34,8 @@ async function protectDatabase(first: Turn): Promise<Copies> {
     release: operator.nextRelease(),
     hasSteps: !site.isEarlierBuild,
   };
+  // The abort of a failed migration would also take back the labels of the volume.
+  if (book.file?.migration?.isBroken) book.file = releaseAll(book.file, context);
   const file = book.file ?? drawStackFile(context);
   const database = file.database ?? drawDatabase(context);
   const volumeLabels = {

@@ -239,6 +239,12 @@ export function isJob({ mode }: Pick<ServiceSpec, "mode">): boolean {
   return mode.kind === "replicated-job" || mode.kind === "global-job";
 }
 
+/** Returns the status of a job's next run. Only the schedule carries over from the current one. */
+export function startNextRun(job: JobStatus | undefined, now: InstantMs): JobStatus {
+  const schedule = job?.scheduledAt === undefined ? {} : { scheduledAt: job.scheduledAt };
+  return { ...schedule, iteration: (job?.iteration ?? 0) + 1, startedAt: now };
+}
+
 /**
  * Returns the job status after `spec` replaces `before`, or an empty object if the service is not a
  * job. As in Docker, every update starts a new run. For a scheduled job, only `--force` starts a

@@ -4,7 +4,7 @@ import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { type CanaryPolicy, currentTraffic, findCheckJob } from "../../model/canary.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
-import { type CanaryState, isJob, type Service } from "../../model/service.ts";
+import { type CanaryState, isJob, type Service, startNextRun } from "../../model/service.ts";
 import { hasEndedWithNode, type Task } from "../../model/task.ts";
 import {
   heldAtCanaries,
@@ -146,7 +146,7 @@ function decideCheck(
   // A later run has also started after the canaries, so it can decide instead.
   const { iteration } = service.job;
   if (state.check === null || iteration < state.check.iteration) {
-    const job = { ...service.job, iteration: iteration + 1, startedAt: now };
+    const job = startNextRun(service.job, now);
     const check = { iteration: job.iteration, hasPassed: false };
     const startsCheck = updateRow("services", service, { job });
     return { state: { ...state, check }, message, startsCheck };

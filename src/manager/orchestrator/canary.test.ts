@@ -9,6 +9,7 @@ import { imageLabel } from "../../model/spec-comparison.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
+import { updateRow } from "../../store/actions.ts";
 import { controlRollout } from "../control/rollouts.ts";
 import { rollBackService, updateService } from "../control/services.ts";
 import { leavingMsMax } from "../dispatcher/limits.ts";
@@ -254,6 +255,26 @@ test.for([
   await clock.advance(60_000);
   expect(serving()).toBe(expected);
 });
+
+test.each(["restoredAt", "timedOutAt"])(
+  "a check job runs although its last run has %s",
+  async (field) => {
+    const { serving, clock, fixture, update } = await startUpdate({});
+    await clock.advance(60_000);
+    fixture.plan = {
+      ...healthyPlan,
+      end: (task) => (task.serviceId === "smoke" ? { afterMs: 1_000, state: "complete" } : null),
+    };
+    const mode = { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 1 } as const;
+    fixture.createService("smoke", testServiceSpec({ name: "smoke", mode }));
+    await clock.advance(10_000);
+    const job = { iteration: 0, startedAt: clock.now(), [field]: clock.now() };
+    fixture.proposer.commit([updateRow("services", fixture.service("smoke"), { job })]);
+    update(spec("v3", { ...one, "shoal.canary.check": "smoke" }));
+    await clock.advance(60_000);
+    expect(serving()).toBe("v3 v3 v3");
+  },
+);
 
 test("blue-green switches at once, and keeps the old tasks for 30 seconds", async () => {
   const { serving, clock, control, fixture, status } = await startUpdate(blueGreen);

@@ -48,7 +48,7 @@ describe.each(["complete", "failed"] as const)("with a release step that ends as
       toProxyService(swarm.view, id)?.ports,
       toProxyHost(swarm.view, "a.test")?.routes[0]?.target,
     ];
-    const expected = (port: number) => [[port], { kind: "service", serviceId: id, port }];
+    const expected = (port: number) => [[port], { kind: "service" as const, serviceId: id, port }];
     await expectChange(swarm, read, expected(80), expected(8080));
   });
 

@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { isLive } from "../../../../manager/common/slots.ts";
 import { runEndedAt } from "../../../../manager/orchestrator/jobs.ts";
-import type { JobStatus, Service } from "../../../../model/service.ts";
+import { type JobStatus, type Service, startNextRun } from "../../../../model/service.ts";
 import type { Task } from "../../../../model/task.ts";
 import { isFailure } from "../../../../scheduler/node-view.ts";
 import type { View } from "../../../../store/types.ts";
@@ -31,15 +31,14 @@ export function startRun(
   now: InstantMs,
 ): JobStatus {
   const domain = hostName.replace(/^\*\./, "");
-  const iteration = (job?.iteration ?? 0) + 1;
   const env = [
     `ACME_ACTION=${action}`,
     `ACME_DOMAIN=${domain}`,
     `ACME_RECORD=_acme-challenge.${domain}`,
     `ACME_VALUE=${value}`,
   ];
-  const schedule = job?.scheduledAt === undefined ? {} : { scheduledAt: job.scheduledAt };
-  return { ...schedule, iteration, startedAt: now, variables: { iteration, env } };
+  const run = startNextRun(job, now);
+  return { ...run, variables: { iteration: run.iteration, env } };
 }
 
 export interface RunState {
