@@ -113,8 +113,12 @@ export class AlertJudge {
     }
     if (State === "resolved" && isKnown) return;
     if (Rule === "CertificateExpiresSoon" && !this.#hasIssuer) return;
-    const times = (justifications[Rule] ?? []).map((kind) =>
-      this.#seenAt.get(`${kind} ${Subject.Name}`),
+    // A service is also rolled back if the steps or the job that it waits for fail.
+    const awaited = /^failure of (?:the release of service|job) (\S+)$/.exec(
+      entry.Cause ?? "",
+    )?.[1];
+    const times = (justifications[Rule] ?? []).flatMap((kind) =>
+      [Subject.Name, awaited].map((name) => this.#seenAt.get(`${kind} ${name}`)),
     );
     const isRecent = (at = Number.NEGATIVE_INFINITY) => receivedAt - at < memoryMs;
     if (![this.#faultAt, ...times].some(isRecent))
