@@ -30,7 +30,10 @@ export class Browser {
       host: address,
       port: visit.port ?? (isPlain ? 80 : 443),
       path,
-      headers: { host, ...visit.headers },
+      headers: {
+        host: visit.port === undefined ? host : `${host}:${visit.port}`,
+        ...visit.headers,
+      },
       agent: visit.keepsAlive ? this.#agent : false,
       signal: AbortSignal.timeout(requestMsMax),
       servername: host,

@@ -43,7 +43,11 @@ export async function deployDraft(
 ): Promise<boolean> {
   const { file, input, release, user } = draft;
   const line = `shoal stack deploy --detach ${flags} --resolve-image never --message 'release ${release}' -c - ${stack}`;
-  const unless = book.wasRemoved ? /network|secret|config/ : undefined;
+  const excuses = [
+    ...(book.wasRemoved ? ["network|secret|config"] : []),
+    ...(operator.isSettled ? [] : ["cannot back up volume \\S+ before the deployment"]),
+  ];
+  const unless = excuses.length > 0 ? RegExp(excuses.join("|")) : undefined;
   book.file = file;
   return (await operator.must(user, line, { input, unless })) !== null;
 }

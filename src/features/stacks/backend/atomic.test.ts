@@ -5,10 +5,11 @@ import { present } from "../../../lib/assert.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
 import type { Task } from "../../../model/task.ts";
-import { updateRow } from "../../../store/actions.ts";
+import { insertRow, updateRow } from "../../../store/actions.ts";
 import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
 import { Findings } from "../../alerts/detection/trouble.ts";
 import { selectRunSpec } from "../../console/control/runs.ts";
+import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
 import { defineStack, noOptions } from "./testing/stack-fixture.ts";
 
@@ -431,4 +432,23 @@ test("--backup is refused if no volume has backups, and nothing changes", async 
     "none of its volumes has backups",
   );
   expect(stack.cluster.store.view().index).toBe(index);
+});
+
+test("--backup is refused for a volume that is not ready, which a deployment without it ignores", async () => {
+  const rest =
+    "  store: {image: 'db:1', volumes: ['data:/d']}\nvolumes: {data: {labels: [shoal.volume=pinned]}}";
+  const stack = await deployed();
+  const labels = { "shoal.volume": "pinned", "shoal.backup": "offsite" };
+  const location = { nodeId: "n1", nodeName: "n1", copyId: "copy", state: "creating" } as const;
+  const volume = newManagedVolume({ id: "data", name: "st_data", labels, ...location });
+  stack.cluster.proposer.commit([insertRow("volumes", volume)]);
+  const deploy = (wantsBackup: boolean) =>
+    stack.backend.stacks.deploy(defineStack(file("app:2", { rest })), {
+      ...noOptions,
+      atomic: { wantsBackup },
+    });
+  await expect(deploy(true)).rejects.toThrow(/the volume is creating; .* without --backup$/);
+  expect(stack.service("st_web").spec.task.container.image).toBe("app:1");
+  await deploy(false);
+  expect(stack.service("st_web").spec.task.container.image).toBe("app:2");
 });

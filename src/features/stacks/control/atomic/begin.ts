@@ -17,6 +17,8 @@ import { isJob, type Service } from "../../../../model/service.ts";
 import { checkRow } from "../../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../../store/types.ts";
 import { requestBackup } from "../../../volumes/control/backups/requests.ts";
+import { findBackupObstacle } from "../../../volumes/control/backups/status.ts";
+import { requireVolume } from "../../../volumes/control/lookup.ts";
 import { stackRevisionBytesMax } from "../../model/revision.ts";
 import type { Rollout } from "../../model/rollout.ts";
 import { findStackService, type StepContext } from "../deployment-steps.ts";
@@ -111,6 +113,13 @@ function selectVolumes(view: View, written: View, stack: string, context: StepCo
     return volume?.nodeId != null && readBackupPolicy(volume.labels) !== null;
   });
   for (const name of names) {
+    const obstacle = findBackupObstacle(requireVolume(view, name), view);
+    if (obstacle !== null) {
+      throw failure(
+        "failed-precondition",
+        `cannot back up volume ${name} before the deployment: ${obstacle}; nothing has changed, so deploy again later, or without --backup`,
+      );
+    }
     const { group } = requestBackup(view, name, context.now, context.random);
     checkWrite(view, group, context.user, context.now);
   }
