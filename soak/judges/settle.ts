@@ -49,8 +49,9 @@ const patienceMs: Readonly<Record<string, number>> = {
   waiting: 3_000,
 };
 const actionsMax = 5;
-/** A rollback runs no steps, so a service that was rolled back before its first start waits for a deployment. */
-const needsDeploymentPattern = /no version has passed its release steps/;
+/** A new service has no version to return to, so it waits for a deployment if a fault or a rollback ends its steps. */
+const needsDeploymentPattern =
+  /no version has passed|outcome unknown|did not (start|finish) within|fits on no node/;
 const dataLossPattern = /^shoal volume (promote|restore|forget|adopt)/;
 
 export async function healAll(operator: Operator): Promise<void> {

@@ -204,7 +204,13 @@ const exportStack: Verb = {
     // An admin's deployment lifts the restriction on the mounts that a deployer has written.
     const isLifted = ({ Field }: { Field: string }) =>
       user === "root" && Field.endsWith(".shoal.volume.stacks");
-    const changed = plan?.Services.find(({ Changes }) => !Changes.every(isLifted));
+    // The export warns of a service that was created by hand with settings that no file can express.
+    const isInexpressible = (name: string) =>
+      `${exported.out}${exported.err}`.includes(`service ${name}: a stack file cannot express`);
+    const changed = plan?.Services.find(
+      ({ Name, Changes }) =>
+        !Changes.every(isLifted) && !(Name.endsWith("_fix") && isInexpressible(Name)),
+    );
     if (plan !== null && changed === undefined) return;
     const details = JSON.stringify(changed) ?? err;
     throw new BrokenPromise("predictions", "the plan of an export is not empty", details);

@@ -119,10 +119,12 @@ function findGateReason(dependency: Dependency, service: Service, view: View): s
   const other = resolveDependency(dependency, view);
   if (other === null) return dependency.condition === "completed" ? notFound(dependency) : null;
   const { name } = other.spec;
-  if (hasFailedSteps(other, service)) return `waits for service ${name}, whose release has failed`;
-  if (other.release?.nextStep != null && mayAwaitSteps(service, other.release.requestedVersion)) {
-    return `waits for the release steps of service ${name}`;
+  const { release } = other;
+  const awaitsSteps = release?.nextStep != null && mayAwaitSteps(service, release.requestedVersion);
+  if (hasFailedSteps(other, service) || (awaitsSteps && release.phase === "failed")) {
+    return `waits for service ${name}, whose release has failed`;
   }
+  if (awaitsSteps) return `waits for the release steps of service ${name}`;
   if (dependency.condition !== "completed" || hasCompleted(other, view)) return null;
   return isRestoredFor(other, service, view) ? null : `waits for service ${name} to complete`;
 }

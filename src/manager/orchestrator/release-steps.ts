@@ -105,7 +105,7 @@ function prepare(context: StepContext, release: Release, task?: Task): UpdateFai
   }
   const { state, reason, appliedAt } = task.status;
   if (isTerminal(state)) return fail(context, "did not start", task);
-  if (reason?.kind === "no-suitable-node") {
+  if (reason?.kind === "no-suitable-node" || reason?.kind === "volume-node-unsuitable") {
     const deadline = after(appliedAt ?? now, unplaceableMsMax);
     builder.requeueAt(deadline);
     return deadline > now ? null : fail(context, "fits on no node", task);

@@ -2,11 +2,13 @@
 
 import { describe, expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
+import { dependencyWaitReason } from "../../../manager/common/dependencies.ts";
 import { controlRollout } from "../../../manager/control/rollouts.ts";
 import { taskPeers } from "../../../manager/dispatcher/assignments-peers.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
-import { removeRow } from "../../../store/actions.ts";
+import { insertRow, removeRow } from "../../../store/actions.ts";
+import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
 import { noOptions } from "./testing/stack-fixture.ts";
 
@@ -182,6 +184,34 @@ describe("a failed step", () => {
     expect(updateStatus?.state).toBe("rollback_completed");
     expect(updateStatus?.message).toMatch(message);
     expect(stack.events.filter((event) => !event.endsWith(command))).toEqual([]);
+  });
+
+  test("that does not fit on its volume's node lets the old task return within minutes", async () => {
+    const stack = new ReleaseFixture();
+    const labels = { "shoal.volume": "pinned", "shoal.volume.writers": "one" };
+    const location = { nodeId: "n1", nodeName: "n1", copyId: "copy", state: "ready" } as const;
+    const volume = newManagedVolume({ id: "data", name: "st_data", labels, ...location });
+    stack.cluster.proposer.commit([insertRow("volumes", volume)]);
+    const on = (node: string) => ({
+      service: "volumes: ['data:/data']",
+      deploy: `replicas: 1, placement: {constraints: [node.id==${node}]}`,
+      rest: `volumes: {data: {labels: ${JSON.stringify(labels)}}}`,
+    });
+    await stack.deploy(file("app:1", ["migrate"], on("n1")));
+    expect(stack.images("st_web")).toEqual(["app:1"]);
+    await stack.begin(file("app:2", ["migrate"], on("n2")));
+    await stack.cluster.clock.advance(90_000);
+    expect(stack.images("st_web")).toEqual(["app:1"]);
+    expect(stack.service("st_web").updateStatus?.message).toContain("fits on no node");
+  });
+
+  test("of a new service is named by the tasks that wait for it", async () => {
+    const stack = new ReleaseFixture();
+    const rest = "  worker: {image: 'app:1', depends_on: [web]}";
+    await stack.deploy(file("app:1", ["broken"], { rest }));
+    expect(dependencyWaitReason(stack.service("st_worker"), stack.cluster.store.view())).toBe(
+      "waits for service st_web, whose release has failed",
+    );
   });
 
   test("holds a new service until it is deployed again", async () => {
