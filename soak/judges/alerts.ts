@@ -139,6 +139,8 @@ function* listTroubles(service: Service, state: SwarmState): Iterable<string> {
   ];
   const isFlawed = specs.some((spec) => readVariable(spec, "FLAW") ?? readVariable(spec, "STATUS"));
   if (isFlawed || findFlaw(service) !== null) yield "flaw";
+  // A rollback to another version before the first start leaves the service without its steps.
+  if (service.UpdateStatus?.Message?.includes("no version has passed")) yield "flaw";
   if (service.Spec.Labels?.["shoal.http.forward-auth"] !== undefined) yield "closed";
   // A job that is not restarted fails if a drain stops its task.
   const isDrained = (task: Task) =>

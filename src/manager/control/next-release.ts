@@ -73,7 +73,7 @@ export function newRelease(view: View, service: Service | null, now: InstantMs):
 }
 
 /** Returns whether two specs run the same program in the same way. A restart or a move is no new version. */
-function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
+export function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
   const { forceUpdate, placement } = a.task;
   return (
     isSameTaskVersion(a.task, { ...b.task, forceUpdate, placement }) &&

@@ -19,7 +19,7 @@ import { managersHaveLevel } from "../common/feature-levels.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { hooksOf } from "../hooks.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
-import { hasReleaseSteps, markFailedSteps } from "./next-release.ts";
+import { hasReleaseSteps, isSameVersion, markFailedSteps } from "./next-release.ts";
 import { hasNeverStarted } from "./rollback-target.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
@@ -67,20 +67,30 @@ export function restoreSpec(
     specVersion: specVersionOfThisWrite,
     endpoint: keepsEndpoint ? service.endpoint : planEndpoint(view, { ...service, spec }),
     renewedAt: null,
-    ...endRelease(service, spec),
-    ...markFailedSteps(view, service),
+    ...endRelease(view, service, spec),
     ...restoredJobStatus(view, spec, service, now),
   };
   return { changes, checks: [...checks, ...fileChecks], keepsNewPorts };
 }
 
-/** A rollback runs no steps, so a service whose steps have never succeeded stays held. */
-function endRelease(service: Service, spec: ServiceSpec): Pick<Service, "release"> {
+/**
+ * A rollback runs no steps, so a service whose steps have never succeeded stays held. Its first steps
+ * continue if they belong to the restored version.
+ */
+function endRelease(
+  view: View,
+  service: Service,
+  spec: ServiceSpec,
+): Pick<Service, "release" | "failedSteps"> {
   const { release = null } = service;
   if (release === null) return {};
   const lacksSteps = hasNeverStarted(service) && release.nextStep !== null && hasReleaseSteps(spec);
+  if (lacksSteps && !release.isAtomic && isSameVersion(service.spec, spec)) return {};
   const failure = "update paused, because no version has passed its release steps; deploy it again";
-  return { release: lacksSteps ? { ...release, phase: "failed", task: null, failure } : null };
+  return {
+    release: lacksSteps ? { ...release, phase: "failed", task: null, failure } : null,
+    ...markFailedSteps(view, service),
+  };
 }
 
 /** A rollback is no request to run a job. `service` is null if the rollback creates the job again. */

@@ -2,7 +2,7 @@
  * Runs the release steps of a service in order. The task of a step is replaced only before it has
  * been told to start, because a step whose outcome is unknown may still be changing data.
  */
-import { after, nsPerMs } from "../../lib/clock.ts";
+import { after, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { selectRegistryAuth } from "../../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -53,7 +53,8 @@ function begin(context: StepContext, release: Release): UpdateFailure | null {
   }
   const running = findRunningStep(view, service.id);
   if (running !== undefined) {
-    const deadline = after(running.oneOff?.deadline ?? now, readTimeoutMs(service));
+    const dueAt = laterInstant(running.oneOff?.deadline ?? now, release.startedAt);
+    const deadline = after(dueAt, readTimeoutMs(service));
     builder.requeueAt(deadline);
     return deadline > now ? null : fail(context, `waited for ${taskName(running)} to stop`);
   }

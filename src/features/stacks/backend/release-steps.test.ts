@@ -129,6 +129,34 @@ describe("steps", () => {
     },
   );
 
+  test.each([
+    ["app:1", ["app:1", "app:1"]],
+    ["app:2", []],
+  ])(
+    "of a new service survive only a rollback to their own version (%s)",
+    async (image, images) => {
+      const stack = new ReleaseFixture();
+      await stack.deploy(file("app:1", ["slow"]));
+      await stack.deploy(file(image, ["slow"], { deploy: "replicas: 3" }));
+      await stack.backend.stacks.rollBack("st", 1, noOptions);
+      await stack.cluster.clock.advance(1_300_000);
+      expect(stack.images("st_web")).toEqual(images);
+      expect(stack.runs).toEqual(["st_web app:1 slow"]);
+    },
+  );
+
+  test("wait for an earlier step that is overdue, but still stops", async () => {
+    const stack = await deployed();
+    const { cluster } = stack;
+    cluster.plan = { ...cluster.plan, stopMs: () => 8_000 };
+    const extras = { labels: "shoal.job.timeout: 5s" };
+    await stack.begin(file("app:2", ["slow"], extras));
+    await cluster.clock.advance(11_000);
+    await stack.deploy(file("app:3", ["migrate"], extras));
+    await stack.settle();
+    expect(stack.images("st_web")).toEqual(["app:3", "app:3"]);
+  });
+
   test("precede the canaries", async () => {
     const extras = { labels: "shoal.canary: '1'" };
     const stack = await deployed(extras);
