@@ -136,7 +136,8 @@ function findGateReason(dependency: Dependency, service: Service, view: View): s
 function isRestoredFor(job: Service, service: Service, view: View): boolean {
   if (job.job?.hasCompletedBefore !== true) return false;
   const isScheduled = service.job?.scheduledAt !== undefined;
-  if (service.specVersion < job.specVersion && !isScheduled) return false;
+  const isRolledBack = service.updateStatus?.state.startsWith("rollback") === true;
+  if (service.specVersion < job.specVersion && !isScheduled && !isRolledBack) return false;
   return ![...view.table("tasks").by("service", job.id)].some(
     ({ desired, status }) => desired === "running" && !isTerminal(status.state),
   );

@@ -2,8 +2,14 @@
 import { getStack } from "../../features/access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob, type Service } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
-import { hasCompleted, listAwaitedJobs, listDependencies } from "../common/dependencies.ts";
+import {
+  hasCompleted,
+  listAwaitedJobs,
+  listDependencies,
+  taskWaitReason,
+} from "../common/dependencies.ts";
 import { dependencyToleranceMs } from "../common/limits.ts";
 import { findRunningStep } from "../common/update-hold.ts";
 import type { Verdict } from "../hooks.ts";
@@ -34,9 +40,7 @@ export function judgeWaitingUpdate(
     const advice = `Follow the step with "docker service logs -f ${step.id}". "shoal service abort ${spec.name}" stops it.`;
     return { state: "updating", summary, advice };
   }
-  const failedJob = listAwaitedJobs(service, view).find(
-    (job) => isJob(job.spec) && !job.release && !hasCompleted(job, view) && runEndedAt(job, view),
-  );
+  const failedJob = listAwaitedJobs(service, view).find((job) => hasFailedToComplete(job, view));
   // Release steps have a timeout, and so has a job that is still running.
   const isBusy = release != null || (failedJob === undefined && isAnyBusy(service, view));
   const isRecent = Math.abs(now - (status?.startedAt ?? now)) < dependencyToleranceMs;
@@ -47,6 +51,23 @@ export function judgeWaitingUpdate(
       : `Job ${failedJob.spec.name} has not succeeded, so correct it and deploy again.`;
   const advice = `${remedy} The old tasks keep running, and "docker service rollback ${spec.name}" takes the update back.`;
   return { state: "held", summary, advice };
+}
+
+/** Returns advice if the task waits for a job that has ended or a release that has failed, or null. */
+export function adviseOnDependency(service: Service, task: Task, view: View): string | null {
+  const reason = taskWaitReason(task, view);
+  if (reason === null || reason !== task.status.error) return null;
+  const stuck =
+    listAwaitedJobs(service, view).find((job) => hasFailedToComplete(job, view)) ??
+    listDependencies(service, view).find(({ release }) => release?.phase === "failed");
+  if (stuck === undefined) return null;
+  return `The wait does not end by itself. Run "shoal service explain ${stuck.spec.name}" for the next step.`;
+}
+
+function hasFailedToComplete(job: Service, view: View): boolean {
+  return (
+    isJob(job.spec) && !job.release && !hasCompleted(job, view) && runEndedAt(job, view) !== null
+  );
 }
 
 function isAnyBusy(service: Service, view: View): boolean {

@@ -24,7 +24,7 @@ import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { describeAbsentData } from "./absent-data.ts";
 import { adviseOnCondition } from "./condition-advice.ts";
-import { judgeFailedRelease, judgeWaitingUpdate } from "./held-updates.ts";
+import { adviseOnDependency, judgeFailedRelease, judgeWaitingUpdate } from "./held-updates.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
@@ -82,7 +82,8 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
     verdict,
   );
   const condition = awaitsCondition && { advice: adviseOnCondition(survey, context) };
-  const advised = withHoldAdvice({ ...refined, ...condition }, service);
+  const advice = blocked && adviseOnDependency(service, blocked, view);
+  const advised = withHoldAdvice({ ...refined, ...(advice && { advice }), ...condition }, service);
   const placement = blocked?.status.reason?.kind === "no-suitable-node" && { isUnplaceable: true };
   const loop = wanted > 0 && survey.loopingSlots >= wanted && { areAllLooping: true };
   const health = {

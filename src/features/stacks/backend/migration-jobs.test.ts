@@ -1,5 +1,8 @@
 /** A job that migrates a database, beside the services that wait for it. */
+
 import { describe, expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { assessService } from "../../../manager/health/service-health.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
 import { noOptions } from "./testing/stack-fixture.ts";
 
@@ -98,6 +101,24 @@ test("no rollback starts a service whose migration has never succeeded", async (
   expect(stack.images("st_web")).toEqual([]);
   await stack.deploy(file("app:3"));
   expect(stack.images("st_web")).toEqual(["app:3", "app:3"]);
+});
+
+test("a service without tasks that has rolled itself back starts once its job is restored", async () => {
+  const stack = new ReleaseFixture();
+  const web = "replicas: 2, update_config: {failure_action: rollback}";
+  await stack.deploy(file("app:slow", web));
+  await stack.cluster.clock.advance(600_000);
+  await stack.update("st_web", (spec) => ({ ...spec, mode: { kind: "replicated", replicas: 0 } }));
+  await stack.deploy(file("app:slow", web));
+  await stack.deploy(file("app:2-broken", web));
+  expect(stack.images("st_web")).toEqual([]);
+  const [view, now] = [stack.cluster.store.view(), stack.cluster.clock.now()];
+  expect(runToCompletion(assessService(stack.service("st_web"), view, now)).advice).toContain(
+    '"shoal service explain st_migrate"',
+  );
+  await stack.backend.stacks.rollBack("st", 1, noOptions);
+  await stack.settle();
+  expect(stack.images("st_web")).toEqual(["app:slow", "app:slow"]);
 });
 
 describe("a job does not run again", () => {
