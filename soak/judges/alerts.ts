@@ -21,6 +21,8 @@ export const alertDelayMs = 20_000;
 export const alertCalmMs = 4_000;
 /** A message can arrive this long after its trouble was last seen. */
 const memoryMs = 180_000;
+const culpritPattern =
+  /(?:the release of service|failure of job|in all services; service) ([\w-]+)/;
 
 /** The kinds of trouble with its own subject that justify each rule. A fault justifies any. */
 const justifications: Readonly<Record<string, readonly string[]>> = {
@@ -113,12 +115,10 @@ export class AlertJudge {
     }
     if (State === "resolved" && isKnown) return;
     if (Rule === "CertificateExpiresSoon" && !this.#hasIssuer) return;
-    // A service is also rolled back if the steps or the job that it waits for fail.
-    const awaited = /^failure of (?:the release of service|job) (\S+)$/.exec(
-      entry.Cause ?? "",
-    )?.[1];
+    // A service is also rolled back if what it waits for fails, or with its whole stack.
+    const [, culprit] = culpritPattern.exec(entry.Cause ?? "") ?? [];
     const times = (justifications[Rule] ?? []).flatMap((kind) =>
-      [Subject.Name, awaited].map((name) => this.#seenAt.get(`${kind} ${name}`)),
+      [Subject.Name, culprit].map((name) => this.#seenAt.get(`${kind} ${name}`)),
     );
     const isRecent = (at = Number.NEGATIVE_INFINITY) => receivedAt - at < memoryMs;
     if (![this.#faultAt, ...times].some(isRecent))

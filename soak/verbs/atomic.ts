@@ -8,7 +8,7 @@ import { BrokenPromise, recoveryMs } from "../promises.ts";
 import { findFlaw, hasEnded, isHeld, type SwarmState } from "../state.ts";
 import { type Draft, expectServing, findUndeployed } from "./deployments.ts";
 import { injectFault } from "./faults.ts";
-import { deployDraft, loseTask, writeRelease } from "./releases.ts";
+import { atomicExcuses, deployDraft, loseTask, writeRelease } from "./releases.ts";
 import { atRest, isDeployed, type Situation, settled, type Turn, type Verb, when } from "./verb.ts";
 
 const isPossible = (situation: Situation) =>
@@ -77,7 +77,8 @@ async function deployAndWait(turn: Turn, draft: Draft, flags: string): Promise<b
   const line = `shoal stack deploy --wait --timeout 80s ${flags} --resolve-image never --message 'release ${release}' -c - ${stack}`;
   book.file = file;
   const { code, out, err } = await operator.run(user, line, { input });
-  if (code !== 0 && /quota/.test(err) && !/ failed: /.test(err)) return false;
+  if (code !== 0 && RegExp(`quota|${atomicExcuses}`).test(err) && !/ failed: /.test(err))
+    return false;
   const isUnderstood = code === 0 || / failed: |did not converge/.test(err);
   if (!isUnderstood)
     throw new BrokenPromise("valid-commands", "an atomic deployment is refused", err);

@@ -112,6 +112,7 @@ const deploy: Verb = {
       "did not converge|stack \\S+ failed",
       // The Docker CLI writes one service after another, as it does with dockerd.
       ...(tool === "docker" ? ["already in use|already has the route"] : []),
+      ...(book.wasAtomic ? ["another deployment of stack"] : []),
       ...(book.wasRemoved ? ["network|secret|config"] : []),
     ];
     const previous = book.file;

@@ -35,6 +35,9 @@ export function writeRelease(turn: Turn): Draft {
   });
 }
 
+/** An abort can bring back a service that the file has renamed, and the leader's return takes a revision. */
+export const atomicExcuses = "--atomic removes service|another deployment of stack";
+
 /** Returns false if the deployment was refused for an acceptable reason. */
 export async function deployDraft(
   { operator, book, stack }: Turn,
@@ -44,10 +47,11 @@ export async function deployDraft(
   const { file, input, release, user } = draft;
   const line = `shoal stack deploy --detach ${flags} --resolve-image never --message 'release ${release}' -c - ${stack}`;
   const excuses = [
+    atomicExcuses,
     ...(book.wasRemoved ? ["network|secret|config"] : []),
     ...(operator.isSettled ? [] : ["cannot back up volume \\S+ before the deployment"]),
   ];
-  const unless = excuses.length > 0 ? RegExp(excuses.join("|")) : undefined;
+  const unless = RegExp(excuses.join("|"));
   book.file = file;
   return (await operator.must(user, line, { input, unless })) !== null;
 }

@@ -27,6 +27,12 @@ export function judgeFailedRelease({ spec, release }: Service, count: string): V
   };
 }
 
+/** Returns the release step that has not been placed for a stated reason, or null. */
+export function findBlockedStep({ release }: Service, view: View): Task | null {
+  const task = view.table("tasks").get(release?.task?.id ?? "");
+  return task?.status.state === "pending" && task.status.error !== null ? task : null;
+}
+
 export function judgeWaitingUpdate(
   service: Service,
   count: string,
@@ -39,6 +45,15 @@ export function judgeWaitingUpdate(
   if (step !== undefined) {
     const advice = `Follow the step with "docker service logs -f ${step.id}". "shoal service abort ${spec.name}" stops it.`;
     return { state: "updating", summary, advice };
+  }
+  const blocked = findBlockedStep(service, view)?.status;
+  if (blocked !== undefined && Math.abs(now - blocked.at) >= dependencyToleranceMs) {
+    return {
+      state: "waiting",
+      summary: `a release step cannot be placed, ${count}`,
+      error: blocked.error,
+      advice: `The step continues when the cause of its wait is removed. "shoal service abort ${spec.name}" ends the update.`,
+    };
   }
   const failedJob = listAwaitedJobs(service, view).find((job) => hasFailedToComplete(job, view));
   // Release steps have a timeout, and so has a job that is still running.

@@ -24,7 +24,12 @@ import type { Verdict } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { describeAbsentData } from "./absent-data.ts";
 import { adviseOnCondition } from "./condition-advice.ts";
-import { adviseOnDependency, judgeFailedRelease, judgeWaitingUpdate } from "./held-updates.ts";
+import {
+  adviseOnDependency,
+  findBlockedStep,
+  judgeFailedRelease,
+  judgeWaitingUpdate,
+} from "./held-updates.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
@@ -75,7 +80,8 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
     : judgeService(service, survey, wanted, view, now);
   const { awaitsCondition, ...verdict } = withDiskHold(judgement, service, survey);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
-  const blocked = verdict.state === "waiting" ? survey.blocked : null;
+  const blocked =
+    verdict.state === "waiting" ? (survey.blocked ?? findBlockedStep(service, view)) : null;
   const context = { service, blocked, view, now };
   const refined = hooksOf(view, "verdicts").reduce(
     (one: Verdict, hooks) => hooks.refineVerdict?.(one, context) ?? one,

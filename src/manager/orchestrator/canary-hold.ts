@@ -7,6 +7,7 @@ import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { type CanaryState, isJob, type Service, startNextRun } from "../../model/service.ts";
 import { hasEndedWithNode, type Task } from "../../model/task.ts";
 import {
+  describeEndedCanary,
   heldAtCanaries,
   heldForRequests,
   heldWithoutCheck,
@@ -68,7 +69,7 @@ export function decideHold(
   if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
     const { error } = failed.status;
     const detailed = error === null ? state : { ...state, abortError: abbreviate(error, 2_000) };
-    return abort(detailed, `canary task ${failed.id} has ended ${describeEnd(failed)}`, now);
+    return abort(detailed, describeEndedCanary(failed.id, describeEnd(failed)), now);
   }
   const traffic = currentTraffic(service);
   if (traffic?.verdict === "bad") return abort(state, traffic.comparison, now);

@@ -157,6 +157,16 @@ describe("a failed release", () => {
     await expectVersion(stack, "app:1");
   });
 
+  test("names the canary that has failed, although the abort removes it", async () => {
+    const stack = await deployed();
+    await stack.deployAtomically(file("app:2", { web: "crash:2", labels: "shoal.canary: '1'" }));
+    const { Task: task } = (await stack.backend.stacks.history("st"))[1]?.Rollout ?? {};
+    expect(task?.Service).toBe("st_web");
+    expect(describeAlerts(stack).map(({ cause }) => cause)).toContain(
+      `revision 2 of stack st was undone in all services; service st_web: canaries aborted: canary task ${task?.ID} has ended (failed) with exit code 3: task: non-zero exit (3)`,
+    );
+  });
+
   test("returns when the node of its step is lost, and does not repeat the step", async () => {
     const stack = await deployed();
     await stack.deployAtomically(file("app:2", { step: "slow" }));

@@ -157,6 +157,26 @@ describe("steps", () => {
     expect(stack.images("st_web")).toEqual(["app:3", "app:3"]);
   });
 
+  test("that cannot get their volume are explained, and end on the advised abort", async () => {
+    const stack = await deployed();
+    const labels = { "shoal.volume": "pinned" };
+    const location = { nodeId: "gone", nodeName: "gone", copyId: "copy", state: "ready" } as const;
+    const volume = newManagedVolume({ id: "data", name: "st_data", labels, ...location });
+    stack.cluster.proposer.commit([insertRow("volumes", volume)]);
+    const rest = `volumes: {data: {labels: ${JSON.stringify(labels)}}}`;
+    await stack.deploy(file("app:2", ["migrate"], { service: "volumes: ['data:/data']", rest }));
+    await stack.settle();
+    const [view, now] = [stack.cluster.store.view(), stack.cluster.clock.now()];
+    expect(runToCompletion(assessService(stack.service("st_web"), view, now))).toMatchObject({
+      state: "waiting",
+      error: expect.stringContaining("shoal volume forget st_data"),
+    });
+    stack.cluster.proposer.commit(controlRollout(view, "st_web", "abort", now).group);
+    await stack.settle();
+    expect(stack.service("st_web").updateStatus?.state).toBe("rollback_completed");
+    expect(stack.runs).toEqual([]);
+  });
+
   test("precede the canaries", async () => {
     const extras = { labels: "shoal.canary: '1'" };
     const stack = await deployed(extras);

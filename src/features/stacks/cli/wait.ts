@@ -6,6 +6,7 @@ import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
 import { findCheckJob } from "../../../model/canary.ts";
+import { findEndedCanary } from "../../../model/update-reason.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { stableMsMin } from "../model/rollout.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
@@ -173,7 +174,8 @@ async function explainProblems(
     const { Err: error = "" } = failed?.Status ?? {};
     const isKnown = text.includes(error) || text.includes("exited with code");
     states.push(`${name}: ${text}${isKnown ? "" : ` (${error})`}`);
-    const lines: string[] = failed && !hasLines ? await readLastLines(cli, failed.ID, name) : [];
+    const taskId = findEndedCanary(text) ?? failed?.ID;
+    const lines: string[] = taskId && !hasLines ? await readLastLines(cli, taskId, name) : [];
     for (const line of lines) warn(cli, line);
     hasLines ||= lines.length > 0;
   }

@@ -15,7 +15,11 @@ import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { isAsleep } from "../../../../model/sleep.ts";
 import { compareAge, type Task } from "../../../../model/task.ts";
-import { findHoldReason, toFailureCause } from "../../../../model/update-reason.ts";
+import {
+  findEndedCanary,
+  findHoldReason,
+  toFailureCause,
+} from "../../../../model/update-reason.ts";
 import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { PhaseResult, RolloutContext } from "./context.ts";
@@ -141,11 +145,14 @@ function describeFailure(
     .filter((task) => task.specVersion > since && !(isRestored && task.specVersion === specVersion))
     .sort(compareAge);
   const failed = tasks.findLast(isOwnFailure);
-  const task = failed ?? tasks.findLast(({ runningAt }) => runningAt != null);
+  const taskId =
+    findEndedCanary(clause) ?? (failed ?? tasks.findLast(({ runningAt }) => runningAt != null))?.id;
+  // The failure of canaries begins with the message.
+  const detail = error?.startsWith(clause) ? error.slice(`${clause}: `.length) || undefined : error;
   return {
     message: `service ${name}: ${toFailureCause(clause)}`,
     // The message of a step names its exit code.
-    error: failed?.oneOff && failed.status.exitCode ? undefined : (failed?.status.error ?? error),
-    task: task && { id: task.id, serviceName: name },
+    error: failed?.oneOff && failed.status.exitCode ? undefined : (failed?.status.error ?? detail),
+    task: taskId === undefined ? undefined : { id: taskId, serviceName: name },
   };
 }
