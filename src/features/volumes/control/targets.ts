@@ -1,6 +1,7 @@
 /** Finds the volumes that must move together, and the nodes that can take them with their tasks. */
 
 import type { InstantMs } from "../../../lib/clock.ts";
+import { withOneOffTasks } from "../../../manager/common/all-tasks.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { nodeViews } from "../../../manager/common/node-views.ts";
@@ -33,8 +34,10 @@ export function findVolumeUsers(view: View): VolumeUsers {
   const users = new Map<string, Task[]>();
   for (const service of view.table("services").by("mounts-volumes", "yes")) {
     if (service.spec.mode.kind === "global" || service.spec.mode.kind === "global-job") continue;
-    for (const task of view.table("tasks").by("service", service.id)) {
+    for (const task of withOneOffTasks(view, service.id)) {
       if (isTerminal(task.desired) || isTerminal(task.status.state)) continue;
+      // A release step may be the only task that says where the volume is needed.
+      if (task.oneOff !== undefined && task.oneOff.kind !== "step") continue;
       for (const { id } of taskVolumes(task, view)) {
         if (users.get(id)?.push(task) === undefined) users.set(id, [task]);
       }

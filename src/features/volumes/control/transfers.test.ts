@@ -1,14 +1,19 @@
 import { describe, expect, test } from "vitest";
 import { after } from "../../../lib/clock.ts";
+import { nextRelease } from "../../../manager/control/next-release.ts";
+import { listOneOffTasks } from "../../../manager/one-off/one-off-task.ts";
 import { healthyPlan } from "../../../manager/testing/cluster-fixture.ts";
+import { testServiceSpec, testTaskSpec } from "../../../manager/testing/rows.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { TaskSpec } from "../../../model/task.ts";
+import { updateRow } from "../../../store/actions.ts";
 import { countPendingFailures, type Transfer } from "../model/managed-volume.ts";
 import { volumeAssignments } from "./assignments.ts";
 import { siblingStartMsMax, stalledMsMax, turnMsMax } from "./limits.ts";
 import { displayState, volumeNotice } from "./status.ts";
 import { TransferCluster } from "./testing/transfer-cluster.ts";
+import { testVolumeMount } from "./testing/volume-fixture.ts";
 import { newTransfer } from "./transfers.ts";
 
 const limitMs = 120_000;
@@ -34,6 +39,32 @@ async function hangIn(step: string, cluster: TransferCluster): Promise<void> {
 
 const lastFailure = (cluster: TransferCluster, name = "db") =>
   cluster.volume(name).failures.at(-1)?.reason;
+
+test("a volume follows the release step of a service that has no other task", async () => {
+  const cluster = new TransferCluster();
+  cluster.addVolumes(["db"]);
+  const placement = {
+    constraints: ["node.id==n3"],
+    preferences: [],
+    platforms: [],
+    maxReplicas: 0,
+  };
+  const base = testTaskSpec({ placement });
+  const task = { ...base, container: { ...base.container, mounts: [testVolumeMount("db", {})] } };
+  const spec = testServiceSpec({
+    name: "db",
+    labels: { "shoal.pre_start": '[{"command":["migrate"]}]' },
+    task,
+  });
+  const { fixture } = cluster;
+  fixture.createService("db", spec);
+  const release = nextRelease(cluster.view, null, spec, fixture.clock.now());
+  fixture.proposer.commit([updateRow("services", fixture.service("db"), release)]);
+  await cluster.run(20_000);
+  const steps = listOneOffTasks(cluster.view, "db", "step");
+  expect(steps).toMatchObject([{ nodeId: "n3", status: { state: "running" } }]);
+  expect(cluster.runsOn("db")).toEqual([]);
+});
 
 describe("a volume that a user removes on its node during a transfer", () => {
   function remove(cluster: TransferCluster): void {
