@@ -41,7 +41,9 @@ export function taskWaitReason(task: Task, view: View): string | null {
     return reason !== null && task.isAdmitted ? findWaitReason(dependencies, null, view) : reason;
   }
   const shared = sharedDependencies(task.serviceLabels, service.spec.labels);
-  return findWaitReason(shared, task.isAdmitted ? null : service, view);
+  // A rollback admits the restored version, but not a task of the rejected one that still waits.
+  const ownVersion = { ...service, specVersion: task.specVersion, updateStatus: null };
+  return findWaitReason(shared, task.isAdmitted ? null : ownVersion, view);
 }
 
 /**

@@ -121,6 +121,17 @@ test("a service without tasks that has rolled itself back starts once its job is
   expect(stack.images("st_web")).toEqual(["app:slow", "app:slow"]);
 });
 
+test("an abort starts no waiting task of the rejected version", async () => {
+  const stack = new ReleaseFixture();
+  await stack.deploy(file("app:1"));
+  await stack.update("st_web", (spec) => ({ ...spec, mode: { kind: "replicated", replicas: 0 } }));
+  await stack.deploy(file("app:2-broken"));
+  stack.events.length = 0;
+  await stack.backend.stacks.abort("st", noOptions);
+  await stack.settle();
+  expect(stack.events).toEqual(["start st_web app:1", "start st_web app:1"]);
+});
+
 describe("a job does not run again", () => {
   test("for the rollback of its stack, until a user asks", async () => {
     const stack = new ReleaseFixture();
