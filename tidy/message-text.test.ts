@@ -26,7 +26,8 @@ const classifiers: Readonly<Record<string, string>> = {
   "features/volumes/backup/adapters/restic.ts": "restic",
   "features/volumes/backup/adapters/vanished-files.ts": "restic",
   "features/volumes/node/adapters/rsync-client.ts": "rsync",
-  // These two read our own text, but only to display it.
+  // These read our own text, but only to display something.
+  "features/stacks/cli/task-output.ts": "the message of an update, to print the canary's output",
   "features/stacks/files/error-location.ts": "an error, to add the line of the stack file",
   "dashboard/page/advice-parts.ts": "advice, to format its commands",
 };

@@ -49,9 +49,9 @@ const patienceMs: Readonly<Record<string, number>> = {
   waiting: 3_000,
 };
 const actionsMax = 5;
-/** A new service has no version to return to, so it waits for a deployment if a fault or a rollback ends its steps. */
+/** A service with no good version to return to waits for a deployment if a fault or a rollback ends its release. */
 const needsDeploymentPattern =
-  /no version has passed|outcome unknown|did not (start|finish) within|fits on no node/;
+  /no version has passed|outcome unknown|did not (start|finish) within|fits on no node|failure of revision/;
 const dataLossPattern = /^shoal volume (promote|restore|forget|adopt)/;
 
 export async function healAll(operator: Operator): Promise<void> {

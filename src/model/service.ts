@@ -87,6 +87,8 @@ export interface UpdateStatus {
   readonly restoresRevision?: true;
   /** Why the leader has rolled the update back. Absent if a user has. */
   readonly failure?: string;
+  /** The canary that has failed. Its row is removed, but the log archive has its output. */
+  readonly failedTaskId?: string;
   /** True if the leader has rolled the update back before it replaced a task. */
   readonly wasHeld?: true;
   /** Use `readUpdateTraffic` to read this field, because it remains set if the update is resumed. */
@@ -174,6 +176,8 @@ export interface CanaryState {
   readonly isAbortedByUser?: true;
   /** The error of the canary that caused the abort. Unlike the reason, viewers must not see it. */
   readonly abortError?: string;
+  /** The canary that caused the abort. */
+  readonly failedTaskId?: string;
   /** Absent until the canaries have answered a request of the HTTP proxies. */
   readonly traffic?: CanaryTraffic;
 }

@@ -117,13 +117,3 @@ function rollback(
 export function toFailureCause(message: string): string {
   return message.replace(/^update (?:paused|rolled back) due to /, "").replace("), which ", ") ");
 }
-
-/** `end` is a text such as "(failed) with exit code 1". */
-export function describeEndedCanary(taskId: string, end: string): string {
-  return `canary task ${taskId} has ended ${end}`;
-}
-
-/** Returns the ID of the canary that a message names. An abort removes its row, but not its output. */
-export function findEndedCanary(message: string): string | undefined {
-  return /canary task (\w+) has ended /.exec(message)?.[1];
-}

@@ -7,7 +7,6 @@ import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { type CanaryState, isJob, type Service, startNextRun } from "../../model/service.ts";
 import { hasEndedWithNode, type Task } from "../../model/task.ts";
 import {
-  describeEndedCanary,
   heldAtCanaries,
   heldForRequests,
   heldWithoutCheck,
@@ -69,7 +68,8 @@ export function decideHold(
   if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
     const { error } = failed.status;
     const detailed = error === null ? state : { ...state, abortError: abbreviate(error, 2_000) };
-    return abort(detailed, describeEndedCanary(failed.id, describeEnd(failed)), now);
+    const reason = `canary task ${failed.id} has ended ${describeEnd(failed)}`;
+    return abort({ ...detailed, failedTaskId: failed.id }, reason, now);
   }
   const traffic = currentTraffic(service);
   if (traffic?.verdict === "bad") return abort(state, traffic.comparison, now);

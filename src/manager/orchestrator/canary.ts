@@ -242,7 +242,7 @@ function adopt(context: ReconcileContext, canaries: readonly Slot[]): OtherSlots
  */
 function finishAbort(
   context: ReconcileContext,
-  { stableSpec, abortReason, abortError, isAbortedByUser }: CanaryState,
+  { stableSpec, abortReason, abortError, failedTaskId, isAbortedByUser }: CanaryState,
   canaries: readonly Slot[],
 ): OtherSlots {
   const { service, now } = context;
@@ -271,7 +271,7 @@ function finishAbort(
   const { changes: restored, keepsNewPorts } = restoration;
   const aborted = canariesAborted(abortReason, keepsNewPorts);
   const failure = abortError === undefined ? message : `${message}: ${abortError}`;
-  const cause = isAbortedByUser ? null : { failure };
+  const cause = isAbortedByUser ? null : { failure, ...(failedTaskId && { failedTaskId }) };
   const rollback: UpdateStatus = {
     ...cause,
     ...updateInProgress(context, aborted),

@@ -73,6 +73,11 @@ export class TaskOutput {
   }
 }
 
+/** Returns the ID of the canary that an update's message names. The Engine API has no field for it. */
+export function findEndedCanary(message: string): string | undefined {
+  return /canary task (\w+) has ended /.exec(message)?.[1];
+}
+
 /** Returns the text to print, which is empty if the task has no output or its node does not answer. */
 export async function readLastLines(cli: Cli, taskId: string, service: string): Promise<string[]> {
   const read = async (path: string, query: Record<string, string>, marker: string | null) => {
@@ -85,9 +90,13 @@ export async function readLastLines(cli: Cli, taskId: string, service: string): 
     return lines.slice(-lastLineCount);
   };
   const lines = await read(`/tasks/${taskId}`, { tail: String(lastLineCount) }, null)
-    // The row of a canary is removed at once, but the archive has its lines.
+    // The row of a canary is removed at once, but the archive has its lines, which only `since` includes.
     .catch(() =>
-      read(`/services/${encodeURIComponent(service)}`, { tail: "500", details: "1" }, taskId),
+      read(
+        `/services/${encodeURIComponent(service)}`,
+        { tail: "500", details: "1", since: "1" },
+        taskId,
+      ),
     )
     .catch(() => []);
   const header = `Last output of task ${taskId} of service ${service}:`;

@@ -6,12 +6,11 @@ import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
 import { findCheckJob } from "../../../model/canary.ts";
-import { findEndedCanary } from "../../../model/update-reason.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { stableMsMin } from "../model/rollout.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
 import { fetchHistory, fetchStack, fetchTasks, type StackState } from "./stack-state.ts";
-import { readLastLines } from "./task-output.ts";
+import { findEndedCanary, readLastLines } from "./task-output.ts";
 import type { WaitReport } from "./wait-report.ts";
 
 export const pollIntervalMs = 500;

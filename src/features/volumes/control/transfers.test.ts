@@ -45,7 +45,7 @@ test("a volume follows the release step of a service that has no other task", as
   cluster.addVolumes(["db"]);
   const placement = {
     constraints: ["node.id==n3"],
-    preferences: [],
+    spreadOver: [],
     platforms: [],
     maxReplicas: 0,
   };

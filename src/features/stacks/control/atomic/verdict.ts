@@ -15,11 +15,7 @@ import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { isAsleep } from "../../../../model/sleep.ts";
 import { compareAge, type Task } from "../../../../model/task.ts";
-import {
-  findEndedCanary,
-  findHoldReason,
-  toFailureCause,
-} from "../../../../model/update-reason.ts";
+import { findHoldReason, toFailureCause } from "../../../../model/update-reason.ts";
 import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { PhaseResult, RolloutContext } from "./context.ts";
@@ -134,19 +130,20 @@ function findFailingRoute({ rollout }: RolloutContext, service: Service): string
 /** Names the newest task of the deployment that has failed, or else the newest one that has run. */
 function describeFailure(
   { view, revision }: RolloutContext,
-  { id, spec: { name }, specVersion }: Service,
+  { id, spec: { name }, specVersion, updateStatus }: Service,
   clause: string,
   error: string | undefined,
 ): RolloutFailure {
   const since = revision.meta.createdVersion ?? 0;
-  const isRestored = view.table("services").get(id)?.updateStatus?.state.startsWith("rollback");
+  const isRestored = updateStatus?.state.startsWith("rollback");
   const tasks = [...withOneOffTasks(view, id)]
     .filter(({ oneOff }) => oneOff === undefined || oneOff.kind === "step")
     .filter((task) => task.specVersion > since && !(isRestored && task.specVersion === specVersion))
     .sort(compareAge);
   const failed = tasks.findLast(isOwnFailure);
   const taskId =
-    findEndedCanary(clause) ?? (failed ?? tasks.findLast(({ runningAt }) => runningAt != null))?.id;
+    updateStatus?.failedTaskId ??
+    (failed ?? tasks.findLast(({ runningAt }) => runningAt != null))?.id;
   // The failure of canaries begins with the message.
   const detail = error?.startsWith(clause) ? error.slice(`${clause}: `.length) || undefined : error;
   return {
