@@ -139,8 +139,9 @@ function* listTroubles(service: Service, state: SwarmState): Iterable<string> {
   ];
   const isFlawed = specs.some((spec) => readVariable(spec, "FLAW") ?? readVariable(spec, "STATUS"));
   if (isFlawed || findFlaw(service) !== null) yield "flaw";
-  // A rollback to another version before the first start leaves the service without its steps.
-  if (service.UpdateStatus?.Message?.includes("no version has passed")) yield "flaw";
+  // A rollback or a failed revision holds a service that has no good version to return to.
+  if (/no version has passed|failure of revision/.test(service.UpdateStatus?.Message ?? ""))
+    yield "flaw";
   if (service.Spec.Labels?.["shoal.http.forward-auth"] !== undefined) yield "closed";
   // A job that is not restarted fails if a drain stops its task.
   const isDrained = (task: Task) =>

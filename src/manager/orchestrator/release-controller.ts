@@ -1,15 +1,18 @@
 /** Runs the release steps of a new version, and takes the version back if what it waits for fails. */
-import { isJob } from "../../model/service.ts";
+import { isJob, type Service } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
+import type { View } from "../../store/types.ts";
 import { type Controller, noChange } from "../common/controller.ts";
 import {
   dependentServiceIds,
   hasCompleted,
   hasDependencies,
   hasFailedSteps,
+  hasVersionStarted,
   listAwaitedJobs,
   listDependencies,
 } from "../common/dependencies.ts";
+import { isSameTaskSpec } from "../common/dirty.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
 import { isHeld } from "../common/update-hold.ts";
 import { listOneOffTasks } from "../one-off/one-off-task.ts";
@@ -86,7 +89,10 @@ function findDependencyFailure({ service, view }: StepContext): UpdateFailure | 
   if (!hasDependencies(service) || release?.phase === "failed") return null;
   const fail = (cause: string) => ({ cause: `due to ${cause}`, error: cause });
   const failed = listDependencies(service, view).find((one) => hasFailedSteps(one, service));
-  if (failed !== undefined && (isJob(spec) || isHeld(service, view))) {
+  if (
+    failed !== undefined &&
+    (isJob(spec) || isHeld(service, view) || isUnstartedChange(service, failed, view))
+  ) {
     return fail(`failure of the release of service ${failed.spec.name}`);
   }
   if (spec.update?.failureAction !== "rollback" || status?.reason?.kind !== "waiting") return null;
@@ -99,4 +105,18 @@ function findDependencyFailure({ service, view }: StepContext): UpdateFailure | 
       (runEndedAt(one, view) ?? 0) > status.startedAt,
   );
   return job === undefined ? null : fail(`failure of job ${job.spec.name}`);
+}
+
+/**
+ * A service without old tasks is not held. Its new version must go back too, because a later write,
+ * such as scaling, would start it without the steps.
+ */
+function isUnstartedChange(service: Service, { failedSteps }: Service, view: View): boolean {
+  const { spec, specVersion, previousSpec, updateStatus } = service;
+  if (previousSpec === null || isSameTaskSpec(previousSpec.task, spec.task)) return false;
+  if (updateStatus?.state.startsWith("rollback") === true) return false;
+  return (
+    specVersion > (failedSteps?.requestedVersion ?? specVersion) &&
+    !hasVersionStarted(service, view)
+  );
 }

@@ -287,6 +287,17 @@ describe("a failed step", () => {
     }
   });
 
+  test("takes back a service without tasks, so that scaling starts the old version", async () => {
+    const others = (image: string) => ({
+      rest: `  worker: {image: '${image}', depends_on: [web]}`,
+    });
+    const stack = await deployed(others("app:1"));
+    await stack.update("st_worker", scaleTo(0));
+    await stack.deploy(file("app:2", ["broken"], others("app:2")));
+    await stack.update("st_worker", scaleTo(1));
+    expect(stack.images("st_worker")).toEqual(["app:1"]);
+  });
+
   test("is not waited for once a user has set the earlier image again", async () => {
     const others = (image: string) => ({
       rest: `  worker: {image: '${image}', depends_on: [web]}`,
