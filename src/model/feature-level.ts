@@ -50,6 +50,8 @@ export const featureLevels = {
   frontDoor: 16,
   /** Release steps, one-off tasks and atomic deployments. */
   releases: 16,
+  /** Builds on the swarm, and the files and container options of Compose projects. */
+  projects: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
