@@ -1,80 +1,33 @@
 /** The keys and value types of a stack file, for Compose file versions 3.0 to 3.13. */
 
-export type ValueKind = "string" | "number" | "integer" | "boolean" | "null" | "mapping" | "list";
-
-/** The schema for one value in the file. */
-export interface Schema {
-  readonly kinds: readonly ValueKind[];
-  /** The minor version that introduced the key. */
-  readonly since?: number;
-  /** Whether a string that results from interpolation is converted to the first kind. */
-  readonly castsInterpolated?: true;
-  /** Whether the value is converted to a string, regardless of its type. */
-  readonly isStringified?: true;
-  readonly unsigned?: true;
-  readonly duration?: true;
-  readonly allowedValues?: readonly string[];
-  readonly items?: Schema;
-  readonly unique?: true;
-  /** The first minor version in which a list item may be a mapping. */
-  readonly mappingSince?: number;
-  readonly keys?: Readonly<Record<string, Schema>>;
-  readonly required?: readonly string[];
-  /** The schema for the values of a mapping with user-defined keys. The keys must match `names`. */
-  readonly values?: Schema;
-  readonly names?: RegExp;
-  /**
-   * How unknown keys are treated. By default they are rejected. `extensions` permits `x-` keys,
-   * `ignored` reports unknown keys as ignored, and `free` permits any key.
-   */
-  readonly others?: "extensions" | "ignored" | "free";
-  /** The advice with which the key is refused, whatever its value is. */
-  readonly refusal?: string;
-  /** Replaces an invalid value while other problems are searched for, so that it causes no false ones. */
-  readonly placeholder?: unknown;
-  /** The search for other problems ends if the value is invalid. */
-  readonly isEssential?: true;
-}
+import {
+  boolean,
+  castableBoolean,
+  command,
+  duration,
+  either,
+  essential,
+  integer,
+  list,
+  listOrMap,
+  map,
+  mapByName,
+  nullable,
+  record,
+  refused,
+  type Schema,
+  since,
+  string,
+  stringified,
+  stringOrList,
+  strings,
+  uniqueList,
+  unsignedInteger,
+} from "./schema-types.ts";
 
 export const placeholderService: { readonly image: string } = { image: "invalid" };
 export const placeholderDefinition: { readonly external: true } = { external: true };
 
-const string: Schema = { kinds: ["string"] };
-const boolean: Schema = { kinds: ["boolean"] };
-const castableBoolean: Schema = { ...boolean, castsInterpolated: true };
-const integer: Schema = { kinds: ["integer"], castsInterpolated: true };
-const unsignedInteger: Schema = { ...integer, unsigned: true };
-const duration: Schema = { ...string, duration: true };
-
-const since = (minor: number, schema: Schema): Schema => ({ ...schema, since: minor });
-const list = (items: Schema): Schema => ({ kinds: ["list"], items });
-const uniqueList = (items: Schema): Schema => ({ ...list(items), unique: true });
-const record = (keys: Record<string, Schema>, overrides: Partial<Schema> = {}): Schema => ({
-  kinds: ["mapping"],
-  keys,
-  ...overrides,
-});
-const map = (values: Schema, keyPattern = /./s): Schema => ({
-  kinds: ["mapping"],
-  values,
-  names: keyPattern,
-});
-const mapByName = (values: Schema): Schema => map(values, /^[a-zA-Z0-9._-]+$/);
-const either = (first: Schema, second: Schema): Schema => ({
-  ...first,
-  ...second,
-  kinds: [...first.kinds, ...second.kinds],
-});
-const nullable = (schema: Schema): Schema => either(schema, { kinds: ["null"] });
-
-const essential = (schema: Schema): Schema => ({ ...schema, isEssential: true });
-const refused = (refusal: string): Schema => ({ kinds: [], refusal });
-
-const stringified: Schema = { kinds: ["string", "number"], isStringified: true };
-const strings = uniqueList(string);
-const stringOrList = either(string, strings);
-const command = either(string, list(string));
-const listOrMap = either(map(nullable(stringified)), strings);
 const external = either(castableBoolean, record({ name: string }));
 
 const fileReferences = list(

@@ -9,10 +9,9 @@ import {
   composeFileSchema,
   newestMinorVersion,
   placeholderDefinition,
-  type Schema,
   stackFileSchema,
-  type ValueKind,
 } from "./schema.ts";
+import type { Schema, ValueKind } from "./schema-types.ts";
 import { type Environment, substitute } from "./substitute.ts";
 import { type Dict, isDict } from "./yaml-node.ts";
 
