@@ -49,7 +49,7 @@ const listFlags: readonly { field: ListField; name: string; help: string }[] = [
   {
     field: "Grants",
     name: "grant",
-    help: "Additional right (bind:PATH, capability:NAME, devices, discover, domain:NAME, host-network, managers, priority, unconfined, volume-options)",
+    help: "Additional right (bind:PATH, build, capability:NAME, devices, discover, domain:NAME, host-network, managers, priority, unconfined, volume-options)",
   },
 ];
 

@@ -18,6 +18,7 @@ export type SharedKind = (typeof sharedKinds)[number];
 
 /** The grants that have no argument. */
 export const simpleGrants = [
+  "build",
   "devices",
   "discover",
   "host-network",
