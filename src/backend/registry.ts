@@ -44,6 +44,11 @@ export interface RegistryBackend {
     findLogins?: (domain: string) => Promise<readonly RegistryLoginSpec[]>,
   ): Promise<Distribution>;
   /**
+   * Resolves a name without a registry, or returns null. `own` finds an image that was built, loaded
+   * or imported on a manager. `any` also finds a pulled copy, and the digest that a service pins.
+   */
+  findLocal(name: string, scope: "own" | "any", signal: AbortSignal): Promise<Distribution | null>;
+  /**
    * Downloads an HTTP or HTTPS URL through the daemon's proxies. On failure, it rejects with
    * ShoalError("invalid").
    */

@@ -69,7 +69,7 @@ export function imageSources(
         const manager = swarm().managerOrNull();
         return manager === null ? null : pinnedImage(manager.store.view(), name);
       },
-      named: (name, signal) => findImage(name, platform, signal),
+      named: (name, signal, wanted = platform) => findImage(name, wanted, signal),
     }),
     forTasks: createTaskImages({
       ...common,

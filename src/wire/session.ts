@@ -6,6 +6,7 @@ import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
 import type { NodeDescription, NodeLoad, NodeRole } from "../model/node.ts";
 import type { PublishedPort } from "../model/port.ts";
+import type { Platform } from "../model/registry.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/task.ts";
@@ -390,6 +391,8 @@ export interface NamedImage {
    * is false or unknown.
    */
   readonly isOwn?: boolean;
+  /** What a service with this image is pinned to. Earlier releases do not send it. */
+  readonly pin?: { readonly digest: string; readonly platform: Platform };
 }
 
 /**

@@ -67,6 +67,16 @@ test("resolves an image name to its digest, so that a service can be pinned", as
   expect((await served.call("GET", "/distribution/unknown/json")).status).toBe(404);
 });
 
+test.each([
+  ["built/json?local=1", 200],
+  ["pulled/json?local=1", 404],
+  ["pulled/json?local=any", 200],
+  ["a/web/json?local=any", 404],
+  ["built/json?local=yes", 400],
+])("looks up %s without a registry", async (path, status) => {
+  expect((await served.call("GET", `/distribution/${path}`)).status).toBe(status);
+});
+
 test("logs in to a registry", async () => {
   const answer = await served.call("POST", "/auth", auth);
   expect(answer.json()).toEqual({ IdentityToken: "", Status: "Login Succeeded" });

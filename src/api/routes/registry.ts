@@ -41,9 +41,16 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
       const name = path.slice(0, -"/json".length);
       const signal = clientSignal(request, reply, context.closing);
       const { registry, registryLogins } = getBackend(request);
-      const found = await registry.distribution(name, getCredentials(request), signal, (domain) =>
-        registryLogins.findForRegistry(domain),
-      );
+      const scope = readLocalScope(getQuery(request).get("local"));
+      const found = await (scope === null
+        ? registry.distribution(name, getCredentials(request), signal, (domain) =>
+            registryLogins.findForRegistry(domain),
+          )
+        : registry.findLocal(name, scope, signal));
+      if (found === null) {
+        const ways = scope === "own" ? "built, loaded or imported" : "built, loaded or pulled";
+        throw failure("not-found", `No such image: ${name} has not been ${ways} on a manager`);
+      }
       return sendJson(reply, {
         Descriptor: found.descriptor,
         Platforms: found.platforms.map(writePlatform),
@@ -113,6 +120,13 @@ export async function pullRoute(
 /** Returns the credentials from X-Registry-Auth, or null for an anonymous request. */
 export function getCredentials(request: FastifyRequest): RegistryCredentials | null {
   return readRegistryAuth(getRegistryAuth(request));
+}
+
+/** The parameter `local` is a Shoal extension, with which no registry is contacted. */
+function readLocalScope(text: string): "own" | "any" | null {
+  if (text === "") return null;
+  if (text === "1" || text === "any") return text === "1" ? "own" : text;
+  throw failure("invalid", `invalid value for "local": expected 1 or any`);
 }
 
 function writePlatform({ os, architecture, variant }: Platform): object {

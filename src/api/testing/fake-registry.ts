@@ -42,6 +42,10 @@ export function fakeRegistry(record: (name: string, value: unknown) => void): Re
         ],
       };
     },
+    async findLocal(name, scope) {
+      const isFound = name === "built" || (name === "pulled" && scope === "any");
+      return isFound ? { descriptor: { mediaType: "", digest, size: 0 }, platforms: [] } : null;
+    },
     async download(url) {
       if (!url.startsWith("http://")) throw failure("invalid", `fetching ${url}: not found`);
       return (async function* () {

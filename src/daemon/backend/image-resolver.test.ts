@@ -15,7 +15,7 @@ import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";
 import { parseReference } from "../../specs/image/reference.ts";
-import { resolveImage } from "./image-resolver.ts";
+import { findLocalImage, resolveImage } from "./image-resolver.ts";
 
 const { signal } = new AbortController();
 const old = `sha256:${"a".repeat(64)}`;
@@ -57,8 +57,8 @@ const fromRegistry = ["pulled", "pinned by a service"] as const;
 const local = ["built", "loaded", "retagged", "built on another manager", "pinned by ID"] as const;
 type Origin = (typeof fromRegistry | typeof local)[number];
 
-/** Resolves `app:latest` in a swarm whose copy has the digest `old`. */
-async function resolve(origin: Origin): Promise<string> {
+/** Returns a swarm whose copy of `app:latest` has the digest `old`. */
+function createSwarm(origin: Origin) {
   const repository = `${registry.host}/app`;
   const digests = [`${repository}@${old}`];
   const tagged: Partial<Record<Origin, Partial<Image>>> = {
@@ -81,9 +81,38 @@ async function resolve(origin: Origin): Promise<string> {
     clock,
     log: { ...silentLog, warn: (_fields: object, message: string) => warnings.push(message) },
   };
-  const found = await resolveImage(options, parseReference(`${repository}:latest`), null, signal);
-  return found.descriptor.digest;
+  return { options, reference: parseReference(`${repository}:latest`) };
 }
+
+async function resolve(origin: Origin): Promise<string> {
+  const { options, reference } = createSwarm(origin);
+  return (await resolveImage(options, reference, null, signal)).descriptor.digest;
+}
+
+test.each([
+  ["built", old],
+  ["loaded", old],
+  ["retagged", old],
+  ["built on another manager", old],
+  ["pulled", undefined],
+  ["pinned by a service", undefined],
+] as const)("finds an image %s without a registry", async (origin, own) => {
+  const { options, reference } = createSwarm(origin);
+  const find = async (scope: "own" | "any") =>
+    (await findLocalImage(options, reference, scope, signal))?.descriptor.digest;
+  expect([await find("own"), await find("any")]).toEqual([own, old]);
+  expect(registry.requests).toEqual([]);
+});
+
+test("a lookup without a registry prefers the newer image of another manager", async () => {
+  const { options, reference } = createSwarm("built");
+  const pin = { digest: "sha256:2", platform: { os: "linux", architecture: "arm64", variant: "" } };
+  const named = async () => ({ id: "sha256:1", createdAt: 2, isOwn: true, pin });
+  expect(await findLocalImage({ ...options, named }, reference, "own", signal)).toMatchObject({
+    descriptor: { digest: pin.digest },
+    platforms: [pin.platform],
+  });
+});
 
 test.each(fromRegistry)("returns the registry's errors for an image %s", async (origin) => {
   for (behavior of [401, 403, 429, 500, 503]) await expect(resolve(origin)).rejects.toThrow();

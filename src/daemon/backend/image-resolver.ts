@@ -16,8 +16,8 @@ import type { Image } from "../../model/image.ts";
 import type { Distribution, RegistryCredentials } from "../../model/registry.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
-import { isFromRegistry } from "../../specs/image/origin.ts";
-import { familiarName, familiarReference, type Reference } from "../../specs/image/reference.ts";
+import { getPin, isFromRegistry } from "../../specs/image/origin.ts";
+import { familiarReference, type Reference } from "../../specs/image/reference.ts";
 import type { NamedImage } from "../../wire/session.ts";
 
 /** The media type that is reported for an image that no registry has described. */
@@ -28,8 +28,12 @@ export interface ImageResolverOptions {
   readonly images: Pick<ImageStore, "find"> & LocalBlobs;
   /** Returns the digest that the swarm's services use for a name and tag. */
   readonly pinned: (name: string) => PinnedImage | null;
-  /** Returns the image that the managers have recorded for a name. */
-  readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
+  /** Returns the image that the managers have recorded for a name. An empty `platform` means any, and the default is this node's. */
+  readonly named: (
+    name: string,
+    signal: AbortSignal,
+    platform?: string,
+  ) => Promise<NamedImage | null>;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -102,10 +106,7 @@ async function findFallback(
   // If only another manager has the image, its digest can be found in the services that use it.
   const pinnedImage = reference.digest === null ? pinned(name) : null;
   if (pinnedImage === null) return null;
-  const distribution = {
-    descriptor: { mediaType: pinnedMediaType, digest: pinnedImage.digest, size: 0 },
-    platforms: pinnedImage.platforms.map((platform) => ({ ...platform, variant: "" })),
-  };
+  const distribution = describePin(pinnedImage.digest, pinnedImage.platforms);
   // Registries identify images by manifest digest, so an image that is pinned by ID did not come
   // from a registry.
   if (images.find(pinnedImage.digest)?.id === pinnedImage.digest)
@@ -119,20 +120,46 @@ async function findFallback(
   return { distribution, isIndependent: found?.isOwn === true };
 }
 
-/** An image without a manifest digest is pinned by its ID, which every node that has the image knows. */
+/**
+ * Looks a name up on the managers, and contacts no registry. With `own`, only an image that was built,
+ * loaded or imported counts. With `any`, so does a pulled copy and the digest that a service pins.
+ */
+export async function findLocalImage(
+  { images, pinned, named, clock }: Omit<ImageResolverOptions, "client" | "log">,
+  reference: Reference,
+  scope: "own" | "any",
+  signal: AbortSignal,
+): Promise<Distribution | null> {
+  const name = familiarReference(reference);
+  const newest = await withTimeout(clock, localLookupMs, signal, (limitedSignal) =>
+    named(name, limitedSignal, ""),
+  ).catch(() => {
+    // A manager that does not respond must not hide this node's image.
+    signal.throwIfAborted();
+    return null;
+  });
+  const image = images.find(name);
+  const isCounted = (isOwn = false) => isOwn || scope === "any";
+  if (newest !== null && newest.id !== image?.id && isCounted(newest.isOwn)) {
+    const { pin, id } = newest;
+    return describePin(pin?.digest ?? reference.digest ?? id, pin ? [pin.platform] : []);
+  }
+  if (image !== null && isCounted(!isFromRegistry(image, reference))) {
+    return toDistribution(image, reference);
+  }
+  const pinnedImage = scope === "any" && reference.digest === null ? pinned(name) : null;
+  return pinnedImage && describePin(pinnedImage.digest, pinnedImage.platforms);
+}
+
 function toDistribution(image: Image, reference: Reference): Distribution {
-  const prefix = `${familiarName(reference)}@`;
-  const manifestDigest = image.digests
-    .find((name) => name.startsWith(prefix))
-    ?.slice(prefix.length);
-  const { os, architecture, variant } = image;
+  const { digest, platform } = getPin(image, reference);
+  return describePin(digest, [platform]);
+}
+
+function describePin(digest: string, platforms: PinnedImage["platforms"]): Distribution {
   return {
-    descriptor: {
-      mediaType: pinnedMediaType,
-      digest: reference.digest ?? manifestDigest ?? image.id,
-      size: 0,
-    },
-    platforms: [{ os: os || "linux", architecture, variant }],
+    descriptor: { mediaType: pinnedMediaType, digest, size: 0 },
+    platforms: platforms.map((platform) => ({ variant: "", ...platform })),
   };
 }
 

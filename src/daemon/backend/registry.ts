@@ -17,7 +17,7 @@ import {
   type Reference,
   withDefaultTag,
 } from "../../specs/image/reference.ts";
-import { type ImageResolverOptions, resolveImage } from "./image-resolver.ts";
+import { findLocalImage, type ImageResolverOptions, resolveImage } from "./image-resolver.ts";
 
 export function createRegistryBackend(
   dependencies: ImageResolverOptions & { readonly images: ImageStore },
@@ -49,6 +49,11 @@ export function createRegistryBackend(
       const reference = withDefaultTag(buildReference(name, null));
       images.collection.reserve(familiarReference(reference));
       return await resolveImage(dependencies, reference, credentials, signal, findLogins);
+    },
+    async findLocal(name, scope, signal) {
+      const reference = withDefaultTag(buildReference(name, null));
+      images.collection.reserve(familiarReference(reference));
+      return await findLocalImage(dependencies, reference, scope, signal);
     },
     download: async (url, signal) => (await client.downloader.open(url, signal)).body,
     login: (credentials, signal) =>

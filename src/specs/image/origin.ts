@@ -3,6 +3,7 @@
  * swarm.
  */
 import type { Image } from "../../model/image.ts";
+import type { Platform } from "../../model/registry.ts";
 import { familiarName, type Reference } from "./reference.ts";
 
 /** Returns true if the image was pulled from or pushed to the repository of `reference`. */
@@ -12,4 +13,20 @@ export function isFromRegistry(
 ): boolean {
   const prefix = `${familiarName(reference)}@`;
   return digests.some((name) => name.startsWith(prefix) && !localDigests.includes(name));
+}
+
+/** An image without a manifest digest is pinned by its ID, which every node that has the image knows. */
+export function getPin(
+  image: Image,
+  reference: Reference,
+): { readonly digest: string; readonly platform: Platform } {
+  const prefix = `${familiarName(reference)}@`;
+  const manifestDigest = image.digests
+    .find((name) => name.startsWith(prefix))
+    ?.slice(prefix.length);
+  const { os, architecture, variant } = image;
+  return {
+    digest: reference.digest ?? manifestDigest ?? image.id,
+    platform: { os: os || "linux", architecture, variant },
+  };
 }

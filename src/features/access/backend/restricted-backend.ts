@@ -85,6 +85,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     listRetainedImages: async () => new Set(),
     registry: reserveForAdmins(user, "images", backend.registry, [
       "distribution",
+      "findLocal",
       "login",
       "verifyLogin",
     ]),

@@ -12,7 +12,7 @@ import { failure } from "../../../lib/errors.ts";
 import { bracketHost, getHost } from "../../../lib/host-port.ts";
 import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
 import type { ImageContents, ImageStore } from "../../../specs/image/image-store.ts";
-import { isFromRegistry } from "../../../specs/image/origin.ts";
+import { getPin, isFromRegistry } from "../../../specs/image/origin.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import type { BlobSource } from "../../../specs/image/registry.ts";
 import type { NamedImage } from "../../../wire/session.ts";
@@ -151,8 +151,9 @@ export class PeerBlobs {
   /** Looks up a local image by name. Rejects with "not-found". */
   async findByName(name: string, platform: string | null): Promise<NamedImage> {
     const image = await this.#images.get(name, platform);
-    const isOwn = !isFromRegistry(image, parseReference(name));
-    return { id: image.id, createdAt: image.createdAt, isOwn };
+    const reference = parseReference(name);
+    const isOwn = !isFromRegistry(image, reference);
+    return { id: image.id, createdAt: image.createdAt, isOwn, pin: getPin(image, reference) };
   }
 
   /** Reads an image of this node as another node would. Returns null if it lacks that manifest or image ID. */

@@ -268,6 +268,7 @@ test("a name resolves to the newest image, or to null if no node has it", async 
     id: "new",
     createdAt: 2,
     isOwn: true,
+    pin: expect.objectContaining({ digest: "new" }),
   });
   expect(await findImageByName(options, "app:1", "linux/amd64", signal)).toBeNull();
   expect(await findImageByName(options, "app:2", "linux/arm64", signal)).toBeNull();
