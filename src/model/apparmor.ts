@@ -1,5 +1,7 @@
 /** Determines the AppArmor profile that a container requests. */
+
 import type { Container } from "./container.ts";
+import { getHostConfig } from "./task-options.ts";
 
 /**
  * The name is the same as in Docker, so that an operator's customized profile applies and rules
@@ -14,10 +16,10 @@ export function namedAppArmorProfile(securityOptions: readonly string[]): string
   return option?.slice("apparmor=".length) ?? "";
 }
 
-export function requestedAppArmorProfile({
-  host: hostConfig,
-  spec,
-}: Pick<Container, "host" | "spec">): string {
+export function requestedAppArmorProfile(
+  container: Pick<Container, "host" | "options" | "spec">,
+): string {
+  const [hostConfig, { spec }] = [getHostConfig(container), container];
   const named = namedAppArmorProfile(hostConfig?.securityOptions ?? []);
   if (named !== "") return named;
   return hostConfig?.privileged || spec.appArmorDisabled

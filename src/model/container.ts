@@ -1,5 +1,7 @@
 /** A container on this node, with the data that `docker ps` and `docker inspect` report. */
+
 import type { InstantMs } from "../lib/clock.ts";
+import type { ContainerOptions } from "./container-options.ts";
 import type { HostConfig } from "./host-config.ts";
 import type { PublishedPort } from "./port.ts";
 import type { Limits } from "./resources.ts";
@@ -139,6 +141,8 @@ export interface Container {
   readonly reservedDevices?: readonly string[];
   /** The devices of a task, if any. */
   readonly devices?: TaskDevices;
+  /** The options of a task, if any. Use `getHostConfig`, which covers all containers. */
+  readonly options?: ContainerOptions;
   /** The number of restarts by the restart policy since the last manual start. Defaults to 0. */
   readonly restartCount?: number;
   /** True if the container has exited and its restart policy is about to restart it. */

@@ -4,13 +4,11 @@
  */
 
 import { failure } from "../lib/errors.ts";
+import { isCdiName, parseDeviceMapping, toCdiRequest } from "./device-mapping.ts";
 import { allDevices, anyGpu } from "./device-reservations.ts";
 import type { HostConfig } from "./host-config.ts";
 import { labelText, readLabel, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
-
-/** Matches a Container Device Interface (CDI) name, such as `nvidia.com/gpu=0`. */
-const cdiNamePattern = /^[a-zA-Z][\w.-]*\/[a-zA-Z][\w-]*=[\w.:-]+$/;
 
 export type TaskDevices = Pick<HostConfig, "devices" | "deviceRequests">;
 
@@ -22,9 +20,9 @@ export function parseTaskDevices(labels: Labels): TaskDevices | null {
   const text = labelText(shoalLabels.devices, labels);
   if (text === undefined) return null;
   const names = text.split(",").map((name) => name.trim());
-  const deviceIds = names.filter((name) => cdiNamePattern.test(name));
+  const deviceIds = names.filter((name) => isCdiName(name));
   return {
-    devices: names.filter((name) => !cdiNamePattern.test(name)).map(parseDeviceMapping),
+    devices: names.filter((name) => !isCdiName(name)).map(requireDeviceMapping),
     deviceRequests: deviceIds.length === 0 ? [] : [toCdiRequest(deviceIds)],
   };
 }
@@ -49,21 +47,9 @@ export function resolveTaskDevices(
   };
 }
 
-function toCdiRequest(deviceIds: readonly string[]): TaskDevices["deviceRequests"][number] {
-  return { driver: "cdi", count: 0, deviceIds, capabilities: [], options: {} };
-}
-
-/** Parses `HOST[:CONTAINER][:PERMISSIONS]`. */
-function parseDeviceMapping(text: string): TaskDevices["devices"][number] {
-  const [pathOnHost = "", second = "", third = "", ...extra] = text.split(":");
-  const omitsContainerPath = /^[rwm]{1,3}$/.test(second) && third === "";
-  const pathInContainer = omitsContainerPath || second === "" ? pathOnHost : second;
-  const permissions = (omitsContainerPath ? second : third) || "rwm";
-  const isValid =
-    extra.length === 0 &&
-    [pathOnHost, pathInContainer].every((path) => path.startsWith("/")) &&
-    /^[rwm]{1,3}$/.test(permissions);
-  if (isValid) return { pathOnHost, pathInContainer, permissions };
+function requireDeviceMapping(text: string): TaskDevices["devices"][number] {
+  const mapping = parseDeviceMapping(text);
+  if (mapping !== null) return mapping;
   throw failure(
     "invalid",
     `invalid label ${shoalLabels.devices.key}: ${JSON.stringify(text)} is not a valid device; expected a comma-separated list of /dev/NAME, /dev/NAME:/dev/OTHER:rwm or vendor.com/class=name`,

@@ -34,6 +34,11 @@ export function mergeTmpfsOptions(options: readonly string[]): readonly string[]
   return [...merged.values()].toReversed();
 }
 
+export function isTmpfsOption(option: string): boolean {
+  const isFlag = option === "defaults" || flags.some((names) => names.includes(option));
+  return isFlag || keys.has(/^(\w+)=/.exec(option)?.[1] ?? "");
+}
+
 function optionKind(option: string): unknown {
   const flag = flags.find((names) => names.includes(option));
   if (flag !== undefined) return flag;

@@ -39,6 +39,7 @@ import type {
 } from "./task.ts";
 import { validateTaskApi } from "./task-api.ts";
 import { parseTaskDevices } from "./task-devices.ts";
+import { validateContainerOptions } from "./task-options.ts";
 import { validateMountedVolume, volumeSpecForMount } from "./volume.ts";
 import { validateVolumeDeclarations } from "./volume-declarations.ts";
 
@@ -96,6 +97,7 @@ function validateLabels(spec: ServiceSpec): void {
     validateScalePolicy(spec);
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);
+    validateContainerOptions(spec);
     validateTaskApi(spec);
     resolveSecretVariables(spec.labels, spec.task.container);
     if (parseSchedule(spec.labels) === null || isJob(spec)) return;

@@ -22,6 +22,7 @@ import { canSleep } from "../model/sleep.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
 import { resolveTaskDevices } from "../model/task-devices.ts";
+import { withSpecOptions } from "../model/task-options.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { TaskImages } from "../specs/image/task-images.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -255,6 +256,8 @@ function toContainerRequest(
   const devices = resolveTaskDevices(serviceLabels, reservedDevices);
   const runtime = readLabel(shoalLabels.runtime, serviceLabels);
   const layerBytesMax = readLabel(shoalLabels.storageSize, serviceLabels);
+  const options = readLabel(shoalLabels.containerOptions, serviceLabels);
+  const spec = withGenericResources(task);
   const volumeUse = {
     stack: getStack(serviceLabels) ?? null,
     isExclusive: isExclusive(serviceLabels),
@@ -262,7 +265,7 @@ function toContainerRequest(
   return {
     id: taskContainerId(task.id),
     name,
-    spec: withGenericResources(task),
+    spec: options === null ? spec : withSpecOptions(spec, options),
     labels: {
       "com.docker.swarm.node.id": task.nodeId,
       "com.docker.swarm.service.id": task.serviceId,
@@ -280,6 +283,7 @@ function toContainerRequest(
     ...(runtime !== null && { runtime }),
     ...(layerBytesMax !== null && { layerBytesMax }),
     ...(devices !== null && { devices }),
+    ...(options !== null && { options }),
     ...(reservedDevices.length > 0 && { reservedDevices }),
     ...(task.spec.container.mounts.length > 0 && { volumeUse }),
   };

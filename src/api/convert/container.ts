@@ -1,8 +1,10 @@
 /** Converts containers to the JSON for `docker ps` and `docker inspect`. */
+
 import { posix } from "node:path";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { declaredVolumes, isVolumesEntry } from "../../model/declared-volumes.ts";
+import { getHostConfig } from "../../model/task-options.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import {
   configuredMac,
@@ -106,7 +108,7 @@ function writeConfig(container: Container): Record<string, unknown> {
   const toGoSet = (names: readonly string[]) => Object.fromEntries(names.map((name) => [name, {}]));
   return {
     Hostname: container.hostname,
-    Domainname: hostConfig?.domainname ?? "",
+    Domainname: getHostConfig(container)?.domainname ?? "",
     User: container.user,
     AttachStdin: hostConfig?.attachStdin ?? false,
     AttachStdout: hostConfig?.attachStdout ?? false,

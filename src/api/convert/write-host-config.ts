@@ -10,6 +10,7 @@ import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
 import { memorySwapLimit, requestedSwappiness } from "../../model/resources.ts";
 import { builtInRuntime } from "../../model/runtimes.ts";
 import type { ContainerSpec } from "../../model/task.ts";
+import { getHostConfig } from "../../model/task-options.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import { networkMode } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
@@ -23,7 +24,7 @@ const shmBytesDefault: number = 64 * 1024 * 1024;
 
 export function writeHostConfig(container: Container): object {
   const { spec } = container;
-  const hostConfig = container.host ?? taskHostConfig;
+  const hostConfig = getHostConfig(container) ?? taskHostConfig;
   const hiddenPaths = resolveHiddenPaths(hostConfig, []);
   const fields = {
     Binds: nullIfEmpty(hostConfig.binds),
@@ -56,9 +57,10 @@ export function writeHostConfig(container: Container): object {
     Privileged: hostConfig.privileged,
     PublishAllPorts: hostConfig.publishAll,
     ReadonlyRootfs: container.readOnly,
-    SecurityOpt: nullIfEmpty(
-      container.host === undefined ? securityOptions(spec) : hostConfig.securityOptions,
-    ),
+    SecurityOpt: nullIfEmpty([
+      ...(container.host === undefined ? securityOptions(spec) : []),
+      ...hostConfig.securityOptions,
+    ]),
     ...omitEmpty({ StorageOpt: hostConfig.storageOptions, Tmpfs: writeTmpfs(container) }),
     UTSMode: hostConfig.utsMode,
     UsernsMode: hostConfig.usernsMode,

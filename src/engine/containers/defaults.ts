@@ -59,7 +59,7 @@ export function withDefaults(spec: ContainerSpec, defaults: ContainerDefaults): 
 }
 
 /**
- * Returns the defaults for a standalone container. If the container sets no-new-privileges itself,
+ * Returns the defaults for a container. If the container sets no-new-privileges itself,
  * the daemon's setting is ignored.
  */
 export function defaultsFor(

@@ -1,8 +1,10 @@
 /** Writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and updates them while it runs. */
+
 import type { Container } from "../../model/container.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import { disablesIpv6 } from "../../model/endpoint-options.ts";
 import { legacyLinks } from "../../model/links.ts";
+import { getHostConfig } from "../../model/task-options.ts";
 import type { OciInput } from "../oci/input.ts";
 import { type ContainerDefaults, withHostGateways } from "./defaults.ts";
 import {
@@ -100,7 +102,7 @@ async function renderEtcFiles(
   const hasIpv6 = !disablesIpv6(spec.sysctls);
   const isOnlyOnDefaultBridge = networks.every(({ networkName }) => networkName === "bridge");
   const hasOwnServers = (spec.dns?.nameservers.length ?? 0) > 0;
-  const names = hostNames(hostname, container.host?.domainname ?? "");
+  const names = hostNames(hostname, getHostConfig(container)?.domainname ?? "");
   const extraHosts = withHostGateways(spec.hosts, defaults);
   return {
     hosts: usesNodeHostsFile

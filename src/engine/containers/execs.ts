@@ -1,4 +1,5 @@
 /** Creates, starts and inspects exec processes in running containers (`docker exec`). */
+
 import { randomBytes } from "node:crypto";
 import type {
   Exec,
@@ -10,6 +11,7 @@ import type {
 } from "../../backend/containers.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
+import { getHostConfig } from "../../model/task-options.ts";
 import type { NativeExec } from "../../wire/native.ts";
 import { type NativeCore, NativeError } from "../../wire/native-core.ts";
 import { containerCapabilities, resolveCapabilities } from "../oci/capabilities.ts";
@@ -184,7 +186,7 @@ export class Execs implements ExecBackend {
     const { host, records, resolveUser } = this.#options;
     const { terminal, env, privileged } = request;
     const user = await resolveUser(container, request.user);
-    const { hostname, spec, host: hostConfig } = container;
+    const { hostname, spec } = container;
     const linkEnv = linkVariables(container, this.#options.table.containers());
     const secretEnv = await records.readSecretEnv(container.id);
     // An exec runs under its container's AppArmor profile, even with --privileged. Check the
@@ -205,7 +207,7 @@ export class Execs implements ExecBackend {
       terminal,
       capabilities: privileged
         ? resolveCapabilities(["ALL"], [])
-        : containerCapabilities(spec, hostConfig),
+        : containerCapabilities(spec, getHostConfig(container)),
       openFilesMax: await host.openFilesMax(),
     });
   }

@@ -17,6 +17,7 @@ import {
   parseLogOptions,
 } from "../../model/log-options.ts";
 import type { Mount } from "../../model/task.ts";
+import { getHostConfig } from "../../model/task-options.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import type { NativeCreate, NativeLog } from "../../wire/native.ts";
@@ -32,6 +33,7 @@ import type { ContainerDefaults } from "./defaults.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { describeMountedImage, hasImageMounts } from "./image-mounts.ts";
+import { dropUnsupportedIoWeights } from "./kernel-limits.ts";
 import { type LogReceivers, receiverPaths } from "./log-receivers.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
 import { toNativeRuntime } from "./runtimes.ts";
@@ -80,9 +82,8 @@ export async function prepareCreate(
   { image, user, files, joins, waitFor }: CreateInputs,
 ): Promise<NativeCreate> {
   const { images, records, host } = context;
-  const { id, spec, hostname, hostNetwork = false, devices } = container;
-  const { limits, host: standaloneConfig } = enforceableLimits(context, container);
-  const baseHostConfig = standaloneConfig ?? (devices && { ...plainHostConfig, ...devices });
+  const { id, spec, hostname, hostNetwork = false, host: standaloneConfig } = container;
+  const { limits, host: baseHostConfig } = await enforceableLimits(context, container);
   const hostConfig = withRuntimeDevices(baseHostConfig, container, context.defaults);
   const runtime = toNativeRuntime(container, context.defaults);
   const log = await buildLogConfig(container, host);
@@ -167,18 +168,25 @@ export async function releaseImageMounts(
  * Removes the limits that this host cannot enforce. A task has no client to warn, so the warnings
  * are logged.
  */
-function enforceableLimits(
+async function enforceableLimits(
   context: CreateContext,
-  { id, name, limits: requested, host: hostConfig }: Container,
-): { readonly limits: Container["limits"]; readonly host: Container["host"] } {
+  container: Container,
+): Promise<{ readonly limits: Container["limits"]; readonly host: Container["host"] }> {
+  const { id, name, limits: requested } = container;
+  const hostConfig = getHostConfig(container);
   const cgroupSupport = context.host.cgroupSupport();
   const { limits, resources, warnings } = supportedLimits(
     requested,
     hostConfig?.resources ?? null,
     cgroupSupport,
   );
-  for (const warning of warnings) context.log.warn({ id, name }, warning);
-  return { limits, host: hostConfig && resources ? { ...hostConfig, resources } : hostConfig };
+  const io = resources && (await dropUnsupportedIoWeights(resources, context.host));
+  for (const warning of [...warnings, ...(io?.warnings ?? [])])
+    context.log.warn({ id, name }, warning);
+  return {
+    limits,
+    host: hostConfig && io ? { ...hostConfig, resources: io.resources } : hostConfig,
+  };
 }
 
 /** Adds the GPUs of the nvidia runtime, unless the container requests devices itself. */

@@ -7,6 +7,8 @@ import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { signalName } from "../../lib/signals.ts";
 import type { Container, TaskVolumeUse } from "../../model/container.ts";
+import type { ContainerOptions } from "../../model/container-options.ts";
+import { plainHostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
 import { validateImageMounts } from "../../model/image-mounts.ts";
 import { parseLogOptions } from "../../model/log-options.ts";
@@ -16,6 +18,7 @@ import { checkSelinuxLabels, contextLabels } from "../../model/selinux.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { TaskDevices } from "../../model/task-devices.ts";
+import { getHostConfig } from "../../model/task-options.ts";
 import { platformProblem } from "../../specs/image/config.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import { withDefaultPropagation } from "../oci/mount-propagation.ts";
@@ -23,7 +26,7 @@ import { resolveCommand } from "../oci/spec.ts";
 import { type ContainerUser, findUser } from "../oci/user.ts";
 import { buildMountPoints } from "../volumes/mount-points.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
-import { type ContainerDefaults, withDefaults } from "./defaults.ts";
+import { type ContainerDefaults, defaultsFor, withDefaults } from "./defaults.ts";
 import { mergeHealthcheck } from "./health.ts";
 import { withMountedImage } from "./image-mounts.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
@@ -60,6 +63,7 @@ export interface ContainerRequest {
   readonly ports: readonly PublishedPort[];
   /** The node's devices that are assigned to the container, if any. */
   readonly devices?: TaskDevices;
+  readonly options?: ContainerOptions;
   readonly reservedDevices?: readonly string[];
   readonly volumeUse?: TaskVolumeUse;
   /** The name of the OCI runtime. If absent or empty, the node's default is used. */
@@ -180,13 +184,17 @@ export function buildContainerRecord(
   const hostname =
     spec.hostname || (request.hostNetwork ? host.hostname() : request.id.slice(0, shortIdDigits));
   const runtime = selectRuntime(request.runtime ?? "", defaults);
+  const hostConfig = getHostConfig(request) ?? plainHostConfig;
   const keepsLog = parseLogOptions(request.logDriver) !== null;
   return {
     id: request.id,
     name: request.name,
     imageRef: spec.image,
     imageId: image.id,
-    spec: { ...(defaults === undefined ? spec : withDefaults(spec, defaults)), registryAuth: null },
+    spec: {
+      ...(defaults === undefined ? spec : withDefaults(spec, defaultsFor(hostConfig, defaults))),
+      registryAuth: null,
+    },
     labels: { ...image.config.labels, ...spec.labels, ...request.labels },
     createdAt: clock.now(),
     ...resolveCommand(image.config, spec),
@@ -231,6 +239,7 @@ export function buildContainerRecord(
     ports: request.ports,
     ...(runtime !== "" && { runtime }),
     ...(request.devices !== undefined && { devices: request.devices }),
+    ...(request.options !== undefined && { options: request.options }),
     ...(request.reservedDevices !== undefined && { reservedDevices: request.reservedDevices }),
     ...(request.volumeUse !== undefined && { volumeUse: request.volumeUse }),
   };

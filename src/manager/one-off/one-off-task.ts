@@ -16,6 +16,7 @@ const inheritedLabels: ReadonlySet<LabelDefinition | undefined> = new Set([
   shoalLabels.affinity,
   shoalLabels.allowFrom,
   shoalLabels.api,
+  shoalLabels.containerOptions,
   shoalLabels.dependsOn,
   shoalLabels.devices,
   shoalLabels.logs,

@@ -1,5 +1,6 @@
 /** The labels for the devices, the runtime, the ports and the secrets of containers. */
 
+import { type ContainerOptions, containerOptions as optionsParser } from "../container-options.ts";
 import { type DeviceReservation, deviceReservations } from "../device-reservations.ts";
 import { featureLevels } from "../feature-level.ts";
 import { type LabelDefinition, label } from "../label-definition.ts";
@@ -66,6 +67,22 @@ export const storageSize: LabelDefinition<number | null> = label({
   values: "a size of at least `1m`, such as `10g`",
   effect:
     "Kills a task whose [writable layer](../operate/disk-space.md#limit-what-a-task-writes) grows beyond this size.",
+});
+
+export const containerOptions: LabelDefinition<ContainerOptions | null> = label({
+  ...common,
+  key: "shoal.container",
+  parser: optionsParser,
+  default: null,
+  change: "replaces-task",
+  level: featureLevels.projects,
+  withOlderManager: "refused",
+  nodeLevel: featureLevels.projects,
+  access: "checked",
+  soakValue: '{"shm_size":134217728}',
+  values: 'a JSON object, such as `{"shm_size":268435456}`',
+  effect:
+    "Sets the [container options](containers.md#container-options-of-a-service) that a service spec has no field for.",
 });
 
 export const publish: LabelDefinition<"nat" | "keep" | "local"> = label({

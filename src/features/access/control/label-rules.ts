@@ -7,6 +7,7 @@ import { nvidiaRuntime } from "../../../model/runtimes.ts";
 import { isJob } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { deny, formatStacks, getStack, ownsLabels, ownsStack, stackLabel } from "../model/user.ts";
+import { checkContainerOptions } from "./container-option-rules.ts";
 import { checkPasswordSecret, checkRedirects, checkRoutes, checkTlsChoice } from "./http-rules.ts";
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
 
@@ -15,6 +16,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]?: Rule<string> } = 
   antiAffinity: checkAntiAffinity,
   api: checkTaskApi,
   canaryCheck: checkCanaryJob,
+  containerOptions: checkContainerOptions,
   devices: (_text, context) => requireGrant(context, "devices", "use the label shoal.devices"),
   http: checkRoutes,
   httpAuth: checkPasswordSecret,

@@ -26,6 +26,7 @@ import {
   ownsLabels,
   type SharedKind,
 } from "../model/user.ts";
+import { checkTmpfsOptions } from "./container-option-rules.ts";
 import { checkLabels } from "./label-rules.ts";
 import { checkSharedAliases, checkVolumeName } from "./names.ts";
 import {
@@ -45,9 +46,6 @@ const defaultCapabilities: readonly string[] =
   );
 /** The sysctls that affect only the container's network and IPC namespaces. */
 const namespacedSysctl = /^(net\.|fs\.mqueue\.|kernel\.(msg|sem|shm))[\w.-]*$/;
-/** The tmpfs options other than `bind`, `remount`, `dev` and mount propagation. */
-const harmlessTmpfsOption =
-  /^((size|mode|uid|gid|nr_inodes)=\w+%?|r[ow]|nodev|(no)?(exec|suid|atime))$/;
 /** The ulimits that let a process take CPU time from other containers. */
 const schedulingUlimits: readonly string[] = ["nice", "rtprio", "rttime"];
 /** The shortest prefix of a subnet that a user may choose, so that others can still get one. */
@@ -75,10 +73,7 @@ const mountRules: FieldRules<Mount> = {
   },
   sizeBytes: "free",
   mode: "free",
-  tmpfsOptions: (options, context) => {
-    const option = options.find((candidate) => !harmlessTmpfsOption.test(candidate));
-    if (option !== undefined) requireAdmin(context, `use the tmpfs option ${option}`);
-  },
+  tmpfsOptions: checkTmpfsOptions,
   createSource: "free",
   written: "free",
   nonRecursive: "free",

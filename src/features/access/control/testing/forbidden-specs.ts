@@ -1,4 +1,5 @@
 /** The specs that a deployer must not write, and a swarm with two stacks to check them against. */
+import type { ContainerOptions } from "../../../../model/container-options.ts";
 import type { ServiceSpec } from "../../../../model/service.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../../../model/task.ts";
 import {
@@ -46,6 +47,8 @@ export const withLabel = (key: string, value: string): ServiceSpec => ({
   ...allowedSpec,
   labels: { ...allowedSpec.labels, [key]: value },
 });
+const withOptions = (options: ContainerOptions) =>
+  withLabel("shoal.container", JSON.stringify(options));
 export const withVolume = (source: string, options: Partial<Mount["volume"]> = {}): ServiceSpec => {
   const volume = { noCopy: false, subpath: "", labels: {}, driver: null, ...options };
   return withContainer({ mounts: [aMount({ kind: "volume", source, volume })] });
@@ -126,6 +129,22 @@ export const forbiddenSpecs: Readonly<Record<string, ForbiddenSpec>> = {
   "a discovery socket": granted(withLabel("shoal.api", "discover"), "discover"),
   "a socket with another user's rights": adminOnly(withLabel("shoal.api", "user:other")),
   devices: granted(withLabel("shoal.devices", "/dev/sda"), "devices"),
+  "a privileged task": adminOnly(withOptions({ privileged: true })),
+  "the node's PID namespace": adminOnly(withOptions({ pid: "host" })),
+  "the node's IPC namespace": adminOnly(withOptions({ ipc: "host" })),
+  "the node's UTS namespace": granted(withOptions({ uts: "host" }), "host-network"),
+  "the node's cgroup namespace": granted(withOptions({ cgroup: "host" }), "unconfined"),
+  "a parent cgroup": adminOnly(withOptions({ cgroup_parent: "system.slice" })),
+  "writable cgroups": adminOnly(withOptions({ security_opt: ["writable-cgroups=true"] })),
+  "real-time scheduling": adminOnly(withOptions({ cpu_rt_runtime: 1_000 })),
+  "devices on a tmpfs": adminOnly(withOptions({ tmpfs: ["/run:uid=1,dev"] })),
+  "an AppArmor profile": granted(withOptions({ security_opt: ["apparmor=a"] }), "unconfined"),
+  annotations: granted(withOptions({ annotations: { a: "b" } }), "unconfined"),
+  "devices among the options": granted(withOptions({ devices: ["/dev/sda"] }), "devices"),
+  "a device rule": granted(withOptions({ device_cgroup_rules: ["b 8:* rw"] }), "devices"),
+  "more CPU shares": granted(withOptions({ cpu_shares: 1025 }), "priority"),
+  "a block I/O weight": granted(withOptions({ blkio_config: { weight: 900 } }), "priority"),
+  "a disabled OOM killer": granted(withOptions({ oom_kill_disable: true }), "priority"),
   "reserved devices": granted(withLabel("shoal.reserve-devices", "gpu:1"), "devices"),
   "the nvidia runtime": granted(withLabel("shoal.runtime", "nvidia"), "devices"),
   "another runtime": granted(withLabel("shoal.runtime", "crun"), "unconfined"),
