@@ -1,6 +1,8 @@
 /** Mounts of type `image`, which show the files of an image read-only in a container. */
 import { failure } from "../lib/errors.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
+import { referencePattern } from "./label-parsers.ts";
+import { readLabel, shoalLabels } from "./labels.ts";
 import type { ContainerSpec, Mount } from "./task.ts";
 
 /**
@@ -9,14 +11,29 @@ import type { ContainerSpec, Mount } from "./task.ts";
  * Each one costs a pull and a host mount.
  */
 const imageMountsMax = 32;
-/** The characters of an image name. A template is not one, because managers must know every image. */
-export const referencePattern: RegExp = /^[\w[][\w.:/@[\]-]{0,511}$/;
+/** @limit Stacks and revisions: Files and directories in a mounted folder of a project. */
+export const projectFilesMax = 50_000;
 
 type Images = Pick<ContainerSpec, "image" | "mounts">;
 
+/** The value of `shoal.volume.files` for a project path that has no files to place. */
+export const noFiles = "none";
+
+/** Returns true if the volume of the mount stands for a path of a project. */
+export function hasProjectFiles({ volume }: Pick<Mount, "volume">): boolean {
+  return readLabel(shoalLabels.volumeFiles, volume?.labels ?? {}) !== null;
+}
+
+/** Returns the image that the mount shows, or whose files are placed in its volume. */
+export function getMountImage({ kind, source, volume }: Mount): string | null {
+  if (kind === "image") return source || null;
+  const image = volume && readLabel(shoalLabels.volumeFiles, volume.labels);
+  return image === noFiles ? null : image;
+}
+
 /** Returns the container's own image, followed by the images that it mounts. */
 export function listImages({ image, mounts }: Images): readonly string[] {
-  const mounted = mounts.flatMap(({ kind, source }) => (kind === "image" && source) || []);
+  const mounted = mounts.flatMap((mount) => getMountImage(mount) ?? []);
   return mounted.length === 0 ? [image] : [...new Set([image, ...mounted])];
 }
 

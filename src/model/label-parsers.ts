@@ -17,6 +17,9 @@ export interface LabelParser<T> {
 }
 
 /** Accepts any text. The module that reads the label has its own grammar and error messages. */
+/** The characters of an image name. A template is not one, because managers must know every image. */
+export const referencePattern: RegExp = /^[\w[][\w.:/@[\]-]{0,511}$/;
+
 export const text: LabelParser<string> = { expected: "text", parse: (value) => value };
 
 export function oneOf<const W extends string>(...words: readonly W[]): LabelParser<W> {

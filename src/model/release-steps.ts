@@ -1,6 +1,7 @@
 /** The release steps of a service, which are Compose's `pre_start`. The label stores them as JSON. */
-import { referencePattern } from "./image-mounts.ts";
+
 import type { LabelParser } from "./label-parsers.ts";
+import { referencePattern } from "./label-parsers.ts";
 
 /** @limit Stacks and revisions: Release steps of a service. */
 export const releaseStepsMax = 20;

@@ -36,7 +36,8 @@ export function setsVolumeLabels(labels: Labels): boolean {
 
 /** Returns true for a label that the managers apply, so that changing it needs no new container. */
 export function isManagedLabel(key: string): boolean {
-  return key.startsWith("shoal.") && findLabel(key)?.targets.includes("volume") === true;
+  const definition = key.startsWith("shoal.") ? findLabel(key) : undefined;
+  return definition?.targets.includes("volume") === true && definition.change === "live";
 }
 
 export function declaredWriters(labels: Labels): "one" | "many" | null {

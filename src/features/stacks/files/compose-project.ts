@@ -7,6 +7,7 @@ import { getMergeTags } from "../../../lib/yaml-scalars.ts";
 import { mergeDefinitions, withoutTaggedKeys } from "./compose-merge.ts";
 import { parseDotenv, substituteCompose } from "./compose-variables.ts";
 import { orderServices } from "./dependencies.ts";
+import { writtenSource } from "./mounts.ts";
 import { attempt, type Report, StopReading } from "./problems.ts";
 import { placeholderDefinition, placeholderService } from "./schema.ts";
 import { type StackFile, sections } from "./stack.ts";
@@ -295,7 +296,9 @@ class ProjectLoader {
     const volumes = new YamlNode(service["volumes"], "").list().map((volume) => {
       const source = volume.child("source").text();
       const isBind = volume.child("type").text() === "bind" && source !== "";
-      return isBind ? { ...(volume.value as Dict), source: resolve(source) } : volume.value;
+      return isBind
+        ? { ...(volume.value as Dict), source: resolve(source), [writtenSource]: source }
+        : volume.value;
     });
     return { ...service, volumes, env_file: envFiles };
   }

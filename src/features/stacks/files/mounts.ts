@@ -12,6 +12,11 @@ const propagations = new Set(["private", "rprivate", "shared", "rshared", "slave
  */
 const mountTypes = ["volume", "bind", "tmpfs", "image", "npipe", "cluster"];
 
+/** The key of the options of a mount in the short syntax. Only a Compose project reads them. */
+export const shortOptions: unique symbol = Symbol("shortOptions");
+/** The key of a bind mount's source as the file states it, before it is made absolute. */
+export const writtenSource: unique symbol = Symbol("writtenSource");
+
 /** Expands `[SOURCE:]TARGET[:OPTIONS]` to the long syntax. Throws `invalid`. */
 export function expandVolume(volume: YamlNode): Dict {
   const text = volume.text();
@@ -36,10 +41,14 @@ export function expandVolume(volume: YamlNode): Dict {
     read_only: options.lastIndexOf("ro") > options.lastIndexOf("rw"),
     ...(propagation !== undefined && { bind: { propagation } }),
     ...(options.includes("nocopy") && { volume: { nocopy: true } }),
+    ...(optionText !== "" && { [shortOptions]: options }),
   };
 }
 
-/** Converts a volume in the long syntax. Throws `invalid`. */
+/**
+ * Converts a volume in the long syntax. Throws `invalid`. Only the schema of a Compose project keeps
+ * `bind.create_host_path`, `bind.recursive`, `volume.labels` and `tmpfs.mode`.
+ */
 export function toMount(stack: Stack, volume: YamlNode): MountJson {
   const type = volume.child("type").text() || "volume";
   const source = volume.child("source").text();
@@ -60,7 +69,11 @@ export function toMount(stack: Stack, volume: YamlNode): MountJson {
   const options = volume.child(type);
   switch (type) {
     case "volume":
-      return source === "" ? common : { ...common, ...namedVolume(stack, volume, source) };
+      if (source !== "") return { ...common, ...namedVolume(stack, volume, source) };
+      // The Docker CLI drops the options of an anonymous volume, and Compose applies them.
+      return options.child("labels").isSet
+        ? { ...common, VolumeOptions: toVolumeOptions(options) }
+        : common;
     case "bind":
       if (source === "") {
         throw volume.invalid(
@@ -71,14 +84,24 @@ export function toMount(stack: Stack, volume: YamlNode): MountJson {
         ...common,
         Source: stack.path(source),
         ...omitEmpty({
-          BindOptions: omitEmpty({ Propagation: options.child("propagation").text() }),
+          BindOptions: omitEmpty({
+            Propagation: options.child("propagation").text(),
+            CreateMountpoint: options.child("create_host_path").boolean(),
+            NonRecursive: options.child("recursive").text() === "disabled",
+            ReadOnlyNonRecursive: options.child("recursive").text() === "writable",
+          }),
         }),
       };
     case "tmpfs":
       if (source !== "") throw volume.invalid(": invalid tmpfs source, source must be empty");
       return {
         ...common,
-        ...omitEmpty({ TmpfsOptions: omitEmpty({ SizeBytes: options.child("size").bytes() }) }),
+        ...omitEmpty({
+          TmpfsOptions: omitEmpty({
+            SizeBytes: options.child("size").bytes(),
+            Mode: options.child("mode").numberOrNull() ?? 0,
+          }),
+        }),
       };
     case "image":
       if (source === "") throw volume.invalid(": invalid image source, source cannot be empty");
@@ -91,15 +114,20 @@ export function toMount(stack: Stack, volume: YamlNode): MountJson {
   }
 }
 
+function toVolumeOptions(options: YamlNode): NonNullable<MountJson["VolumeOptions"]> {
+  return omitEmpty({
+    NoCopy: options.child("nocopy").boolean(),
+    Subpath: options.child("subpath").text(),
+    Labels: options.child("labels").map(),
+  });
+}
+
 function namedVolume(stack: Stack, volume: YamlNode, source: string): MountJson {
   if (!Object.hasOwn(stack.file.volumes, source)) {
     throw failure("invalid", `${volume.keyPath}: undefined volume ${JSON.stringify(source)}`);
   }
   const definition = new YamlNode(stack.file.volumes, "volumes").child(source);
-  const options = omitEmpty({
-    NoCopy: volume.child("volume").child("nocopy").boolean(),
-    Subpath: volume.child("volume").child("subpath").text(),
-  });
+  const options = toVolumeOptions(volume.child("volume"));
   const external = externalName(definition, source);
   if (external !== null) return { Source: external, VolumeOptions: options };
   const [driver, driverOptions] = [
@@ -110,7 +138,7 @@ function namedVolume(stack: Stack, volume: YamlNode, source: string): MountJson 
     Source: definition.child("name").text() || stack.scopedName(source),
     VolumeOptions: {
       ...options,
-      Labels: stack.labels(definition.child("labels").map()),
+      Labels: stack.labels({ ...definition.child("labels").map(), ...options.Labels }),
       ...((driver !== "" || driverOptions.isSet) && {
         DriverConfig: omitEmpty({ Name: driver, Options: driverOptions.map() }),
       }),

@@ -18,6 +18,11 @@ const backupSecretName: parse.LabelParser<string> = {
   parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,63}$/.test(text) ? text : undefined),
 };
 
+const filesImage: parse.LabelParser<string> = {
+  expected: "the name of an image, or none",
+  parse: (text) => (parse.referencePattern.test(text) ? text : undefined),
+};
+
 const common = {
   targets: ["volume"],
   change: "live",
@@ -36,6 +41,22 @@ export const volume: LabelDefinition<"pinned" | "follow"> = label({
   values: "`pinned`, `follow`",
   effect:
     "Makes the managers [track the volume](../operate/volumes.md), and place its tasks on its node.",
+});
+
+export const volumeFiles: LabelDefinition<string | null> = label({
+  ...common,
+  key: "shoal.volume.files",
+  parser: filesImage,
+  default: null,
+  change: "replaces-task",
+  level: featureLevels.projects,
+  nodeLevel: featureLevels.projects,
+  nodeFeature: "project files in volumes",
+  // The image is checked like that of an image mount.
+  access: "free",
+  values: "an image such as `shop_files.conf`, or `none`",
+  effect:
+    "Places the image's files in the volume, and [keeps what the application wrote](../operate/project-files.md#folders-that-the-application-writes). `shoal stack deploy` sets it.",
 });
 
 export const volumeMaxDowntime: LabelDefinition<number> = label({

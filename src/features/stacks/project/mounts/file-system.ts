@@ -1,0 +1,19 @@
+/** The access to a project's files that the translation of mounts needs. All paths are absolute. */
+
+export type EntryKind = "file" | "directory" | "link" | "other";
+
+export interface DirectoryEntry {
+  readonly name: string;
+  readonly kind: EntryKind;
+}
+
+export interface MountFileSystem {
+  /** Returns the path without links, or null if nothing is there. */
+  realPath(path: string): string | null;
+  /** Does not follow a link. Returns null if the path is missing or cannot be examined. */
+  kindOf(path: string): EntryKind | null;
+  /** Returns at most `count` entries, or null if the directory cannot be read. */
+  list(path: string, count: number): readonly DirectoryEntry[] | null;
+  /** Returns the start of a regular file, or null if it is none or cannot be read. */
+  readStart(path: string, byteCount: number): Uint8Array | null;
+}

@@ -1,0 +1,291 @@
+/** Translates the mounts of a project's files and folders to image mounts and managed volumes. */
+import { posix } from "node:path";
+import { ShoalError } from "../../../../lib/errors.ts";
+import { noFiles } from "../../../../model/image-mounts.ts";
+import { shoalLabels } from "../../../../model/labels.ts";
+import { YamlNode } from "../../files/yaml-node.ts";
+import { isDatabaseFile, isDataFile, looksLikeFile } from "./data-files.ts";
+import { type DeclaredMount, getDefinition } from "./declared-mounts.ts";
+import { type Listing, listFolder } from "./listing.ts";
+import { displayPath, listSome, nameAfterPath, pathBelow } from "./paths.ts";
+import { getService, type TranslatedMount, type Translation } from "./translation.ts";
+
+/** A mounted path of the project, and what all its mounts become. */
+interface ProjectPath {
+  readonly path: string;
+  /** The key of its volume. Its image has the same name. */
+  readonly key: string;
+  readonly isFile: boolean;
+  /** If false, it is an image mount. */
+  readonly isVolume: boolean;
+  /** The path without links. It is null if nothing can be sent. */
+  readonly realPath: string | null;
+  /** The directory that no link may leave. */
+  readonly root: string;
+  readonly warning: string;
+}
+
+export class ProjectPaths {
+  readonly #translation: Translation;
+  readonly #mounts: readonly DeclaredMount[];
+  readonly #paths = new Map<string, ProjectPath>();
+  readonly #listings = new Map<string, Listing | null>();
+
+  constructor(translation: Translation) {
+    this.#translation = translation;
+    this.#mounts = translation.mounts.filter(({ kind }) => kind === "project");
+    for (const { source } of this.#mounts) {
+      if (!this.#paths.has(source)) this.#paths.set(source, this.#classify(source));
+    }
+  }
+
+  /** Returns the mount, followed by the volumes of the mounted paths inside it. Throws `invalid`. */
+  translate(mount: DeclaredMount): readonly TranslatedMount[] {
+    const path = this.#paths.get(mount.source) as ProjectPath;
+    this.#requireUsable(mount, path);
+    const own = path.isVolume ? this.#toVolume(mount, path) : this.#toImage(mount, path);
+    const inner = this.#listInnerVolumes(mount).map((inside) => ({
+      service: mount.service,
+      value: this.#volumeValue({ ...mount, target: innerTarget(mount, inside.path) }, inside),
+    }));
+    return [own, ...inner];
+  }
+
+  #classify(path: string): ProjectPath {
+    const { directory, fileSystem: files } = this.#translation;
+    let root = directory;
+    while (pathBelow(root, path) === null) root = posix.dirname(root);
+    root = files.realPath(root) ?? root;
+    const resolved = files.realPath(path);
+    const leaves = resolved !== null && pathBelow(root, resolved) === null;
+    const kind = resolved === null ? null : files.kindOf(resolved);
+    const isWritten = this.#mounts.some((mount) => this.#writes(mount, path));
+    const isEmptyFile =
+      kind === "file" &&
+      !leaves &&
+      files.readStart(resolved ?? path, 1)?.length === 0 &&
+      this.#mounts.some(({ source, isReadOnly }) => source === path && !isReadOnly);
+    // Docker makes a directory for a missing file, so the name alone decides in that case too.
+    const isVacant = kind === null || files.list(resolved ?? path, 1)?.length === 0;
+    const isData =
+      isWritten && (isEmptyFile || ((kind === "file" || isVacant) && isDataFile(path, files)));
+    const isFile = isData || kind === "file";
+    const shown = displayPath(directory, path);
+    const warning = leaves
+      ? `${shown} is a link out of the project, so nothing is sent`
+      : kind === null && !isData && (looksLikeFile(path) || !isWritten)
+        ? `${shown} does not exist, so it is an empty folder, as in Docker; create it if it should have content`
+        : "";
+    const key = nameAfterPath("files", posix.relative(directory, path));
+    const isVolume = isFile ? isData : isWritten;
+    return { path, key, isFile, isVolume, realPath: leaves ? null : resolved, root, warning };
+  }
+
+  /** Returns true if the container can write to the path through this mount. */
+  #writes(mount: DeclaredMount, path: string): boolean {
+    return (
+      !mount.isReadOnly && pathBelow(mount.source, path) !== null && !this.#covers(mount, path)
+    );
+  }
+
+  /** Returns true if another mount of the service hides a path inside this one. */
+  #covers(mount: DeclaredMount, path: string): boolean {
+    const inside = pathBelow(mount.source, path) ?? "";
+    return this.#listCovered(mount).some((other) => pathBelow(`/${other}`, `/${inside}`) !== null);
+  }
+
+  /** Returns the targets of the service's other mounts inside this one, as relative paths. */
+  #listCovered({ service, target }: DeclaredMount): readonly string[] {
+    const tmpfs = getService(this.#translation, service).child("tmpfs").stringList();
+    return [
+      ...this.#translation.mounts.flatMap((other) =>
+        other.service === service ? other.target : [],
+      ),
+      ...tmpfs.map((entry) => posix.resolve("/", entry.split(":")[0] ?? "")),
+    ].flatMap((other) => pathBelow(target, other) || []);
+  }
+
+  #listInnerVolumes(mount: DeclaredMount): readonly ProjectPath[] {
+    return [...this.#paths.values()].filter(
+      ({ path, isVolume }) =>
+        isVolume && pathBelow(mount.source, path) && !this.#covers(mount, path),
+    );
+  }
+
+  #requireUsable({ node }: DeclaredMount, { path, realPath, isVolume, isFile }: ProjectPath): void {
+    const { directory, fileSystem: files } = this.#translation;
+    const shown = displayPath(directory, path);
+    const hostAdvice = "to mount a path of the node, write its absolute path";
+    const create = node.child("bind").child("create_host_path");
+    const exists = files.realPath(path) !== null;
+    if (!exists && create.isSet && !create.boolean()) {
+      throw node.invalid(`: ${shown} does not exist, and create_host_path is false; create it`);
+    }
+    if (exists && realPath === null && !isVolume) {
+      throw node.invalid(
+        `: ${shown} is a link out of the project; copy it there, or ${hostAdvice}`,
+      );
+    }
+    if (realPath === null) return;
+    if (files.kindOf(realPath) === "other") {
+      throw node.invalid(`: ${shown} is a socket or a device, which cannot be sent; ${hostAdvice}`);
+    }
+    if (!isVolume && (isFile ? files.readStart(realPath, 0) : files.list(realPath, 0)) === null) {
+      throw node.invalid(`: ${shown} cannot be read; change its permissions`);
+    }
+  }
+
+  #toImage(mount: DeclaredMount, path: ProjectPath): TranslatedMount {
+    const { service, target } = mount;
+    const [name, subpath] = [this.#imageName(path), posix.basename(path.realPath ?? "")];
+    if (path.isFile) {
+      const directory = posix.dirname(path.realPath ?? "");
+      const source = { name, directory, paths: [subpath], emptyDirectories: [] };
+      this.#translation.sources.set(name, { kind: "files", ...source });
+    }
+    const listing = path.isFile ? null : this.#list(mount, path);
+    const image = { type: "image", source: name, target, read_only: true };
+    const content = listing === null ? "" : ` (${countFiles(listing)})`;
+    const details = [
+      mount.isReadOnly ? "" : "; if the application writes this file, mount its folder instead",
+      this.#describeLeftOut(path, listing),
+    ].join("");
+    return {
+      service,
+      value: path.isFile ? { ...image, image: { subpath } } : image,
+      note: this.#note(
+        mount,
+        path,
+        `is a read-only copy of ${this.#show(path)}${content}, which travels with the revision${details}`,
+      ),
+    };
+  }
+
+  #toVolume(mount: DeclaredMount, path: ProjectPath): TranslatedMount {
+    const { name, fileSystem: files } = this.#translation;
+    const listing = path.isFile ? null : this.#list(mount, path);
+    const hasFiles = listing !== null && listing.paths.length > 0;
+    const volume =
+      this.#define(mount, path, hasFiles ? this.#imageName(path) : noFiles) ||
+      `${name}_${path.key}`;
+    const isWrittenHere = this.#mounts.some(
+      (other) => other.source === path.path && !other.isReadOnly,
+    );
+    const advice = isWrittenHere
+      ? "; if the application only reads it, add :ro, which sends all files and lets the tasks run on any node"
+      : "; it is a volume because a service mounts a folder above it without :ro";
+    const isJournaled = path.isFile && isDatabaseFile(path.path, files);
+    const details = path.isFile
+      ? `; the file begins empty, and the local one is not sent${isJournaled ? "; mount its folder instead, because a journal beside it ends with each task" : ""}`
+      : `${hasFiles ? `, with ${countFiles(listing)} of the project` : ""}${this.#describeLeftOut(path, listing)}${hasFiles || listing?.ignored.length ? advice : ""}`;
+    const note = this.#note(mount, path, `keeps ${this.#show(path)} in volume ${volume}${details}`);
+    return {
+      service: mount.service,
+      value: this.#volumeValue(mount, path),
+      note: isJournaled ? { ...note, kind: "warning" } : note,
+    };
+  }
+
+  #volumeValue({ node, target, isReadOnly, boundBy }: DeclaredMount, path: ProjectPath) {
+    // As under a bind mount, the image's own files stay hidden.
+    const nocopy = boundBy === undefined || node.child("volume").child("nocopy").boolean();
+    const volume = { nocopy, ...(path.isFile && { subpath: posix.basename(path.path) }) };
+    return { type: "volume", source: path.key, target, read_only: isReadOnly, volume };
+  }
+
+  /** Adds the path's volume, with the labels that the file gives its key. Returns its `name`. */
+  #define({ boundBy, node }: DeclaredMount, { key }: ProjectPath, image: string): string {
+    const { volumes } = this.#translation;
+    const declared = getDefinition(this.#translation, key);
+    for (const [field, value] of declared.entries()) {
+      if (field === "labels" || field === "name") continue;
+      throw value.invalid(": the volume of a project path can only have `labels` and a `name`");
+    }
+    const labels = {
+      ...new YamlNode(volumes.get(key), declared.keyPath).child("labels").map(),
+      ...(boundBy && getDefinition(this.#translation, boundBy).child("labels").map()),
+      ...(boundBy && node.child("volume").child("labels").map()),
+      [shoalLabels.volumeFiles.key]: image,
+    };
+    volumes.set(key, { ...(declared.value as object | null), labels });
+    return declared.child("name").text();
+  }
+
+  /** Lists a folder once, and adds its image. */
+  #list({ node }: DeclaredMount, folder: ProjectPath): Listing | null {
+    const { path, realPath, root, isVolume } = folder;
+    if (this.#listings.has(path)) return this.#listings.get(path) ?? null;
+    const { directory, fileSystem, sources } = this.#translation;
+    const mounts = this.#mounts.filter(({ source }) => source === path);
+    const targets = mounts.map((mount) => [
+      ...this.#listCovered(mount),
+      ...this.#listInnerVolumes(mount).map((inner) => posix.relative(path, inner.path)),
+    ]);
+    const isCovered = (inside: string) =>
+      targets.every((list) => list.includes(inside)) &&
+      // A read-only folder must contain the file on which another one is mounted.
+      (isVolume || fileSystem.kindOf(posix.join(path, inside)) === "directory");
+    const covered = new Set(targets.flat().filter(isCovered));
+    let listing: Listing | null = null;
+    this.#listings.set(path, null);
+    try {
+      if (realPath !== null) {
+        listing = listFolder({ path: realPath, root, covered, isWritten: isVolume }, fileSystem);
+      }
+    } catch (error) {
+      if (!(error instanceof ShoalError)) throw error;
+      throw node.invalid(`: sending ${this.#show(folder)}: ${error.message}`);
+    }
+    this.#listings.set(path, listing);
+    const paths = listing?.paths ?? [];
+    if (isVolume && paths.length === 0) return listing;
+    const sent = new Set(paths);
+    const emptyDirectories = isVolume
+      ? []
+      : [...new Set(targets.flat())].filter((inside) => !sent.has(inside));
+    const name = this.#imageName(folder);
+    sources.set(name, {
+      kind: "files",
+      name,
+      directory: realPath ?? directory,
+      paths,
+      emptyDirectories: emptyDirectories.sort(),
+    });
+    return listing;
+  }
+
+  #describeLeftOut({ path }: ProjectPath, listing: Listing | null): string {
+    const describe = (paths: readonly string[] = [], reason: string) => {
+      const shown = paths.map((inside) =>
+        displayPath(this.#translation.directory, posix.join(path, inside)),
+      );
+      return paths.length === 0 ? "" : `; not sent ${reason}: ${listSome(shown)}`;
+    };
+    return [
+      describe(listing?.ignored, "because of .gitignore"),
+      describe(listing?.localData, "because it is local data"),
+      describe(listing?.unreadable, "because it cannot be read"),
+    ].join("");
+  }
+
+  #note({ target }: DeclaredMount, { warning }: ProjectPath, text: string) {
+    const message = `${target} ${text}${warning === "" ? "" : `; ${warning}`}`;
+    return { kind: warning === "" ? "mount" : "warning", message } as const;
+  }
+
+  #show({ path }: ProjectPath): string {
+    return displayPath(this.#translation.directory, path);
+  }
+
+  #imageName({ key }: ProjectPath): string {
+    return `${this.#translation.name.toLowerCase()}_${key}`;
+  }
+}
+
+function innerTarget({ source, target }: DeclaredMount, path: string): string {
+  return posix.join(target, posix.relative(source, path));
+}
+
+function countFiles({ fileCount }: Listing): string {
+  return fileCount === 1 ? "1 file" : `${fileCount} files`;
+}

@@ -1,0 +1,50 @@
+/** What the parts of the translation of mounts share. */
+import type { FilesSource } from "../../../builds/model/source.ts";
+import { type Dict, YamlNode } from "../../files/yaml-node.ts";
+import type { ProjectNote } from "../note.ts";
+import { type DeclaredMount, getShortOptions, type MountedProject } from "./declared-mounts.ts";
+
+/** A mount of the resulting stack file. */
+export interface TranslatedMount {
+  readonly service: string;
+  /** The mount in the long syntax. It is null if a label replaces it. */
+  readonly value: Dict | null;
+  /** The labels that the service gets, unless it has them. */
+  readonly labels?: Readonly<Record<string, string>>;
+  /** The path of the node that ties the task to that node. */
+  readonly hostPath?: { readonly path: string; readonly isWritten: boolean };
+  /** The note, without what `settleVolumes` adds about the volume. */
+  readonly note?: Pick<ProjectNote, "kind" | "message">;
+}
+
+export interface Translation extends MountedProject {
+  readonly mounts: readonly DeclaredMount[];
+  /** The top-level volumes of the result. */
+  readonly volumes: Map<string, unknown>;
+  readonly sources: Map<string, FilesSource>;
+  readonly notes: ProjectNote[];
+}
+
+export function getService({ file }: MountedProject, service: string): YamlNode {
+  return new YamlNode(file.services, "services").child(service);
+}
+
+export function getServiceLabels(project: MountedProject, service: string): Record<string, string> {
+  return getService(project, service).child("deploy").child("labels").map();
+}
+
+export function isGlobal(project: MountedProject, service: string): boolean {
+  return getService(project, service).child("deploy").child("mode").text().startsWith("global");
+}
+
+/** Returns the end of a note that names the mount's options without an effect, or "". */
+export function describeUnusedOptions({ node, kind }: DeclaredMount): string {
+  const bind = node.child("bind");
+  const relabels =
+    bind.child("selinux").isSet || getShortOptions(node).some((option) => /^z$/i.test(option));
+  const followsMounts = bind.child("propagation").isSet || bind.child("recursive").isSet;
+  return [
+    relabels ? "; it needs no SELinux label, because Shoal applies none" : "",
+    followsMounts && kind === "project" ? "; propagation and recursion do not apply to it" : "",
+  ].join("");
+}
