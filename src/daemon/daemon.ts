@@ -75,6 +75,7 @@ import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
+import { openFollowedTags } from "./open-followed-tags.ts";
 import { shutDownProxy } from "./open-http-proxy.ts";
 import { followWithIssuer } from "./open-issuer.ts";
 import { openLogs } from "./open-logs.ts";
@@ -425,6 +426,7 @@ async function createBackend(
     shownTasks: logs.shownTasks,
     localNetworks: openLocalNetworks(nodeEngine, worker, engineId, startedAtMs),
   };
+  openFollowedTags(clusterOptions, sources, log);
   const backend: Backend = {
     dashboard,
     forwarder: node.forwarder,

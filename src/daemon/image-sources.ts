@@ -1,6 +1,7 @@
 /** Connects the node's image store to its sources: registries, and the managers of its swarm. */
 
 import type { RegistryBackend } from "../backend/registry.ts";
+import type { FollowerOptions } from "../features/followed-tags/leader/runner.ts";
 import {
   findNearPeers,
   findOnManagers,
@@ -21,13 +22,16 @@ import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { ImageStore } from "../specs/image/image-store.ts";
+import { parseReference } from "../specs/image/reference.ts";
 import type { TaskImages } from "../specs/image/task-images.ts";
+import { type ImageResolverOptions, lookUpTag } from "./backend/image-resolver.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
 import { fetchRegistryLogins } from "./backend/registry-logins.ts";
 import { listRetainedImages } from "./retained-images.ts";
 
 export interface ImageSources {
   readonly registry: RegistryBackend;
+  readonly lookUpTag: FollowerOptions["lookUp"];
   readonly forTasks: TaskImages;
   /** Serves this node's images to other nodes. */
   readonly blobs: PeerBlobs;
@@ -56,6 +60,14 @@ export function imageSources(
   const names = new ImageNameClient((...request) => findImageByName(peers, ...request));
   const common = { images, client, clock, log };
   const relay = new PullRelay({ client, clock, manager: () => swarm().manager() });
+  const resolver: ImageResolverOptions = {
+    ...common,
+    pinned(name) {
+      const manager = swarm().managerOrNull();
+      return manager === null ? null : pinnedImage(manager.store.view(), name);
+    },
+    named: (name, signal, wanted = platform) => findImage(name, wanted, signal),
+  };
   return {
     blobs,
     serveBlob: (digest, query, address, response, { nodeId }) =>
@@ -63,14 +75,13 @@ export function imageSources(
         ? relay.handleRequest(nodeId, digest, query, response)
         : blobs.handleRequest(digest, query, address, response),
     findImage,
-    registry: createRegistryBackend({
-      ...common,
-      pinned(name) {
-        const manager = swarm().managerOrNull();
-        return manager === null ? null : pinnedImage(manager.store.view(), name);
-      },
-      named: (name, signal, wanted = platform) => findImage(name, wanted, signal),
-    }),
+    registry: createRegistryBackend({ ...resolver, images }),
+    lookUpTag: ({ tag, credentials, logins }, signal) =>
+      lookUpTag(resolver, parseReference(tag), {
+        credentials,
+        findLogins: async () => logins,
+        signal,
+      }),
     forTasks: createTaskImages({
       ...common,
       logins: (request) => fetchRegistryLogins(swarm(), request),

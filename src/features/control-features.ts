@@ -4,6 +4,7 @@ import type { ControlFeature } from "../manager/hooks.ts";
 import { accessFeature } from "./access/control/feature.ts";
 import { alertsFeature } from "./alerts/control/feature.ts";
 import { distanceFeature } from "./distance/control/feature.ts";
+import { followedTagsFeature } from "./followed-tags/control/feature.ts";
 import { httpFeature } from "./http/control/feature.ts";
 import { logsFeature } from "./logs/control/feature.ts";
 import { maintenanceFeature } from "./maintenance/control/feature.ts";
@@ -28,5 +29,6 @@ export const controlFeatures: readonly ControlFeature[] = [
   sleepFeature,
   maintenanceFeature,
   stacksFeature,
+  followedTagsFeature,
   alertsFeature,
 ];

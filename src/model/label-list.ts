@@ -2,6 +2,7 @@
 export * from "../features/access/model/labels.ts";
 export * from "../features/alerts/model/labels.ts";
 export * from "../features/distance/model/labels.ts";
+export * from "../features/followed-tags/model/labels.ts";
 export * from "../features/http/model/labels.ts";
 export * from "../features/logs/model/labels.ts";
 export * from "../features/maintenance/model/labels.ts";

@@ -1,5 +1,6 @@
 /** A service: its desired state and the progress of its update. */
 
+import type { FollowedTag } from "../features/followed-tags/model/followed-tag.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { WithChecksum } from "./reason.ts";
@@ -315,6 +316,8 @@ export interface Service extends Stored {
   readonly failingRoutes?: readonly FailingRoute[];
   /** Absent until the autoscaler has written the row. */
   readonly scaling?: ScalingStatus;
+  /** Use `readFollowedTag` to read this field, because it remains set after the tag is changed. */
+  readonly followedTag?: FollowedTag;
   /** Absent if the service is not a job. */
   readonly job?: JobStatus;
   /** Null until the allocator has processed the service. */

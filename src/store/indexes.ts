@@ -73,6 +73,11 @@ export const tableIndexes: TableIndexes = {
       unique: null,
       indexValues: (row: Service) => [getStack(row.spec.labels) ?? ""].filter(Boolean),
     },
+    followsTag: {
+      unique: null,
+      indexValues: ({ spec }: Service) =>
+        readLabel(shoalLabels.pullPolicy, spec.labels) === null ? [] : ["yes"],
+    },
     // This includes networks on which the service has only a virtual IP.
     network: { unique: null, indexValues: serviceNetworkIds },
     secret: {

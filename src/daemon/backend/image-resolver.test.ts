@@ -15,7 +15,7 @@ import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";
 import { parseReference } from "../../specs/image/reference.ts";
-import { findLocalImage, resolveImage } from "./image-resolver.ts";
+import { findLocalImage, lookUpTag, resolveImage } from "./image-resolver.ts";
 
 const { signal } = new AbortController();
 const old = `sha256:${"a".repeat(64)}`;
@@ -141,3 +141,16 @@ test.each(local)(
     expect(warnings).toEqual([]);
   },
 );
+
+test("a followed tag falls back to the swarm's own image, but never to a copy", async () => {
+  const logins = { credentials: null, findLogins: async () => [], signal };
+  const follow = (origin: Origin) => {
+    const { options, reference } = createSwarm(origin);
+    return lookUpTag(options, reference, logins);
+  };
+  behavior = 404;
+  for (const origin of fromRegistry) await expect(follow(origin)).rejects.toThrow();
+  expect(await follow("built on another manager")).toBe(old);
+  behavior = 200;
+  expect(await follow("pulled")).not.toBe(old);
+});

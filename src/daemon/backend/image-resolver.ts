@@ -57,38 +57,68 @@ export async function resolveImage(
   signal: AbortSignal,
   findLogins: (domain: string) => Promise<readonly RegistryLoginSpec[]> = async () => [],
 ): ReturnType<RegistryBackend["distribution"]> {
-  const { client, images, clock, log } = options;
-  const { domain, digest, tag } = reference;
+  const { client, log } = options;
   const fallback = await findFallback(options, reference, signal);
-  if (fallback?.isIndependent && client.isUnreachable(domain)) return fallback.distribution;
-  const logins: LoginOptions = {
-    credentials,
-    findLogins: () => findLogins(domain),
-    openRepository: (candidate) => new Repository(client, reference, candidate, images),
-    signal,
-  };
-  const timeoutMs = fallback?.isIndependent ? localLookupMs : lookupMs;
+  const isIndependent = fallback?.isIndependent === true;
+  if (fallback?.isIndependent && client.isUnreachable(reference.domain))
+    return fallback.distribution;
+  const logins = { credentials, findLogins: () => findLogins(reference.domain), signal };
   try {
-    return await tryLogins(logins, (repository) =>
-      withTimeout(clock, timeoutMs, signal, (limitedSignal) =>
-        inspectDistribution(repository, digest ?? tag ?? "", limitedSignal),
-      ),
-    );
-  } catch (cause) {
+    return await askRegistry(options, reference, logins, isIndependent);
+  } catch (error) {
     signal.throwIfAborted();
-    const timedOut = cause instanceof TimeoutError;
-    if (timedOut) client.markUnreachable(domain);
-    const error = timedOut
-      ? failure("unavailable", `registry ${domain} did not respond within ${timeoutMs / 1000} s`)
-      : cause;
     const fields = { image: familiarReference(reference), error: errorMessage(error) };
-    if (fallback === null || !(fallback.isIndependent || error instanceof UnknownImage)) {
+    if (fallback === null || !(isIndependent || error instanceof UnknownImage)) {
       log.warn(fields, "the registry did not resolve the image");
       throw error;
     }
-    const level = fallback.isIndependent ? "info" : "warn";
+    const level = isIndependent ? "info" : "warn";
     log[level](fields, "the registry did not resolve the image; using the swarm's copy");
     return fallback.distribution;
+  }
+}
+
+/**
+ * Returns the digest that a followed tag has now. Unlike `resolveImage`, it never falls back to a
+ * pulled or pinned copy, which may be older than the image that the follower runs.
+ */
+export async function lookUpTag(
+  options: ImageResolverOptions,
+  reference: Reference,
+  logins: Omit<LoginOptions, "openRepository">,
+): Promise<string> {
+  const own = await findLocalImage(options, reference, "own", logins.signal);
+  try {
+    return (await askRegistry(options, reference, logins, own !== null)).descriptor.digest;
+  } catch (error) {
+    logins.signal.throwIfAborted();
+    if (own === null) throw error;
+    return own.descriptor.digest;
+  }
+}
+
+/** The wait is short if the swarm has an image of its own under the name. */
+async function askRegistry(
+  { client, images, clock }: ImageResolverOptions,
+  reference: Reference,
+  logins: Omit<LoginOptions, "openRepository">,
+  hasOwnImage: boolean,
+): Promise<Distribution> {
+  const { domain, digest, tag } = reference;
+  const timeoutMs = hasOwnImage ? localLookupMs : lookupMs;
+  const openRepository: LoginOptions["openRepository"] = (candidate) =>
+    new Repository(client, reference, candidate, images);
+  try {
+    return await tryLogins({ ...logins, openRepository }, (repository) =>
+      withTimeout(clock, timeoutMs, logins.signal, (limitedSignal) =>
+        inspectDistribution(repository, digest ?? tag ?? "", limitedSignal),
+      ),
+    );
+  } catch (error) {
+    logins.signal.throwIfAborted();
+    if (!(error instanceof TimeoutError)) throw error;
+    client.markUnreachable(domain);
+    throw failure("unavailable", `registry ${domain} did not respond within ${timeoutMs / 1000} s`);
   }
 }
 

@@ -68,6 +68,8 @@ interface Selection {
   readonly rollbackTo: number | null;
   readonly file: string | null;
   readonly isAbort?: true;
+  /** Set if the steps only change images. The revision also records the other services as they are. */
+  readonly imageUpdate?: { readonly keptServices: readonly string[] };
   readonly warnings?: readonly string[];
   /** What the response says about the data that a rollback leaves as it is. */
   readonly remarks?: Pick<DeploymentJson, "Snapshots" | "KeptEffects">;
@@ -154,6 +156,7 @@ export class StackDeployer {
       message,
       rollbackTo,
       ...(isAbort && { isAbort }),
+      ...(prepared.imageUpdate && { isImageUpdate: true as const }),
       ...(rollout && { rollout }),
     };
     const record = (written: Parameters<typeof finishStackRevision>[3]) =>
@@ -175,7 +178,9 @@ export class StackDeployer {
       const made = names.group.length === 0 ? names : await store.change(stack, restoreNames);
       warnings.push(...made.warnings);
     }
-    const { isRestorable } = await record({ names: listServiceNames(prepared.steps), file });
+    const kept = prepared.imageUpdate?.keptServices ?? [];
+    const names = new Set([...listServiceNames(prepared.steps), ...kept]);
+    const { isRestorable } = await record({ names, file });
     const tooLarge = `revision ${number} cannot be restored, because its services are too large to store`;
     const Warnings = [...warnings, ...(isRestorable ? [] : [tooLarge])];
     return { ...result, Revision: number, Steps, Warnings };
@@ -240,7 +245,10 @@ export class StackDeployer {
         view,
         steps.flatMap((step) => (step.kind === "service" ? step.spec : [])),
       ),
-      specVersions: ifUnchanged === null ? new Map() : listSpecVersions(view, stack, rehearsed),
+      specVersions:
+        ifUnchanged === null && selection.imageUpdate === undefined
+          ? new Map()
+          : listSpecVersions(view, stack, rehearsed),
       latestRevision: latest?.number ?? null,
       recordsRevision,
       warnings: [

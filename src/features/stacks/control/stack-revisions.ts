@@ -39,7 +39,7 @@ export function beginStackRevision(
   stack: string,
   number: number,
   source: RevisionSource &
-    Partial<Pick<StackRevision, "isAbort" | "rollout" | "services" | "file">>,
+    Partial<Pick<StackRevision, "isAbort" | "isImageUpdate" | "rollout" | "services" | "file">>,
   now: InstantMs,
 ): ActionGroup {
   const revisions = listStackRevisions(view, stack);

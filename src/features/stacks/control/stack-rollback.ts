@@ -92,6 +92,10 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   if (latest.rollbackTo !== null || latest.isAbort === true) {
     throw refuse(`revision ${latest.number} is itself a rollback, and is ${getOutcome(latest)}`);
   }
+  if (latest.isImageUpdate) {
+    const previous = revisions.at(-2) ?? null;
+    return { target: previous, steps: undoImageUpdate(view, latest, now), warnings: [] };
+  }
   const target = succeeded[0] ?? null;
   const steps = undoRevisions(view, stack, revisions, target, now);
   if (steps !== null) return { target, steps, warnings: [] };
@@ -126,6 +130,21 @@ export function listSnapshotsAfter(view: View, stack: string, number: number): S
     }
   }
   return [...snapshots.values()];
+}
+
+/** No user has asked for the revision, so its services keep their scale, and the others stay as they are. */
+function undoImageUpdate(
+  view: View,
+  revision: StackRevision,
+  now: InstantMs,
+): readonly DeploymentStep[] {
+  const since = getStartVersion(revision);
+  const specs = (revision.rollout?.defined ?? []).flatMap((name) => {
+    const service = findStackService(view, revision.stack, name);
+    const earlier = service && (findSpecBefore(view, service, since, now) ?? service.previousSpec);
+    return service && earlier ? withScale(archiveSpec(view, earlier), service.spec) : [];
+  });
+  return sortByDependencies(specs).map((spec) => toRestoration(view, spec, null));
 }
 
 /** Returns the steps that undo the revisions after `kept`, or null if no service would remain. */

@@ -63,6 +63,8 @@ export interface StackRevision extends Stored, RevisionSource {
   readonly previousServices?: ServiceOutcomes;
   /** True if the revision undoes a deployment that had not succeeded. */
   readonly isAbort?: true;
+  /** True if the revision only moves the services in `rollout.defined` to a new digest of their tag. */
+  readonly isImageUpdate?: true;
   /** Set for an atomic deployment, and for the revision that undoes one. */
   readonly rollout?: Rollout;
 }
