@@ -15,6 +15,7 @@ import {
   userRoutes,
 } from "../features/access/api/users.ts";
 import { alertRoutes } from "../features/alerts/api/alerts.ts";
+import { sourceImageRoutes } from "../features/builds/api/source-images.ts";
 import { consoleRoutes } from "../features/console/api/console.ts";
 import { httpRoutes } from "../features/http/api/http.ts";
 import { logRoutes } from "../features/logs/api/logs.ts";
@@ -83,6 +84,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   serviceRoutes,
   serviceRevisionRoutes,
   stackRoutes,
+  sourceImageRoutes,
   placementRoutes,
   rolloutRoutes,
   wakeRoutes,

@@ -31,6 +31,7 @@ import type {
   TaskBackend,
   TaskContainerLocator,
 } from "./services.ts";
+import type { SourceImageBackend } from "./source-images.ts";
 import type { StackBackend } from "./stacks.ts";
 import type { SwarmBackend } from "./swarm.ts";
 import type { SwarmBackupBackend } from "./swarm-backups.ts";
@@ -62,6 +63,7 @@ export interface Backend {
   readonly images: ImageBackend;
   readonly registry: RegistryBackend;
   readonly builds: BuildBackend;
+  readonly sourceImages: SourceImageBackend;
   readonly containers: ContainerBackend;
   readonly volumes: VolumeBackend;
   readonly managedVolumes: ManagedVolumeBackend;

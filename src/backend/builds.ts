@@ -31,7 +31,12 @@ export interface BuildClient {
    */
   files(
     directory: string,
-    filter: { readonly paths: readonly string[]; readonly ignored: readonly string[] },
+    filter: {
+      readonly paths: readonly string[];
+      readonly ignored: readonly string[];
+      /** Set if the build may read any file, and not merely names none. */
+      readonly needsAll?: boolean;
+    },
   ): AsyncIterable<BuildFile>;
   /**
    * Streams the archive that the user pipes into the build command. `address` is the URL that the
@@ -59,6 +64,8 @@ export interface BlobDirectory {
 /** The image that a build produced. */
 export interface BuiltImage {
   readonly id: string;
+  /** It is equal for two builds whose steps had the same inputs, even if their layers differ. */
+  readonly contentKey: string;
   /** Validates `tag`, applies it to the image, and returns the fully qualified name. */
   name(tag: string): Promise<string>;
   /** Keeps the image even if it has no tag. */
@@ -73,6 +80,15 @@ export interface BuiltImage {
   storeIn(directory: BlobDirectory): Promise<Descriptor>;
   /** Returns the image in the `docker save` format, with the given tags. */
   archive(tags: readonly string[]): AsyncIterable<Uint8Array>;
+}
+
+/** A confined build waits for its turn, and has limits that protect the node's containers. */
+export interface BuildConfinement {
+  /** Only builds with the same scope share cached steps and cache mounts. */
+  readonly scope: string;
+  readonly allowsHostNetwork: boolean;
+  /** True if the Dockerfile runs no command, so that the build need not wait. */
+  readonly onlyCopies?: boolean;
 }
 
 export interface BuildRequest {
@@ -134,6 +150,13 @@ export interface BuildRequest {
   readonly unsupportedCaches?: readonly string[];
   /** The settings of the containers that execute RUN steps. */
   readonly container: Omit<CreateRequest, "name" | "platform">;
+  readonly confinement?: BuildConfinement;
+  /** Replaces the lookup and the pull of the images that the build names. Returns a local image's ID. */
+  readonly resolveImage?: (
+    name: string,
+    platform: string | null,
+    signal: AbortSignal,
+  ) => Promise<string>;
   readonly signal: AbortSignal;
 }
 /** The state of a build step, which is reported on every change. */

@@ -24,7 +24,6 @@ import { serveAccessLog } from "../features/http/node/adapters/access-log.ts";
 import { openHost } from "../features/maintenance/node/adapters/host.ts";
 import { Rebooter } from "../features/maintenance/node/rebooter.ts";
 import { createVolumeEvents } from "../features/volumes/backend/volume-events.ts";
-import { openBuilder } from "../image/builder/builder.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
 import { acceptsTls } from "../io/cluster/client.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
@@ -46,7 +45,6 @@ import { shoalVersion } from "../lib/version.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
-import { normalizePlatform } from "../specs/image/platform.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import type { VolumeRequest } from "../wire/volumes.ts";
@@ -74,6 +72,7 @@ import { imageSources } from "./image-sources.ts";
 import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
+import { openBuilds } from "./open-builds.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
 import { openFollowedTags } from "./open-followed-tags.ts";
 import { shutDownProxy } from "./open-http-proxy.ts";
@@ -253,6 +252,12 @@ async function openNode(
     clock,
     log,
   });
+  const builds = await openBuilds({
+    ...{ config, host, nodeEngine, sources, registries, clock, log },
+    cacheMounts: housekeeping.cacheMounts,
+    count: (builder) => metrics?.countedBuilds(builder) ?? builder,
+    swarm: () => swarm,
+  });
   const { execRoot } = config;
   const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
   const conditions = await openConditions({
@@ -315,6 +320,7 @@ async function openNode(
     blobs: sources.serveBlob,
     findImage: sources.findImage,
     engine: (connection, { nodeId }) => serveApi(connection, { kind: "manager", nodeId }),
+    builder: builds.serve,
     taskApi: (connection, { nodeId }, taskId) =>
       serveApi(connection, { kind: "task", credential: { kind: "task", nodeId, taskId } }),
     builtIn: (query) => builtInRoutes.findServer(query),
@@ -349,6 +355,7 @@ async function openNode(
     restoreHost: openSwarmBackups({ config, swarm, images, sources, clock, random, log }),
     alerts: openAlerts({ swarm, config, clock: corrected(clock), random, log }),
     builtInRoutes,
+    builds,
     forwarder,
     conditions,
     housekeeping,
@@ -370,7 +377,7 @@ async function openNode(
 
 /** Combines the engine, the builder and the swarm into the backend that the API calls. */
 async function createBackend(
-  { config, log, clock, random, engineId, host, startedAtMs }: Environment,
+  { config, clock, random, engineId, host, startedAtMs }: Environment,
   node: Awaited<ReturnType<typeof openNode>>,
 ): Promise<ServerBackend> {
   const { nodeEngine, registries, metrics, sources, worker, swarm, autoJoin, shutdown, dashboard } =
@@ -404,15 +411,6 @@ async function createBackend(
     const system = systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
     return { ...system, volumePlugins };
   };
-  const builds = await openBuilder({
-    ...builderDependencies(nodeEngine, host.architecture),
-    dataRoot,
-    pull: (request) => sources.registry.pull(request),
-    downloader: registries.downloader,
-    cacheMounts: node.housekeeping.cacheMounts,
-    clock,
-    log,
-  });
   const local = createEngineBackend({ engine, images, files, commit, swarm, info });
   const logs = createSwarmLogs(swarm, clock);
   const clusterOptions = {
@@ -420,6 +418,7 @@ async function createBackend(
     userListener,
     alerts: node.alerts,
     restoreHost: node.restoreHost,
+    buildHost: node.builds.host,
     clock: corrected(clock),
     random,
     logs,
@@ -443,7 +442,7 @@ async function createBackend(
       clock,
       random,
     }),
-    builds: metrics?.countedBuilds(builds) ?? builds,
+    builds: node.builds.builder,
     ...local,
     containers: metrics?.timedContainers(local.containers) ?? local.containers,
     ...createClusterBackend(clusterOptions),
@@ -493,22 +492,6 @@ function openLocalNetworks(
     apply: networks.applyLocal,
     listTaskNetworks: () => worker.networks(),
   });
-}
-
-/** Returns the parts of the engine that the builder uses. */
-function builderDependencies(
-  { retryingNative, images, engine, records }: NodeEngine,
-  architecture: string,
-) {
-  return {
-    native: retryingNative,
-    images,
-    control: engine.control,
-    container: (id: string) => engine.get(id),
-    containers: () => engine.list(),
-    containerDirectory: records.containerDirectory,
-    platform: normalizePlatform({ os: "linux", architecture, variant: "" }),
-  };
 }
 
 /**

@@ -24,6 +24,7 @@ export function createClusterHandlers(options: {
   readonly blobs: ClusterHandlers["blobs"];
   readonly imageNames: ImageNameServer;
   readonly engine: ClusterHandlers["engine"];
+  readonly builder: ClusterHandlers["builder"];
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly builtIn: ClusterHandlers["builtIn"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
@@ -86,6 +87,7 @@ export function createClusterHandlers(options: {
       return store.view().table("nodes").get(nodeId)?.description?.certificate?.key === key;
     },
     engine: options.engine,
+    builder: options.builder,
     taskApi: options.taskApi,
     builtIn: options.builtIn,
     volumeCopy: options.volumeCopy,

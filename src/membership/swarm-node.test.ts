@@ -86,6 +86,7 @@ function open(dataRoot: string): SwarmNode {
     taskApi: () => {},
     builtIn: () => () => {},
     volumeCopy: () => {},
+    builder: () => {},
     logArchive: {
       acceptManager: (socket) => socket.destroy(),
       acceptCopies: (socket) => socket.destroy(),

@@ -63,6 +63,7 @@ export interface SwarmNodeOptions
   readonly findImage: FindImage;
   /** Accepts a manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
+  readonly builder: ClusterHandlers["builder"];
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly builtIn: ClusterHandlers["builtIn"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
@@ -162,6 +163,7 @@ class DefaultSwarmNode implements SwarmNode {
         blobs: options.blobs,
         imageNames: new ImageNameServer(options.findImage, options.log),
         engine: options.engine,
+        builder: options.builder,
         taskApi: options.taskApi,
         builtIn: options.builtIn,
         volumeCopy: options.volumeCopy,

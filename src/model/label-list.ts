@@ -1,6 +1,7 @@
 /** The files that declare `shoal.*` labels. Every value that they export is a label. */
 export * from "../features/access/model/labels.ts";
 export * from "../features/alerts/model/labels.ts";
+export * from "../features/builds/model/labels.ts";
 export * from "../features/distance/model/labels.ts";
 export * from "../features/followed-tags/model/labels.ts";
 export * from "../features/http/model/labels.ts";

@@ -435,6 +435,11 @@ export const clusterPaths = {
    */
   engine: "/shoal/v1/engine",
   /**
+   * GET on any node, with a manager's certificate and `Upgrade: shoal-engine`. The client then asks
+   * the node to find, hold or build an image. Earlier releases return 404.
+   */
+  builder: "/shoal/v1/builder",
+  /**
    * GET ?task=ID on a manager, with any node's certificate and `Upgrade: shoal-engine`. Serves the
    * API with the rights of that task's socket. Earlier releases return 404.
    */

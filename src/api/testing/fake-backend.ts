@@ -61,6 +61,10 @@ export function fakeBackend(state: FakeState): ServerBackend {
         (state.paths ?? []).filter(({ NodeID }) => ids.length === 0 || ids.includes(NodeID)),
     },
     ...fakeConsole,
+    sourceImages: {
+      find: async () => [],
+      accept: async () => async (_input, output) => void output.end(),
+    },
     reboots: fakeReboots,
     swarmBackups: fakeSwarmBackups,
     nodeDisks: { measure: async () => [], prune: async () => [] },

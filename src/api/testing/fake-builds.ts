@@ -109,6 +109,7 @@ async function sessionBuild(
       record("builds.name", tag);
       return `docker.io/library/${tag}`;
     },
+    contentKey: "",
     async keep() {},
     async withFiles() {},
     storeIn: async () => ({ mediaType: "", digest: imageId, size: 0 }),

@@ -1,6 +1,10 @@
 /** The `shoal swarm` commands: init, join, join-token, leave, update, upgrade, ca, unlock-key and unlock. */
 
 import {
+  buildConstraintFlags,
+  withBuildConstraints,
+} from "../../features/builds/cli/constraint-flags.ts";
+import {
   checkHttpSettings,
   httpSettingFlags,
   readHttpSettingFlags,
@@ -309,6 +313,7 @@ const updateFlags: readonly FlagSpec[] = [
   },
   ...logSettingFlags,
   ...backupSettingFlags,
+  ...buildConstraintFlags,
   meshUpdateFlag,
 ];
 
@@ -353,6 +358,7 @@ async function updateSpec(cli: Cli, flags: Flags): Promise<boolean> {
     if (ns !== null) spec.Labels = { ...spec.Labels, [label]: formatGoDuration(ns) };
   }
   spec.Labels = withBackupSettings(withLogSettings(spec.Labels ?? {}, flags), flags);
+  spec.Labels = withBuildConstraints(spec.Labels, flags);
   const mesh = readMeshFlag(flags);
   if (mesh !== null) spec.Labels = withMeshLabel(spec.Labels, mesh);
   if (flags.has("autolock"))

@@ -7,6 +7,10 @@ import type { SwarmBackend } from "../../backend/swarm.ts";
 import { createQuotaBackend, createUserBackend } from "../../features/access/backend/users.ts";
 import type { UserListener } from "../../features/access/node/user-listener.ts";
 import { createAlertBackend, type NodeAlerts } from "../../features/alerts/backend/alerts.ts";
+import {
+  type BuildHost,
+  createSourceImageBackend,
+} from "../../features/builds/backend/source-images.ts";
 import { createConsoleBackend } from "../../features/console/backend/console.ts";
 import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
 import { reviewCertificates } from "../../features/http/backend/certificate-renewal.ts";
@@ -76,6 +80,7 @@ export interface ClusterBackendOptions {
   readonly userListener: Pick<UserListener, "requireAddress">;
   readonly alerts: NodeAlerts;
   readonly restoreHost?: RestoreHost;
+  readonly buildHost?: BuildHost;
   readonly listSnapshots?: SnapshotLister;
   readonly askNode?: VolumeRequester;
   readonly readAccessLog?: NodeLogReader;
@@ -98,6 +103,7 @@ export function createClusterBackend(
   | "services"
   | "placement"
   | "stacks"
+  | "sourceImages"
   | "managedVolumes"
   | "volumeBackups"
   | "http"
@@ -250,6 +256,7 @@ export function createClusterBackend(
     swarmBackups: createSwarmBackupBackend(store, options),
     services,
     placement,
+    sourceImages: createSourceImageBackend(store, options.buildHost),
     stacks: createStackBackend({
       store,
       clock,

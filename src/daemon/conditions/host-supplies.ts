@@ -103,6 +103,12 @@ export class HostSupplies {
     return Number(/^full avg10=([\d.]+)/m.exec(this.#read("/proc/pressure/memory"))?.[1] ?? 0);
   }
 
+  /** Returns how many forks have failed in a container because of a limit on processes. */
+  countRefusedForks(containerId: string): number {
+    if (this.#pidsCgroups === null) return 0;
+    return field(this.#read(join(this.#pidsCgroups.containers, containerId, "pids.events")), "max");
+  }
+
   processIds(): Supply | null {
     const used = Number(/\/(\d+)/.exec(this.#read("/proc/loadavg"))?.[1] ?? 0);
     const total = Math.min(

@@ -35,6 +35,8 @@ export async function resolveBaseImage(
   request: BuildRequest,
   report: BuildReport,
 ): Promise<Image> {
+  if (request.resolveImage !== undefined)
+    return await images.get(await request.resolveImage(name, platform, request.signal));
   const localImage = images.find(name);
   const requestedPlatform = parsePlatform(platform ?? "", nodePlatform);
   const matchesPlatform =

@@ -60,6 +60,7 @@ import {
 import { type BaseImageDependencies, resolveBaseImage } from "./base-image.ts";
 import { createBuiltImage } from "./built-image.ts";
 import type { BuildCache } from "./cache.ts";
+import type { StepGuard } from "./confinement.ts";
 import type { BuildContext } from "./context.ts";
 import { BuildReport } from "./report.ts";
 import { StepRecorder, withInlineCache } from "./shared-steps.ts";
@@ -72,7 +73,7 @@ import {
 import { copyFiles, createDirectories } from "./steps/copy-instruction.ts";
 import { type BuilderDependencies, LayerBuilder } from "./steps/layer-builder.ts";
 import { runInstruction } from "./steps/run-instruction.ts";
-import type { CacheMounts } from "./steps/run-mounts.ts";
+import { type CacheMounts, getCacheNamespace } from "./steps/run-mounts.ts";
 import { computeImageId, configStepKey, displayId } from "./steps/step-ids.ts";
 import { withStoredImage } from "./stored-image.ts";
 
@@ -80,6 +81,8 @@ export interface BuilderOptions extends BuilderDependencies, BaseImageDependenci
   readonly dataRoot: string;
   readonly containers: () => Promise<readonly Container[]>;
   readonly log: Log;
+  /** Set for a confined build. */
+  readonly guard?: StepGuard;
 }
 
 export class Build {
@@ -136,7 +139,7 @@ export class Build {
       report: this.#report,
     };
     this.#workspace = work;
-    this.#cache = new StepRecorder(cache);
+    this.#cache = new StepRecorder(cache, request.confinement?.scope);
     this.#cacheMounts = cacheMounts;
   }
 
@@ -278,7 +281,7 @@ export class Build {
       await this.#importCache("client directory", importSteps);
     }
     for (const name of cacheImages) {
-      const localImage = this.#options.images.find(name);
+      const localImage = this.#request.resolveImage ? null : images.find(name);
       const importSteps = async () => {
         this.#importSteps(localImage ?? (await this.#resolveImage(name)));
       };
@@ -334,10 +337,11 @@ export class Build {
       usesCache: () => this.#usesCache,
       epoch: parseSourceDateEpoch(args),
       cacheMounts: this.#cacheMounts,
-      cacheNamespace: args.get("BUILDKIT_CACHE_MOUNT_NS") ?? "",
+      cacheNamespace: getCacheNamespace(this.#request),
       run: {
         keptContainers: this.#request.keptContainers,
         control: this.#options.control,
+        guard: this.#options.guard,
         container,
         report: this.#report,
         signal,

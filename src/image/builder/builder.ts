@@ -9,6 +9,7 @@ import { InstructionError } from "../../specs/dockerfile/parse-error.ts";
 import { Build, type BuilderOptions } from "./build.ts";
 import { BuildCache } from "./cache.ts";
 import { checkDockerfile, describeDockerfile } from "./check.ts";
+import { type BuildRoom, Confinement, type StepGuard } from "./confinement.ts";
 import { listCachedSteps, pruneBuilds } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceDependencies } from "./source.ts";
@@ -17,7 +18,7 @@ import { buildLabel, keepableLabelValue } from "./steps/run-step.ts";
 
 /** Opens the builder and loads the cache of earlier builds. */
 export async function openBuilder(
-  options: BuilderOptions & { readonly cacheMounts: CacheMounts },
+  options: BuilderOptions & { readonly cacheMounts: CacheMounts; readonly room: BuildRoom },
 ): Promise<BuildBackend> {
   const directory = join(options.dataRoot, "images");
   const cache = new BuildCache(join(directory, "build-cache.json"), options.clock);
@@ -41,10 +42,16 @@ export async function openBuilder(
     }
   };
   const buildOptions = { ...options, control: outsideFaultScopes(options.control) };
-  const build: BuildBackend["build"] = async (request, emit) => {
+  const confinement = new Confinement(options);
+  const build = async (
+    request: BuildRequest,
+    emit: (line: BuildLine) => Promise<void>,
+    guard?: StepGuard,
+  ): ReturnType<BuildBackend["build"]> => {
+    const guarded = { ...buildOptions, ...(guard && { guard }) };
     const workspace = await options.images.createWorkspace();
     try {
-      return await new Build(buildOptions, request, emit, workspace, cache, cacheMounts).run();
+      return await new Build(guarded, request, emit, workspace, cache, cacheMounts).run();
     } catch (error) {
       if (!(error instanceof CommandFailure)) throw error;
       const { exitCode, message, reason } = error;
@@ -56,7 +63,11 @@ export async function openBuilder(
   const { log, platform } = options;
   return {
     build: (request, emit) =>
-      runIsolated(request, log, (scopedRequest) => build(scopedRequest, emit)),
+      runIsolated(request, log, (scoped) =>
+        scoped.confinement === undefined
+          ? build(scoped, emit)
+          : confinement.run(scoped, scoped.confinement, emit, build),
+      ),
     check: (request, emit) =>
       runIsolated(request, log, (scopedRequest) =>
         withSourceDependencies(emit, (source) => checkDockerfile(scopedRequest, source)),

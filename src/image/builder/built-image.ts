@@ -18,7 +18,7 @@ import { computeDigest } from "../store/content/content-store.ts";
 import { mountLayers } from "./layered-root.ts";
 
 export function createBuiltImage(
-  { file, imageId, parentId }: StageState,
+  { file, imageId, parentId, key }: StageState,
   id: string,
   dependencies: {
     readonly native: NativeCore;
@@ -37,6 +37,12 @@ export function createBuiltImage(
   };
   return {
     id,
+    get contentKey() {
+      // The state's key stands for the layers.
+      const { config, os, architecture, variant, author } = file;
+      const inputs = JSON.stringify([key, config, os, architecture, variant, author]);
+      return computeDigest(Buffer.from(inputs));
+    },
     keep,
     async name(tag) {
       const reference = withDefaultTag(parseReference(tag));

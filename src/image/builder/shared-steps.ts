@@ -11,19 +11,22 @@ import type { BuildCache, CacheEntry } from "./cache.ts";
 export class StepRecorder {
   readonly #cache: BuildCache;
   readonly #steps = new Map<string, SharedStep>();
+  readonly #prefix: string;
 
-  constructor(cache: BuildCache) {
+  /** A build with a `scope` shares steps only with builds that have the same one. */
+  constructor(cache: BuildCache, scope?: string) {
     this.#cache = cache;
+    this.#prefix = scope === undefined ? "" : `${encodeURIComponent(scope)}/`;
   }
 
   lookup(key: string): CacheEntry | null {
-    const entry = this.#cache.lookup(key);
+    const entry = this.#cache.lookup(this.#prefix + key);
     if (entry !== null) this.#record(key, entry);
     return entry;
   }
 
   add(key: string, step: Parameters<BuildCache["add"]>[1]): void {
-    this.#cache.add(key, step);
+    this.#cache.add(this.#prefix + key, step);
     this.#record(key, step);
   }
 
@@ -38,8 +41,10 @@ export class StepRecorder {
   importSteps(steps: readonly SharedStep[], layerBytes: (diffId: string) => number | null): void {
     for (const { key, diffId, createdAt, description } of steps) {
       const bytes = diffId === null ? 0 : layerBytes(diffId);
-      if (bytes === null || this.#cache.entries().has(key)) continue;
-      this.#cache.add(key, { diffId, bytes, createdAt, description });
+      // An image must not place a step in the cache of another scope.
+      if (key.includes("/")) continue;
+      if (bytes === null || this.#cache.entries().has(this.#prefix + key)) continue;
+      this.#cache.add(this.#prefix + key, { diffId, bytes, createdAt, description });
     }
   }
 

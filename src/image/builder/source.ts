@@ -201,7 +201,7 @@ function clientSource(
       const isLoaded = loaded?.paths === null || loaded?.paths === paths;
       if (loaded !== null && isLoaded) return loaded.context;
       ignored ??= await loadIgnorePatterns();
-      const fileSelection = { paths: paths ?? [], ignored };
+      const fileSelection = { paths: paths ?? [], ignored, needsAll: paths === null };
       const context = await report.step("[internal] load build context", async () => {
         const archive = fileArchive(client.files("context", fileSelection));
         const bytes = report.trackTransfer("transferring context:", archive);

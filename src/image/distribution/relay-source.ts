@@ -24,15 +24,19 @@ const noRouteCodes: readonly string[] = ["ENETUNREACH", "EADDRNOTAVAIL", "EAFNOS
 
 /** Returns null unless `error` says that this node has no route, and there is a manager to ask. */
 export function findRelay(swarm: Swarm, request: RelayRequest, error: unknown): BlobSource | null {
+  return needsRelay(swarm, error) ? createRelaySource(swarm, request) : null;
+}
+
+export function needsRelay(swarm: Pick<Swarm, "state">, error: unknown): boolean {
   const state = swarm.state();
   if (state === null || state.managers.every((address) => address === state.clusterAddress))
-    return null;
+    return false;
   // The resolver of a host without any IPv4 address does not return IPv4 addresses.
   const isIpv6Node = getFamily(state.clusterAddress) === "IPv6";
   const isNoRoute = (code: string) =>
     noRouteCodes.includes(code) || (isIpv6Node && code === "ENOTFOUND");
   const codes = listConnectionErrors(error);
-  return codes.length > 0 && codes.every(isNoRoute) ? createRelaySource(swarm, request) : null;
+  return codes.length > 0 && codes.every(isNoRoute);
 }
 
 function createRelaySource(swarm: Swarm, request: RelayRequest): BlobSource {

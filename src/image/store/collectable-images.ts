@@ -13,6 +13,8 @@ import type {
 } from "../../specs/image/collectable-images.ts";
 import { type Digest, digestHex } from "../../specs/image/content-store.ts";
 import type { ImageEvent } from "../../specs/image/image-store.ts";
+import { parseReference } from "../../specs/image/reference.ts";
+import { isSourceTag, toSourceTag } from "../../specs/image/retention.ts";
 import { RemovalClaims } from "../collection/removal-claims.ts";
 import type { CatalogOptions, ImageCatalog } from "./catalog.ts";
 import { displayBytes } from "./records.ts";
@@ -21,6 +23,8 @@ import { displayBytes } from "./records.ts";
 const reservationMs = 60_000;
 /** The time in which the next attempt of a pull can resume its downloads, even if the disk is low. */
 const resumeMs = 600_000;
+/** The number of sources that one image remembers. A forgotten one is built again, from the cache. */
+const sourceKeysMax = 32;
 
 export class CatalogCollection implements CollectableImages {
   readonly #catalog: ImageCatalog;
@@ -75,6 +79,21 @@ export class CatalogCollection implements CollectableImages {
     const image = this.#withdraw(reference);
     if (image === null) return;
     this.#reservedUntil.set(image.id, after(monotonic(this.#clock).now(), reservationMs));
+  }
+
+  addSourceKeys(id: string, keys: readonly string[], isBuilt: boolean): Promise<void> {
+    const { names } = this.#catalog;
+    return this.#catalog.runExclusive(async () => {
+      const { tags } = this.#catalog.get(id);
+      const sourceTags = tags.filter(isSourceTag);
+      if (sourceTags.length >= sourceKeysMax) for (const tag of sourceTags) names.delete(tag);
+      for (const key of keys) names.set(parseReference(toSourceTag(key)), id, null);
+      const isCollectable = isBuilt && tags.length === sourceTags.length;
+      const origin = isCollectable ? "fetched" : names.origins.get(id)?.origin;
+      if (origin !== undefined) names.origins.set(id, origin, this.#clock.now());
+      this.reserve(id);
+      await names.save();
+    });
   }
 
   keep(reference: string): string | null {

@@ -93,6 +93,7 @@ beforeAll(async () => {
       taskApi: () => {},
       builtIn: () => () => {},
       volumeCopy: () => {},
+      builder: () => {},
       logArchive: {
         acceptManager: (socket) => socket.destroy(),
         acceptCopies: (socket) => socket.destroy(),

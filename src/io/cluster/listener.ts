@@ -72,6 +72,8 @@ export interface ClusterHandlers {
   logs(query: URLSearchParams, signal: AbortSignal): AsyncIterable<string>;
   /** Accepts a manager's connection to this node's API. */
   engine(connection: Duplex, peer: Identity): void;
+  /** Accepts a manager's connection to this node's builder. */
+  builder(connection: Duplex): void;
   /** Accepts a connection on which a node forwards the API requests of one of its tasks. */
   taskApi(connection: Duplex, peer: Identity, taskId: string): void;
   /** Returns the server for a route to the dashboard or the registry. Throws to refuse the connection. */
@@ -130,6 +132,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.logArchive]: "manager",
   [clusterPaths.logCopy]: "member",
   [clusterPaths.engine]: "manager",
+  [clusterPaths.builder]: "manager",
   [clusterPaths.taskApi]: "node",
   [clusterPaths.builtIn]: "member",
   [clusterPaths.blobs]: "member",
@@ -141,6 +144,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
 /** The paths that upgrade to a raw stream instead of a WebSocket. */
 const streamPaths: readonly string[] = [
   clusterPaths.engine,
+  clusterPaths.builder,
   clusterPaths.taskApi,
   clusterPaths.builtIn,
   clusterPaths.volumeCopy,
@@ -442,6 +446,7 @@ class MutualTlsListener implements ClusterListener {
       );
       if (serveBuiltIn !== null) serveBuiltIn(socket);
       else if (path === clusterPaths.engine) this.#handlers.engine(socket, peer);
+      else if (path === clusterPaths.builder) this.#handlers.builder(socket);
       else if (path === clusterPaths.volumeCopy) this.#handlers.volumeCopy(socket, peer);
       else if (path === clusterPaths.logArchive) this.#handlers.logArchive.acceptManager(socket);
       else if (path === clusterPaths.logCopy)

@@ -187,6 +187,7 @@ async function open(
       taskApi: () => {},
       builtIn: () => () => {},
       volumeCopy: () => {},
+      builder: () => {},
       logArchive: {
         acceptManager: (socket) => socket.destroy(),
         acceptCopies: (socket) => socket.destroy(),

@@ -53,8 +53,17 @@ export function selectLoginsForNode(
   host: string,
 ): readonly RegistryLogin[] {
   const owners = requireImageOwners(view, nodeId, request);
-  const stacks = new Set([...owners.flatMap(({ labels }) => getStack(labels) || []), ""]);
-  return [...stacks].flatMap((stack) => findLogin(view, host, stack) ?? []);
+  const stacks = owners.flatMap(({ labels }) => getStack(labels) || []);
+  return listLogins(view, stacks, host);
+}
+
+/** Returns the logins of the stacks for `host`, and then the swarm's. */
+export function listLogins(
+  view: View,
+  stacks: readonly string[],
+  host: string,
+): readonly RegistryLogin[] {
+  return [...new Set([...stacks, ""])].flatMap((stack) => findLogin(view, host, stack) ?? []);
 }
 
 /** A service for which a node has to pull an image. */

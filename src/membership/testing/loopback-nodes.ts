@@ -104,6 +104,7 @@ export class LoopbackNodes {
       taskApi: () => {},
       builtIn: () => () => {},
       volumeCopy: () => {},
+      builder: () => {},
       logArchive: {
         acceptManager: (socket) => socket.destroy(),
         acceptCopies: (socket) => socket.destroy(),

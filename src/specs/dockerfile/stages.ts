@@ -127,7 +127,7 @@ export function requiredStages(
 }
 
 /** Returns the stages or images that an instruction reads files from. */
-function referencedSources(instruction: Instruction): readonly string[] {
+export function referencedSources(instruction: Instruction): readonly string[] {
   if (instruction.kind === "copy" || instruction.kind === "add") {
     return instruction.from === null ? [] : [instruction.from];
   }

@@ -41,6 +41,11 @@ export interface CollectableImages {
   noteUse(reference: string): void;
   /** Keeps an image until a client that has looked it up has had time to deploy it. */
   reserve(reference: string): void;
+  /**
+   * Records the sources that an image was made from, and reserves it. With `isBuilt`, this node has
+   * just built it, and it becomes collectable like a fetched one.
+   */
+  addSourceKeys(id: string, keys: readonly string[], isBuilt: boolean): Promise<void>;
   /** Withdraws an image from the current round. Returns its ID, or null if this node lacks it. */
   keep(reference: string): string | null;
   /** Yields the blobs and partial downloads of pulls that were interrupted some minutes ago. */

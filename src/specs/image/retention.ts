@@ -9,6 +9,17 @@ import { familiarReference, parseReference, withDefaultTag } from "./reference.t
 
 type ImageNames = Pick<Image, "id" | "tags" | "digests" | "localDigests">;
 
+/** The repository whose tags record which source an image was made from. */
+export const sourceRepository = "shoal-source";
+
+export function toSourceTag(key: string): string {
+  return `${sourceRepository}:${key}`;
+}
+
+export function isSourceTag(name: string): boolean {
+  return name.startsWith(toSourceTag(""));
+}
+
 /** Returns the keys of an image that a registry cannot resolve. No registry resolves an image ID. */
 export function listLocalKeys(image: ImageNames): readonly string[] {
   return [

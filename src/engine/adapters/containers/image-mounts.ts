@@ -3,7 +3,7 @@
  * the source when it is created, and does not need the host's mount afterwards.
  */
 import { mkdir, readdir, rmdir, symlink, unlink } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { detachAllBelow, mountFileSystem } from "../../../io/files/mount.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
@@ -18,18 +18,25 @@ export interface MountedImage {
   readonly subpath: string;
 }
 
-/** An overlay without a writable layer needs two directories, and an image may have no layer. */
+/**
+ * An overlay without a writable layer needs two directories, and an image may have no layer. They
+ * are never removed, because an overlay with a removed directory lists nothing.
+ */
 const emptyLayers = ["empty0", "empty1"];
 
 /** Mounts the image in a new subdirectory of `directory`, and returns the path of its subpath. */
 export async function mountImage(directory: string, image: MountedImage): Promise<string> {
   await makeDirectories(directory, 0o700);
   const base = join(directory, String((await readdir(directory)).length));
-  for (const name of ["", "root", ...emptyLayers]) await mkdir(join(base, name));
+  for (const name of ["", "root"]) await mkdir(join(base, name));
   // Use short symlink names, because all mount options must fit in one memory page.
-  const layers = image.layers.toReversed();
+  const fillers = emptyLayers
+    .slice(image.layers.length)
+    .map((name) => join(dirname(directory), name));
+  for (const filler of fillers) await makeDirectories(filler, 0o755);
+  const layers = [...image.layers.toReversed(), ...fillers];
   for (const [index, layer] of layers.entries()) await symlink(layer, join(base, String(index)));
-  const lower = [...layers.keys(), ...emptyLayers.slice(layers.length)].join(":");
+  const lower = [...layers.keys()].join(":");
   const target = join(base, "root");
   const options = [`lowerdir=${lower}`, "ro", "private"];
   await mountFileSystem({ type: "overlay", source: "overlay", target, options }, base);

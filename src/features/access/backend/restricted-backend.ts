@@ -77,6 +77,8 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
       ["tryService"],
     ),
     builds: reserveForAdmins(user, "builds", backend.builds),
+    // This backend applies the user's rights itself.
+    sourceImages: reserveForAdmins(user, "builds", backend.sourceImages, ["find", "accept"]),
     plugins: reserveForAdmins(user, "plugins", backend.plugins),
     users: reserveForAdmins(user, "users", backend.users),
     audit: reserveForAdmins(user, "the audit log", backend.audit),

@@ -45,7 +45,7 @@ export function mayUseNode(user: UserSpec, view: View, nodeId: string | null): b
   return node === undefined || isWorker(node) || mayUseManagers(user, view);
 }
 
-function mayUseManagers(user: UserSpec, view: View): boolean {
+export function mayUseManagers(user: UserSpec, view: View): boolean {
   if (user.grants.includes("managers")) return true;
   for (const node of view.table("nodes").all()) {
     if (isWorker(node)) return false;

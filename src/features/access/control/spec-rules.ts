@@ -105,10 +105,7 @@ const containerRules: FieldRules<ContainerSpec> = {
     const key = Object.keys(sysctls).find((candidate) => !namespacedSysctl.test(candidate));
     if (key !== undefined) requireAdmin(context, `set the sysctl ${key}`);
   },
-  ulimits: (ulimits, context) => {
-    const ulimit = ulimits.find(({ name }) => schedulingUlimits.includes(name.toLowerCase()));
-    if (ulimit !== undefined) requireGrant(context, "priority", `set the ulimit ${ulimit.name}`);
-  },
+  ulimits: checkUlimits,
   mounts: (mounts, context) => {
     for (const mount of mounts) checkMount(mount, context);
   },
@@ -302,4 +299,9 @@ function checkPort({ published, target }: PublishedPort, { user, name }: RuleCon
     "ports",
     `publish ${port} in ${name}: the user's ports are ${allowed}; an admin can add ports with \`shoal user update ${user.name} --ports-add RANGE\``,
   );
+}
+
+export function checkUlimits(ulimits: ContainerSpec["ulimits"], context: RuleContext): void {
+  const ulimit = ulimits.find(({ name }) => schedulingUlimits.includes(name.toLowerCase()));
+  if (ulimit !== undefined) requireGrant(context, "priority", `set the ulimit ${ulimit.name}`);
 }

@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import { chmod, chown, rename } from "node:fs/promises";
 import { join } from "node:path";
+import type { BuildRequest } from "../../../backend/builds.ts";
 import { directorySize } from "../../../io/files/bytes-below.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
@@ -16,6 +17,12 @@ import type { RunMount } from "../../../specs/dockerfile/run-mount.ts";
 
 /** Returns the directory that a mount's `from` option refers to. */
 export type RootResolver = (from: string | null, isWritable: boolean) => Promise<string>;
+
+/** Returns the prefix of the IDs of a build's cache mounts. The argument cannot leave the scope. */
+export function getCacheNamespace({ args, confinement }: BuildRequest): string {
+  const requested = args.get("BUILDKIT_CACHE_MOUNT_NS") ?? "";
+  return confinement === undefined ? requested : JSON.stringify([confinement.scope, requested]);
+}
 
 /** Manages cache mounts, which persist between builds in DATA_ROOT/images/build-mounts. */
 export class CacheMounts {
@@ -32,7 +39,7 @@ export class CacheMounts {
 
   /** Returns the directory of the mount and a function that releases its lock. */
   async open(
-    mount: RunMount,
+    mount: Pick<RunMount, "id" | "target" | "sharing" | "mode" | "uid" | "gid">,
     signal: AbortSignal,
   ): Promise<{ readonly path: string; readonly release: () => void }> {
     const id = mount.id || mount.target;

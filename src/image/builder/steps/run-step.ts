@@ -4,6 +4,7 @@ import type { Duplex } from "node:stream";
 import type { BuildRequest } from "../../../backend/builds.ts";
 import type { ContainerControl, CreateRequest } from "../../../backend/containers.ts";
 import type { Mount } from "../../../model/task.ts";
+import type { StepGuard } from "../confinement.ts";
 import type { BuildReport } from "../report.ts";
 
 export interface RunCommand {
@@ -18,6 +19,7 @@ export interface RunContext {
   /** The container settings that the user specified for all commands of the build. */
   readonly container: Omit<CreateRequest, "name" | "platform">;
   readonly keptContainers: BuildRequest["keptContainers"];
+  readonly guard?: StepGuard | undefined;
   readonly report: BuildReport;
   readonly signal: AbortSignal;
 }
@@ -40,12 +42,12 @@ const disabledHealthCheck = {
  * removed.
  */
 export async function runCommand(
-  { control, container, keptContainers, report, signal }: RunContext,
+  { control, container, keptContainers, guard, report, signal }: RunContext,
   { imageId, args, env, mounts, network }: RunCommand,
   onSuccess: (containerId: string) => Promise<void>,
 ): Promise<number> {
   const { spec, host: hostConfig } = container;
-  const { id, warnings } = await control.create({
+  const request: CreateRequest = {
     ...container,
     name: "",
     platform: null,
@@ -62,7 +64,8 @@ export async function runCommand(
     },
     host:
       network === "default" ? hostConfig : { ...hostConfig, networkMode: network, endpoints: [] },
-  });
+  };
+  const { id, warnings } = await control.create(guard?.limit(request) ?? request);
   const shortId = id.slice(0, 12);
   let isKept = false;
   try {
@@ -76,8 +79,10 @@ export async function runCommand(
     try {
       signal.throwIfAborted();
       await control.start(id);
+      guard?.onStarted(id);
       const { exitCode } = await control.wait(id, "not-running", signal);
       await output;
+      await guard?.onExited(id, exitCode);
       if (exitCode === 0) await onSuccess(id);
       isKept = keptContainers === "all" || (keptContainers === "failed" && exitCode !== 0);
       return exitCode;

@@ -110,6 +110,7 @@ async function listen(store: PeerStore): Promise<string> {
     taskApi: () => {},
     builtIn: () => () => {},
     volumeCopy: () => {},
+    builder: () => {},
     logArchive: { acceptManager: () => {}, acceptCopies: () => {} },
     networkCheck: async () => ({}),
     disk: async () => ({}),

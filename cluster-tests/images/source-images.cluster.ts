@@ -1,0 +1,141 @@
+/** Images from a project's source, on two managers and a worker that builds. */
+import { chmodSync, symlinkSync, utimesSync } from "node:fs";
+import { beforeAll, expect, test } from "vitest";
+import type { ImageSource } from "../../src/features/builds/model/source.ts";
+import { TestProject } from "../../src/features/builds/testing/project.ts";
+import { must, programs } from "../lib/command.ts";
+import { type Client, provide } from "../lib/source-images.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
+
+const swarm = testSwarm("src", 2, 1);
+const [m1 = "", m2 = "", w1 = ""] = swarm.machines;
+
+const shoal = (...args: string[]) =>
+  must(`${programs}/shoal`, args, { env: swarm.dockerEnvironment(m1) });
+const get = (project: TestProject, sources: readonly ImageSource[], client: Partial<Client> = {}) =>
+  provide({ env: swarm.dockerEnvironment(m1), ...client }, project.directory, sources);
+const run = (machine: string, image: string | null | undefined, script: string) =>
+  swarm.docker(machine, "run", "--rm", "--network=none", image ?? "", "sh", "-c", script);
+
+beforeAll(async () => {
+  await shoal("swarm", "update", "--build-constraint-add", "node.role==worker");
+});
+
+test("the same source gives the same image, and only changed files are uploaded", async () => {
+  const files = {
+    Dockerfile: "FROM busybox\nCOPY app /app\nRUN head -c 8 /dev/urandom > /random\n",
+    "app/main": "one",
+    "app/other": "other",
+    README: "unused",
+  };
+  const project = new TestProject(files);
+  const sources = [project.build("shop_web"), project.build("shop_worker")];
+  expect((await get(project, sources, { runsBuilds: false })).references).toEqual([null, null]);
+  const first = await get(project, sources);
+  const [web, worker] = first.references;
+  expect(web).toMatch(/^shop_web@sha256:/);
+  expect(worker).toBe(web?.replace("web", "worker"));
+  expect(first.output.match(/Building .*/g)).toEqual([`Building shop_web on node ${w1}`]);
+  for (const manager of [m1, m2]) expect(await run(manager, web, "cat /app/main")).toBe("one");
+
+  project.write({ "app/main": "two" });
+  const second = await get(project, sources);
+  expect(second.output).toContain("Uploading 1 of 2 files");
+  expect(await run(m2, second.references[0], "cat /app/main")).toBe("two");
+
+  await swarm.docker(w1, "builder", "prune", "--all", "--force");
+  const clone = new TestProject({ ...files, README: "changed" });
+  chmodSync(clone.path("app/main"), 0o600);
+  utimesSync(clone.path("app/main"), 1, 1);
+  const again = await get(clone, [clone.build("shop_web")], { env: swarm.dockerEnvironment(m2) });
+  expect(again).toEqual({ references: [web], areNew: [false], output: "" });
+  clone.write({ Dockerfile: `# A comment changes no step.\n${files.Dockerfile}` });
+  expect((await get(clone, [clone.build("shop_web")])).references).toEqual([web]);
+});
+
+test("an image of files is readable by every user, and keeps links and the executable bit", async () => {
+  const project = new TestProject({ "conf/run": "echo ran", "conf/data": "data", left: "out" });
+  chmodSync(project.path("conf/run"), 0o700);
+  chmodSync(project.path("conf/data"), 0o600);
+  symlinkSync("/etc/passwd", project.path("conf/link"));
+  const paths = ["conf", "conf/data", "conf/link", "conf/run"];
+  const sources = [
+    project.files("shop_files", paths, ["empty"]),
+    project.files("shop_files.none", []),
+  ];
+  const [files, none] = (await get(project, sources, { runsBuilds: false })).references;
+  const mounts = [`type=image,src=${files},dst=/f`, `type=image,src=${none},dst=/none`];
+  const script = "/f/conf/run; cat /f/conf/data; echo; readlink /f/conf/link; ls /f; ls /none";
+  const flags = ["--rm", "--user=1234", ...mounts.map((mount) => `--mount=${mount}`)];
+  expect(await swarm.docker(m2, "run", ...flags, "busybox", "sh", "-c", script)).toBe(
+    "ran\ndata\n/etc/passwd\nconf\nempty",
+  );
+});
+
+test("secrets, named contexts, earlier images, triggers and a manager's own base image", async () => {
+  await swarm.docker(m2, "tag", "busybox", "only-here:1");
+  const project = new TestProject({
+    base: "FROM only-here:1\nONBUILD COPY hidden /hidden\n",
+    Dockerfile: `FROM busybox AS unused
+RUN false
+FROM example/base
+COPY --from=extra note /note
+COPY .env /srv/
+RUN --mount=type=secret,id=key <<END
+wc -c < /run/secrets/key > /length
+END
+`,
+    hidden: "triggered ",
+    ".env": "A=1",
+    "extra/note": "named ",
+  });
+  const { references, output } = await get(project, [
+    project.build("shop_base", { dockerfile: { path: "base" } }),
+    project.build("shop_app", {
+      localImages: { "example/base:latest": "shop_base" },
+      contexts: { extra: { kind: "directory", path: project.path("extra") } },
+      secrets: { key: Buffer.from("sesame") },
+    }),
+  ]);
+  expect(await run(m1, references[1], "cat /hidden /note /length")).toBe("triggered named 6");
+  expect(output).toContain("WARNING: the image shop_app contains /srv/.env");
+});
+
+test("stacks share neither cached steps nor cache mounts", async () => {
+  const project = new TestProject({
+    Dockerfile:
+      "FROM busybox\nRUN --mount=type=cache,target=/c echo x >> /c/log && cp /c/log /log\n",
+  });
+  for (const stack of ["one", "two"]) {
+    const source = project.build(`${stack}_app`, { args: { BUILDKIT_CACHE_MOUNT_NS: "same" } });
+    const { references, output } = await get(project, [source], { stack });
+    expect(output).not.toMatch(/RUN.*\n +cached/);
+    expect(await run(m1, references[0], "cat /log")).toBe("x");
+  }
+});
+
+test("a step has limits, waits for its turn, and ends with its client", async () => {
+  const script = `cat /proc/self/oom_score_adj; cd /sys/fs/cgroup; cat pids/pids.max pids.max; cat cpu/cpu.shares cpu.weight; echo started; sleep 600`;
+  const project = new TestProject({ Dockerfile: `FROM busybox\nRUN exec 2>&-; ${script}\n` });
+  const cancel = new AbortController();
+  const failing = project.build("shop_next", { dockerfile: { text: "FROM busybox\nRUN exit 3" } });
+  let next: Promise<unknown> | null = null;
+  const startNext = () => {
+    const onOutput = (output: string) => output.includes("place 1 in the queue") && cancel.abort();
+    next ??= get(project, [failing], { onOutput }).catch((error: Error) => error.message);
+  };
+  const onOutput = (output: string) => output.includes("\nstarted\n") && startNext();
+  await expect(
+    get(project, [project.build("shop_slow")], { signal: cancel.signal, onOutput }),
+  ).rejects.toThrow(/\n1000\n\d{2,4}\n[12]\nstarted/);
+  expect(await next).toMatch(/^building shop_next: Dockerfile:2: process .* exit code: 3/);
+  expect(await swarm.docker(w1, "ps", "-aq", "--filter=label=shoal.build")).toBe("");
+});
+
+test("a step that reaches the limit of processes says so", async () => {
+  const text = "FROM busybox\nRUN for i in $(seq 4200); do sleep 60 & done";
+  const project = new TestProject({});
+  await expect(
+    get(project, [project.build("shop_forks", { dockerfile: { text } })]),
+  ).rejects.toThrow("the build ran out of processes");
+});

@@ -1,0 +1,135 @@
+/** Runs one build on a node for a client, and stores its image on the managers. */
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { listLogins } from "../../../manager/control/registry-logins.ts";
+import type { Node } from "../../../model/node.ts";
+import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
+import { isDigest } from "../../../specs/image/content-store.ts";
+import { parseReference } from "../../../specs/image/reference.ts";
+import type { NamedImage } from "../../../wire/session.ts";
+import type { UserSpec } from "../../access/model/user.ts";
+import { type Channel, ChannelClosed, fromFailed, RetryableFailure } from "../channel.ts";
+import { chooseBuilder, findArchitecture, nameNode, planHolders } from "../control/nodes.ts";
+import { checkJob, mayUseHostNetwork, mayUseOwnImage } from "../control/rights.ts";
+import { computeImageKey, digestDefinition } from "../digests.ts";
+import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
+import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
+
+export interface BaseImageHost {
+  /** Looks up a name on the managers. */
+  findImage(name: string, platform: string, signal: AbortSignal): Promise<NamedImage | null>;
+  /** Pulls an image into this node's store without tagging it, and returns its ID. */
+  pullImage(
+    image: Pick<BaseImageQuery, "name" | "platform">,
+    access: Pick<BuildJob, "credentials"> & { readonly logins: readonly RegistryLoginSpec[] },
+    signal: AbortSignal,
+  ): Promise<string>;
+}
+
+export interface Coordination {
+  readonly stack: string;
+  /** Null for an admin. */
+  readonly user: UserSpec | null;
+  readonly job: BuildJob;
+  readonly client: Channel<unknown, ClientMessage>;
+  readonly nodes: Nodes;
+  readonly host: BaseImageHost;
+}
+
+export async function coordinateBuild(
+  build: Coordination,
+): Promise<{ readonly imageId: string; readonly isNew: boolean }> {
+  const { stack, user, job, client, nodes } = build;
+  const { name, definition, lostNodes } = job;
+  const { kind } = definition;
+  const view = nodes.view();
+  checkJob(view, user, stack, job);
+  const architecture = kind === "files" ? null : findArchitecture(view, user, job);
+  // Copying files runs no command, so a manager that has to hold them anyway does it.
+  const [node] =
+    architecture === null
+      ? planHolders(view, [nodes.ownId]).candidates.filter(({ id }) => !lostNodes.includes(id))
+      : [chooseBuilder(view, { stack, user, architecture, lostNodes })];
+  if (node === undefined) throw failure("unavailable", 'no manager is ready; see "shoal node ls"');
+  if (kind === "build")
+    await client.send({ type: "notice", text: `Building ${name} on node ${nameNode(node)}` });
+  const built = await buildOn(build, node, architecture);
+
+  // If the steps had the same inputs as those of an earlier image, its tasks need not be replaced.
+  const resultKey = computeImageKey(stack, `${kind} result`, architecture, built.contentKey);
+  const [earlier = null] = job.usesCache ? await findImages(nodes, [resultKey], client.signal) : [];
+  const image = earlier ?? { imageId: built.imageId, holders: [node.id] };
+  const keys = [
+    computeImageKey(stack, kind, architecture, digestDefinition(definition)),
+    resultKey,
+  ];
+  await holdImage(nodes, { ...image, name, keys }, [], client.signal);
+  return { imageId: image.imageId, isNew: earlier === null };
+}
+
+async function buildOn(build: Coordination, node: Node, architecture: string | null) {
+  const { stack, user, job, client, nodes } = build;
+  const lost = (message: string) =>
+    new RetryableFailure(message, { with: "other-node", nodeId: node.id });
+  const builder = await nodes.connect(node).catch((error: unknown) => {
+    if (!(error instanceof ShoalError)) throw error;
+    throw lost(`node ${nameNode(node)} is unreachable: ${errorMessage(error)}`);
+  });
+  try {
+    const platform = architecture && `linux/${architecture}`;
+    const allowsHostNetwork = mayUseHostNetwork(user);
+    await builder.send({ type: "build", stack, job, platform, allowsHostNetwork });
+    // The node receives only data from the client, which therefore cannot speak for the manager.
+    const passData = async () => {
+      for (;;) await builder.sendData(await client.receiveData());
+    };
+    passData().catch(() => builder.close());
+    return await followBuild(build, builder);
+  } catch (error) {
+    throw error instanceof ChannelClosed ? lost(error.message) : error;
+  } finally {
+    builder.close();
+  }
+}
+
+async function followBuild(build: Coordination, builder: NodeChannel) {
+  for (;;) {
+    const message = await builder.receiveMessage();
+    switch (message.type) {
+      case "output":
+      case "notice":
+      case "list":
+      case "send":
+        await build.client.send(message);
+        break;
+      case "base-image":
+        await builder.send(await describeBaseImage(build, message, builder.signal));
+        break;
+      case "failed":
+        throw fromFailed(message);
+      default:
+        if (message.type === "built" && isDigest(message.imageId)) return message;
+        throw failure("internal", "the node that builds sent an unexpected message");
+    }
+  }
+}
+
+async function describeBaseImage(
+  { stack, user, job, nodes, host }: Coordination,
+  query: BaseImageQuery,
+  signal: AbortSignal,
+): Promise<BaseImageReply> {
+  const { name, platform, isRelayed } = query;
+  const mayUseOwn = mayUseOwnImage(nodes.view(), user, name);
+  const logins = listLogins(nodes.view(), [stack], parseReference(name).domain.toLowerCase());
+  const reply = { type: "base-image", mayUseOwn, logins: [] } as const;
+  if (isRelayed) {
+    const access = { credentials: job.credentials, logins };
+    return { ...reply, imageId: await host.pullImage(query, access, signal) };
+  }
+  const found = await host.findImage(name, platform, signal);
+  const isOwn = found?.isOwn === true;
+  if (found !== null && (isOwn ? mayUseOwn : !job.alwaysPull))
+    return { ...reply, imageId: found.id };
+  const specs = logins.map(({ host, stack, source }) => ({ host, stack, source }));
+  return { ...reply, imageId: null, logins: specs };
+}

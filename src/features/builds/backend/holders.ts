@@ -1,0 +1,130 @@
+/** Finds the image of a source on the managers, and has it copied to the nodes that must hold it. */
+import { abortable } from "../../../lib/abortable.ts";
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import type { Node } from "../../../model/node.ts";
+import type { View } from "../../../store/types.ts";
+import { type Channel, fromFailed } from "../channel.ts";
+import { listLiveManagers, nameNode, planHolders } from "../control/nodes.ts";
+import type { BaseImageReply, NodeReply, NodeRequest } from "../model/messages.ts";
+
+/** A manager that takes longer counts as not having the images. */
+const findMsMax = 5_000;
+/** @limit Builds: Copy of a built image to another node, in milliseconds. */
+const copyMsMax = 1_800_000;
+
+export type NodeChannel = Channel<NodeReply, NodeRequest | BaseImageReply>;
+
+export interface Nodes {
+  readonly ownId: string;
+  view(): View;
+  connect(node: Node): Promise<NodeChannel>;
+}
+
+export interface HeldImage {
+  readonly imageId: string;
+  /** The IDs of the nodes that have it. */
+  readonly holders: readonly string[];
+}
+
+/** Returns the newest image for each key. */
+export async function findImages(
+  nodes: Nodes,
+  keys: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly (HeldImage | null)[]> {
+  const replies = await Promise.all(
+    listLiveManagers(nodes.view()).map(async (node) => ({
+      node,
+      images: await findOn(nodes, node, keys, signal),
+    })),
+  );
+  return keys.map((_, index) => {
+    const copies = replies.flatMap(({ node, images }) => {
+      const image = images[index];
+      return image ? [{ ...image, nodeId: node.id }] : [];
+    });
+    const [newest] = copies.toSorted((a, b) => b.createdAt - a.createdAt || (a.id < b.id ? -1 : 1));
+    if (newest === undefined) return null;
+    const holders = copies.filter(({ id }) => id === newest.id).map(({ nodeId }) => nodeId);
+    return { imageId: newest.id, holders };
+  });
+}
+
+/**
+ * Resolves when enough nodes hold the image under `keys`. `indexed` are the IDs of the nodes that are
+ * known to do so.
+ */
+export async function holdImage(
+  nodes: Nodes,
+  image: HeldImage & { readonly name: string; readonly keys: readonly string[] },
+  indexed: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
+  const { candidates, count } = planHolders(nodes.view(), [...image.holders, nodes.ownId]);
+  const waiting = candidates.filter(({ id }) => !indexed.includes(id));
+  const holding = candidates.filter(({ id }) => indexed.includes(id));
+  const problems: string[] = [];
+  const copy = async (node: Node, holders: readonly string[]) => {
+    try {
+      await ask(nodes, node, { ...image, type: "hold", holders }, copyMsMax, signal);
+      holding.push(node);
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!(error instanceof ShoalError)) throw error;
+      problems.push(`node ${nameNode(node)}: ${errorMessage(error)}`);
+    }
+  };
+  while (holding.length < count && waiting.length > 0) {
+    // A worker fetches images only from managers.
+    const isNextWorker = waiting[1]?.manager === null && !image.holders.includes(waiting[1].id);
+    const next = waiting.splice(0, isNextWorker ? 1 : count - holding.length);
+    const holders = [...new Set([...holding.map(({ id }) => id), ...image.holders])];
+    await Promise.all(next.map((node) => copy(node, holders)));
+  }
+  if (holding.length >= count && holding.some(({ manager }) => manager !== null)) return;
+  throw failure(
+    "unavailable",
+    `the image could not be stored on ${count === 1 ? "a manager" : `${count} nodes`}: ${problems.join("; ")}`,
+  );
+}
+
+async function findOn(nodes: Nodes, node: Node, keys: readonly string[], signal: AbortSignal) {
+  try {
+    const reply = await ask(nodes, node, { type: "find", keys }, findMsMax, signal);
+    return reply.type === "found" ? reply.images : [];
+  } catch (error) {
+    signal.throwIfAborted();
+    // Another manager has a copy.
+    if (!(error instanceof ShoalError)) throw error;
+    return [];
+  }
+}
+
+async function ask(
+  nodes: Nodes,
+  node: Node,
+  request: NodeRequest,
+  msMax: number,
+  signal: AbortSignal,
+): Promise<NodeReply> {
+  const timeout = AbortSignal.timeout(msMax);
+  const connecting = nodes.connect(node);
+  const exchange = async () => {
+    const channel = await connecting;
+    await channel.send(request);
+    return await channel.receiveMessage();
+  };
+  try {
+    const reply = await abortable(exchange(), AbortSignal.any([signal, timeout]));
+    if (reply.type === "failed") throw fromFailed(reply);
+    return reply;
+  } catch (error) {
+    if (!timeout.aborted) throw error;
+    throw failure("unavailable", `it did not finish within ${msMax / 1_000} seconds`);
+  } finally {
+    connecting.then(
+      (channel) => channel.close(),
+      () => {},
+    );
+  }
+}

@@ -1,0 +1,92 @@
+/** The manager's part in making images from source: rights, the choice of a node, and the copies. */
+import type { Duplex } from "node:stream";
+import type { SourceImageBackend } from "../../../backend/source-images.ts";
+import type { StoreAccess } from "../../../daemon/common/store-access.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import type { Log } from "../../../lib/log.ts";
+import type { Node } from "../../../model/node.ts";
+import { Channel, toFailed } from "../channel.ts";
+import { findArchitecture, nameNode, requireUpgradedManagers } from "../control/nodes.ts";
+import { checkSource, checkStack } from "../control/rights.ts";
+import { computeImageKey } from "../digests.ts";
+import type { ClientMessage, ImageLookup } from "../model/messages.ts";
+import { readJob } from "../model/read-messages.ts";
+import { type BaseImageHost, coordinateBuild } from "./coordinate.ts";
+import { findImages, holdImage, type Nodes } from "./holders.ts";
+
+/** What the daemon provides. */
+export interface BuildHost extends BaseImageHost {
+  ownId(): string;
+  /** Opens a connection to the builder of a node, which may be this one. */
+  connect(node: Node): Promise<Duplex>;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export function createSourceImageBackend(
+  store: Pick<StoreAccess, "restrictedUser" | "linearizedState">,
+  host: BuildHost | undefined,
+): SourceImageBackend {
+  const user = store.restrictedUser;
+  const open = async (stack: string) => {
+    checkStack(user, stack);
+    if (host === undefined) throw failure("not-implemented", "this daemon cannot build images");
+    const { manager, view } = await store.linearizedState();
+    requireUpgradedManagers(view);
+    const nodes: Nodes = {
+      ownId: host.ownId(),
+      view: () => manager.store.view(),
+      async connect(node) {
+        const connection = await host.connect(node);
+        return new Channel(connection, connection, `node ${nameNode(node)}`, host.clock);
+      },
+    };
+    return { host, nodes };
+  };
+  return {
+    async find(stack, queries, signal) {
+      checkStack(user, stack);
+      for (const query of queries) checkSource(user, query);
+      const { nodes } = await open(stack);
+      const sources = queries.map((query) => {
+        const { name, kind, digest } = query;
+        try {
+          const architecture =
+            kind === "files" ? null : findArchitecture(nodes.view(), user, query);
+          return { name, architecture, key: computeImageKey(stack, kind, architecture, digest) };
+        } catch (error) {
+          if (!(error instanceof ShoalError)) throw error;
+          throw failure(error.code, `building ${name}: ${error.message}`, error);
+        }
+      });
+      const keys = sources.map(({ key }) => key);
+      const images = await findImages(nodes, keys, signal);
+      const lookups: ImageLookup[] = [];
+      for (const [index, { name, key, architecture }] of sources.entries()) {
+        const image = images[index] ?? null;
+        if (image !== null)
+          await holdImage(nodes, { ...image, name, keys: [key] }, image.holders, signal);
+        lookups.push({ key, architecture, imageId: image?.imageId ?? null });
+      }
+      return lookups;
+    },
+    async accept(stack) {
+      const { host, nodes } = await open(stack);
+      return async (input, output) => {
+        const client = new Channel<unknown, ClientMessage>(input, output, "the client", host.clock);
+        try {
+          const job = readJob(await client.receiveMessage());
+          const result = await coordinateBuild({ stack, user, job, client, nodes, host });
+          await client.send({ type: "done", ...result });
+        } catch (error) {
+          if (!(error instanceof ShoalError))
+            host.log.error({ error, stack }, "a build failed unexpectedly");
+          await client.send(toFailed(error));
+        } finally {
+          client.close();
+        }
+      };
+    },
+  };
+}

@@ -1,0 +1,216 @@
+/** Gets the images of a project from the swarm, which builds those that it does not have. */
+import { type Cli, warn } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
+import { registryAuthHeader } from "../../../cli/registry-auth.ts";
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { parseReference } from "../../../specs/image/reference.ts";
+import { RetryableFailure } from "../channel.ts";
+import { digestDefinition } from "../digests.ts";
+import type { BuildJob, ImageDefinition, ImageLookup, ImageQuery } from "../model/messages.ts";
+import type { ImageSource, ProvidedImage, ProvideOptions } from "../model/source.ts";
+import { type PreparedSource, prepareSource } from "./prepare-source.ts";
+import { sendJob } from "./send-job.ts";
+
+/** The attempts of one build, if files change during the upload or nodes are lost. */
+const attemptsMax = 4;
+/** A lookup keeps an image from garbage collection for a minute, so it is repeated after this time. */
+const lookupValidMs = 20_000;
+
+/** Returns the images in the order of the sources. Progress goes to stderr. */
+export async function provideImages(
+  cli: Cli,
+  sources: readonly ImageSource[],
+  options: ProvideOptions,
+): Promise<readonly ProvidedImage[]> {
+  const reading = { project: options.directory, known: new Map(), signal: cli.signal };
+  let waiting: PreparedSource[] = [];
+  for (const source of sources) {
+    const prepared = await naming(source, () => prepareSource(source, reading));
+    const unknown = [...prepared.dependencies.values()].find(
+      (name) => !waiting.some((earlier) => earlier.source.name === name),
+    );
+    if (unknown !== undefined) {
+      throw failure(
+        "invalid",
+        `building ${source.name}: it needs ${unknown}, which is not built before it`,
+      );
+    }
+    waiting.push(prepared);
+  }
+  const provision = new Provision(cli, options);
+  while (waiting.length > 0) {
+    const ready = waiting.filter((prepared) => provision.hasDependencies(prepared));
+    waiting = waiting.filter((prepared) => !ready.includes(prepared));
+    await provision.provide(ready);
+  }
+  await provision.renewLookups();
+  return sources.map(({ name }) => provision.get(name));
+}
+
+class Provision {
+  readonly #cli: Cli;
+  readonly #options: ProvideOptions;
+  readonly #images = new Map<string, ProvidedImage>();
+  /** The images that this command has had made, by their key. */
+  readonly #made = new Map<string, { readonly imageId: string; readonly isNew: boolean }>();
+  readonly #queries = new Map<string, ImageQuery>();
+  readonly #startedAt: number;
+
+  constructor(cli: Cli, options: ProvideOptions) {
+    this.#cli = cli;
+    this.#options = options;
+    this.#startedAt = cli.now();
+  }
+
+  get(name: string): ProvidedImage {
+    return this.#images.get(name) ?? { name, reference: null, isNew: true, platforms: [] };
+  }
+
+  hasDependencies({ dependencies }: PreparedSource): boolean {
+    return [...dependencies.values()].every((name) => this.#images.has(name));
+  }
+
+  /** Looks up all sources with one request, and then builds the missing ones. */
+  async provide(sources: readonly PreparedSource[]): Promise<void> {
+    const lookups = await this.#lookUp(sources.map((prepared) => this.#toQuery(prepared)));
+    for (const [index, prepared] of sources.entries()) {
+      const { source } = prepared;
+      const lookup = lookups[index];
+      if (lookup === undefined)
+        throw failure("internal", `the manager did not look up ${source.name}`);
+      const { key, imageId, architecture } = lookup;
+      const isFound = imageId !== null && !isAlwaysBuilt(prepared);
+      let image = this.#made.get(key) ?? (isFound ? { imageId, isNew: false } : null);
+      if (image === null && (source.kind === "files" || this.#options.runsBuilds)) {
+        image = await naming(source, () => this.#make(prepared));
+        this.#made.set(key, image);
+      }
+      this.#images.set(source.name, {
+        name: source.name,
+        reference: image && `${source.name}@${image.imageId}`,
+        isNew: image?.isNew ?? true,
+        platforms: architecture === null ? [] : [{ os: "linux", architecture }],
+      });
+    }
+  }
+
+  /** Makes sure that the first images have outlasted the later builds. */
+  async renewLookups(): Promise<void> {
+    if (this.#cli.now() - this.#startedAt < lookupValidMs) return;
+    const queries = [...this.#queries.values()].filter(({ name }) => this.get(name).reference);
+    const lookups = await this.#lookUp(queries);
+    const lost = queries.find((_, index) => !lookups[index]?.imageId);
+    if (lost === undefined) return;
+    throw failure(
+      "unavailable",
+      `no manager has the image ${lost.name} any more; check "shoal node ls" and "shoal node df", and run the command again`,
+    );
+  }
+
+  async #make(first: PreparedSource) {
+    const { directory: project } = this.#options;
+    const { source } = first;
+    const lostNodes: string[] = [];
+    let [prepared, isWhole] = [first, false];
+    for (let attempt = 1; ; attempt++) {
+      try {
+        const job = this.#toJob(prepared, lostNodes);
+        return await sendJob(this.#cli, job, prepared.lists, this.#options);
+      } catch (error) {
+        if (!(error instanceof RetryableFailure) || attempt === attemptsMax) throw error;
+        const { retry } = error;
+        isWhole ||= retry.with === "whole-context";
+        if (retry.with !== "whole-context") warn(this.#cli, `${error.message}; trying again`);
+        if (retry.with === "other-node") lostNodes.push(retry.nodeId);
+        else {
+          const reading = { project, known: new Map(), signal: this.#cli.signal };
+          prepared = await prepareSource(source, reading, isWhole);
+          const [lookup] = await this.#lookUp([this.#toQuery(prepared)]);
+          if (lookup?.imageId && !isAlwaysBuilt(prepared))
+            return { imageId: lookup.imageId, isNew: false };
+        }
+      }
+    }
+  }
+
+  async #lookUp(sources: readonly ImageQuery[]): Promise<readonly ImageLookup[]> {
+    for (const query of sources) this.#queries.set(query.name, query);
+    const path = `/shoal/v1/stacks/${encodeURIComponent(this.#options.stack)}/images`;
+    const options = { body: { sources }, signal: this.#cli.signal };
+    try {
+      const engine = this.#cli.engine();
+      return (await engine.unversionedJson<{ images: ImageLookup[] }>("POST", path, options))
+        .images;
+    } catch (error) {
+      if (!(error instanceof DaemonError) || error.status !== 404) throw error;
+      throw failure(
+        "not-implemented",
+        `making the image ${sources[0]?.name}: the daemon cannot make images from a project's files; upgrade the managers`,
+      );
+    }
+  }
+
+  /** A dependency that was not built has no reference, which gives a definition that no image has. */
+  #define({ definition, dependencies }: PreparedSource): ImageDefinition {
+    const built = [...dependencies].map(
+      ([context, name]) =>
+        [context, { kind: "image", image: this.get(name).reference ?? "" }] as const,
+    );
+    return { ...definition, contexts: { ...definition.contexts, ...Object.fromEntries(built) } };
+  }
+
+  #toQuery(prepared: PreparedSource): ImageQuery {
+    const { source } = prepared;
+    const digest = digestDefinition(this.#define(prepared));
+    return { ...toTarget(source), kind: source.kind, digest };
+  }
+
+  #toJob(prepared: PreparedSource, lostNodes: readonly string[]): BuildJob {
+    const { source, baseImages } = prepared;
+    const build = source.kind === "build" ? source : null;
+    const secrets = Object.entries(build?.secrets ?? {}).map(
+      ([id, bytes]) => [id, Buffer.from(bytes).toString("base64")] as const,
+    );
+    const withAuth = this.#options.withRegistryAuth ? baseImages : [];
+    const credentials = withAuth.map((image) => [
+      parseReference(image).domain,
+      registryAuthHeader(this.#cli.env, image)["x-registry-auth"] ?? "",
+    ]);
+    return {
+      ...toTarget(source),
+      definition: this.#define(prepared),
+      usesCache: build?.usesCache ?? true,
+      alwaysPull: build?.alwaysPull ?? false,
+      cacheFrom: build?.cacheFrom ?? [],
+      secrets: Object.fromEntries(secrets),
+      credentials: Object.fromEntries(credentials),
+      lostNodes,
+    };
+  }
+}
+
+function toTarget(source: ImageSource) {
+  const { name } = source;
+  if (source.kind === "files") return { name, platform: null, constraints: [] };
+  return { name, platform: source.platform, constraints: source.constraints };
+}
+
+/** Returns true if only a build can tell whether the image has changed. */
+function isAlwaysBuilt({ source, definition }: PreparedSource): boolean {
+  if (source.kind === "files") return false;
+  const hasUrl = Object.values(definition.contexts).some(({ kind }) => kind === "url");
+  return hasUrl || source.alwaysPull || !source.usesCache;
+}
+
+/** Adds the name of the source to an error. */
+async function naming<T>({ kind, name }: ImageSource, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    const isSystemError = typeof (error as NodeJS.ErrnoException).syscall === "string";
+    if (!(error instanceof ShoalError) && !isSystemError) throw error;
+    const code = error instanceof ShoalError ? error.code : "invalid";
+    const action = kind === "build" ? "building" : "uploading the files of";
+    throw failure(code, `${action} ${name}: ${errorMessage(error)}`, error);
+  }
+}

@@ -1,0 +1,114 @@
+/** Sends one job to a manager, uploads the files that the swarm asks for, and shows the output. */
+import { join } from "node:path";
+import { type Cli, warn } from "../../../cli/cli.ts";
+import { systemClock } from "../../../io/host/system-clock.ts";
+import { errorMessage, failure } from "../../../lib/errors.ts";
+import { formatDiskSize } from "../../../model/disk-usage.ts";
+import { Channel, fromFailed, RetryableFailure } from "../channel.ts";
+import { batchLengthMax, messageBytesMax } from "../model/limits.ts";
+import type { BuildJob, ClientMessage } from "../model/messages.ts";
+import type { ProvideOptions } from "../model/source.ts";
+import { type FileList, readChunks } from "./file-list.ts";
+
+/** The end of a quiet build's output that is kept in case it fails, in characters. */
+const quietLengthMax: number = 256 * 1024;
+/** Small files are sent together, in frames of about this size. */
+const frameBytes: number = 128 * 1024;
+
+type ManagerChannel = Channel<ClientMessage, BuildJob>;
+type Lists = ReadonlyMap<string, FileList>;
+
+export async function sendJob(
+  cli: Cli,
+  job: BuildJob,
+  lists: Lists,
+  { stack, isQuiet }: ProvideOptions,
+): Promise<{ readonly imageId: string; readonly isNew: boolean }> {
+  if (Buffer.byteLength(JSON.stringify(job)) > messageBytesMax) {
+    const limit = formatDiskSize(messageBytesMax);
+    throw failure("invalid", `its Dockerfile, arguments and secrets exceed the limit of ${limit}`);
+  }
+  const path = `/shoal/v1/stacks/${encodeURIComponent(stack)}/build`;
+  const connection = await cli.engine().upgrade(path, { signal: cli.signal });
+  const channel: ManagerChannel = new Channel(connection, connection, "the manager", systemClock);
+  const cancel = () => channel.destroy();
+  cli.signal.addEventListener("abort", cancel);
+  let heldOutput = "";
+  try {
+    await channel.send(job);
+    for (;;) {
+      const message = await channel.receiveMessage();
+      if (message.type === "done") return message;
+      if (message.type === "failed") throw fromFailed(message);
+      if (message.type === "notice") warn(cli, message.text);
+      else if (message.type === "list") await sendList(channel, lists.get(message.context));
+      else if (message.type === "send") await sendFiles(channel, lists, message.digests);
+      else if (isQuiet) heldOutput = `${heldOutput}${message.text}`.slice(-quietLengthMax);
+      else cli.err.write(message.text);
+    }
+  } catch (error) {
+    cli.signal.throwIfAborted();
+    if (!(error instanceof RetryableFailure)) cli.err.write(heldOutput);
+    throw error;
+  } finally {
+    cli.signal.removeEventListener("abort", cancel);
+    channel.destroy();
+  }
+}
+
+async function sendList(channel: ManagerChannel, list: FileList | undefined): Promise<void> {
+  const entries = list?.entries ?? [];
+  for (let start = 0; start < entries.length; start += batchLengthMax) {
+    const batch = entries.slice(start, start + batchLengthMax);
+    await channel.sendData(Buffer.from(JSON.stringify(batch)));
+  }
+  await channel.sendData(Buffer.from("[]"));
+}
+
+/** The swarm can ask only for the files of the lists. It verifies their content. */
+async function sendFiles(
+  channel: ManagerChannel,
+  lists: Lists,
+  digests: readonly string[],
+): Promise<void> {
+  const wanted = new Set(digests);
+  const files = new Map<string, readonly [path: string, sizeBytes: number]>();
+  for (const { directory, entries } of lists.values()) {
+    for (const [path, , sizeBytes, digest] of entries)
+      if (sizeBytes > 0 && wanted.has(digest))
+        files.set(digest, [join(directory, path), sizeBytes]);
+  }
+  let pending: Buffer[] = [];
+  let pendingBytes = 0;
+  const flush = async () => {
+    await channel.sendData(Buffer.concat(pending));
+    [pending, pendingBytes] = [[], 0];
+  };
+  for (const digest of digests) {
+    const file = files.get(digest);
+    if (file === undefined) throw failure("internal", "the swarm asked for an unknown file");
+    for (const chunk of readExactly(...file)) {
+      if (channel.signal.aborted) return;
+      pending.push(Buffer.from(chunk));
+      pendingBytes += chunk.byteLength;
+      if (pendingBytes >= frameBytes) await flush();
+    }
+  }
+  await flush();
+}
+
+function* readExactly(path: string, sizeBytes: number): Generator<Buffer> {
+  let left = sizeBytes;
+  let reason = "it became shorter";
+  try {
+    for (const chunk of readChunks(path, sizeBytes)) {
+      left -= chunk.byteLength;
+      yield chunk;
+    }
+  } catch (error) {
+    reason = errorMessage(error);
+  }
+  if (left === 0) return;
+  const message = `${path} changed while it was uploaded: ${reason}`;
+  throw new RetryableFailure(message, { with: "new-upload" });
+}

@@ -1,0 +1,57 @@
+/** Decides what a user's builds may do. `user` is null for an admin. */
+import { failure } from "../../../lib/errors.ts";
+import { familiarName, parseReference } from "../../../specs/image/reference.ts";
+import { sourceRepository } from "../../../specs/image/retention.ts";
+import type { View } from "../../../store/types.ts";
+import { getImageStack, requireBuildGrant } from "../../access/control/image-names.ts";
+import { requireGrant } from "../../access/control/rule.ts";
+import { checkUlimits } from "../../access/control/spec-rules.ts";
+import { deny, formatStacks, getStack, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import type { BuildJob, ImageDefinition } from "../model/messages.ts";
+
+export function checkStack(user: UserSpec | null, stack: string): void {
+  if (user === null || ownsStack(user, stack)) return;
+  const attempt = `make images for stack ${stack}: it is not one of the user's stacks (${formatStacks(user)})`;
+  throw deny(user, "stack", attempt);
+}
+
+export function checkSource(
+  user: UserSpec | null,
+  { name, kind }: { readonly name: string; readonly kind: ImageDefinition["kind"] },
+): void {
+  requireRepositoryName(name);
+  if (user !== null && kind === "build") requireBuildGrant(user, `build the image ${name}`);
+}
+
+export function checkJob(view: View, user: UserSpec | null, stack: string, job: BuildJob): void {
+  const { name, definition } = job;
+  checkSource(user, { name, kind: definition.kind });
+  if (user === null) return;
+  const context = { user, view, stack, name: `the build of ${name}` };
+  if (definition.network === "host")
+    requireGrant(context, "host-network", "use the host's network");
+  checkUlimits(definition.ulimits, context);
+}
+
+export function mayUseHostNetwork(user: UserSpec | null): boolean {
+  return user === null || user.grants.includes("host-network");
+}
+
+/** Returns false if an image that was built or loaded under this name belongs to another stack. */
+export function mayUseOwnImage(view: View, user: UserSpec | null, name: string): boolean {
+  if (user === null) return true;
+  if (familiarName(parseReference(name)) === sourceRepository) return false;
+  const stack = getImageStack(name);
+  if (stack === undefined || ownsStack(user, stack)) return true;
+  // A name such as `example/base` is an admin's, unless `example` is a stack.
+  const isStack =
+    [...view.table("users").all()].some(({ spec }) => ownsStack(spec, stack)) ||
+    [...view.table("services").all()].some(({ spec }) => getStack(spec.labels) === stack);
+  return !isStack;
+}
+
+export function requireRepositoryName(name: string): void {
+  const reference = parseReference(name);
+  if (reference.tag === null && reference.digest === null) return;
+  throw failure("invalid", `invalid image name ${name}: expected a name without a tag or digest`);
+}

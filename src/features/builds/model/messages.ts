@@ -1,0 +1,141 @@
+/** The messages between a client, the manager that it is connected to, and the node that builds. */
+import type { ErrorCode } from "../../../lib/errors.ts";
+import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
+import type { BuildSource } from "./source.ts";
+
+/** `value` is the SHA-256 of a file in hexadecimal, the target of a link, or empty. */
+export type FileEntry = readonly [
+  path: string,
+  kind: "directory" | "file" | "executable" | "link",
+  sizeBytes: number,
+  value: string,
+];
+
+export type ContextDefinition =
+  /** `paths` are the patterns that have selected the files, or null if none is left out. */
+  | { readonly kind: "files"; readonly digest: string; readonly paths: readonly string[] | null }
+  | { readonly kind: "url"; readonly url: string }
+  | { readonly kind: "image"; readonly image: string };
+
+/** The name under which `contexts` has the main context. */
+export const mainContext = "";
+
+/** Everything that decides the content of an image, apart from its platform and base images. */
+export interface ImageDefinition
+  extends Pick<
+    BuildSource,
+    "args" | "labels" | "target" | "network" | "extraHosts" | "shmBytes" | "ulimits"
+  > {
+  readonly kind: "build" | "files";
+  /** A path selects a file of a context that is a URL. */
+  readonly dockerfile: BuildSource["dockerfile"];
+  readonly contexts: Readonly<Record<string, ContextDefinition>>;
+}
+
+/** The nodes that run an image. */
+export type ImageTarget = Pick<BuildSource, "name" | "platform" | "constraints">;
+
+export interface ImageQuery extends ImageTarget {
+  readonly kind: ImageDefinition["kind"];
+  /** The digest of the definition. */
+  readonly digest: string;
+}
+
+export interface ImageLookup {
+  /** It is equal for sources that give the same image. */
+  readonly key: string;
+  readonly imageId: string | null;
+  /** Null for an image that suits every platform. */
+  readonly architecture: string | null;
+}
+
+/** The first message of a client. */
+export interface BuildJob
+  extends ImageTarget,
+    Pick<BuildSource, "usesCache" | "alwaysPull" | "cacheFrom"> {
+  readonly definition: ImageDefinition;
+  /** The content of each secret, in base64. */
+  readonly secrets: Readonly<Record<string, string>>;
+  /** The value of `X-Registry-Auth` for each registry domain. */
+  readonly credentials: Readonly<Record<string, string>>;
+  /** The IDs of the nodes that were lost during earlier attempts. */
+  readonly lostNodes: readonly string[];
+}
+
+/** What a client changes before it tries a failed build again. */
+export type Retry =
+  | { readonly with: "whole-context" }
+  | { readonly with: "new-upload" }
+  | { readonly with: "other-node"; readonly nodeId: string };
+
+export interface Failed {
+  readonly type: "failed";
+  readonly code: ErrorCode;
+  readonly message: string;
+  readonly retry?: Retry;
+}
+
+/** The messages that the manager passes from the node to the client. The client replies with data. */
+export type BuilderMessage =
+  | { readonly type: "output"; readonly text: string }
+  /** It is shown even if the build is quiet. */
+  | { readonly type: "notice"; readonly text: string }
+  /** Each reply is a JSON array of entries, and an empty array ends the list. */
+  | { readonly type: "list"; readonly context: string }
+  /** The reply is the content of the files, without separators. */
+  | { readonly type: "send"; readonly digests: readonly string[] };
+
+export type ClientMessage =
+  | BuilderMessage
+  | Failed
+  | { readonly type: "done"; readonly imageId: string; readonly isNew: boolean };
+
+/** The first message of a manager to a node. */
+export type NodeRequest =
+  | { readonly type: "find"; readonly keys: readonly string[] }
+  | {
+      readonly type: "hold";
+      readonly name: string;
+      readonly imageId: string;
+      readonly keys: readonly string[];
+      /** The IDs of nodes that have the image. */
+      readonly holders: readonly string[];
+    }
+  | {
+      readonly type: "build";
+      readonly stack: string;
+      readonly job: BuildJob;
+      /** Null for the node's own platform. */
+      readonly platform: string | null;
+      readonly allowsHostNetwork: boolean;
+    };
+
+export interface IndexedImage {
+  readonly id: string;
+  readonly createdAt: number;
+}
+
+/** A node's question about a base image. With `isRelayed`, the manager pulls it for the node. */
+export interface BaseImageQuery {
+  readonly type: "base-image";
+  readonly name: string;
+  readonly platform: string;
+  readonly isRelayed: boolean;
+}
+
+export interface BaseImageReply {
+  readonly type: "base-image";
+  /** The managers' copy, if the build is to use it. */
+  readonly imageId: string | null;
+  /** False if the build may use only a copy that came from a registry. */
+  readonly mayUseOwn: boolean;
+  readonly logins: readonly RegistryLoginSpec[];
+}
+
+export type NodeReply =
+  | BuilderMessage
+  | BaseImageQuery
+  | Failed
+  | { readonly type: "found"; readonly images: readonly (IndexedImage | null)[] }
+  | { readonly type: "held" }
+  | { readonly type: "built"; readonly imageId: string; readonly contentKey: string };

@@ -1,0 +1,111 @@
+/**
+ * The files that a stack's clients have uploaded to this node, each named after its digest and size.
+ * They are not synced to the disk, so a file is verified whenever it is read.
+ */
+import { createHash } from "node:crypto";
+import { createReadStream } from "node:fs";
+import { open, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { RetryableFailure } from "../channel.ts";
+import { storedBytesMax, storedFilesMax } from "../model/limits.ts";
+import type { FileEntry } from "../model/messages.ts";
+
+/** A file of up to this size is read and written in one call. */
+const smallBytesMax: number = 256 * 1024;
+const partialName = "partial";
+
+export class FileStore {
+  readonly #directory: string;
+  readonly #names: Set<string>;
+
+  private constructor(directory: string, names: readonly string[]) {
+    this.#directory = directory;
+    this.#names = new Set(names);
+  }
+
+  /** Only one store may be open on a directory. */
+  static async open(directory: string): Promise<FileStore> {
+    await rm(join(directory, partialName), { force: true });
+    return new FileStore(directory, await readdir(directory));
+  }
+
+  /** Returns the files that are not stored, each content once. */
+  listMissing(entries: readonly FileEntry[]): readonly FileEntry[] {
+    const missing = entries.filter((entry) => entry[2] > 0 && !this.#names.has(getName(entry)));
+    return [...new Map(missing.map((entry) => [getName(entry), entry])).values()];
+  }
+
+  /** Removes the files that `entries` do not need, if the store would otherwise exceed its limits. */
+  async makeRoom(entries: readonly FileEntry[]): Promise<void> {
+    const needed = new Set(entries.filter((entry) => entry[2] > 0).map(getName));
+    const others = [...this.#names].filter((name) => !needed.has(name));
+    const all = [...needed, ...others];
+    const bytes = all.reduce((sum, name) => sum + (Number(name.split("-")[1]) || 0), 0);
+    if (bytes <= storedBytesMax && all.length <= storedFilesMax) return;
+    await this.#remove(others);
+  }
+
+  /** `read` returns at least one and at most `bytesMax` of the next bytes of the file. */
+  async write(entry: FileEntry, read: (bytesMax: number) => Promise<Buffer>): Promise<void> {
+    const [path, , sizeBytes, digest] = entry;
+    const hash = createHash("sha256");
+    const receive = async function* () {
+      for (let left = sizeBytes; left > 0; ) {
+        const chunk = await read(left);
+        left -= chunk.byteLength;
+        hash.update(chunk);
+        yield chunk;
+      }
+      if (hash.digest("hex") === digest) return;
+      throw new RetryableFailure(`${path} changed while it was uploaded`, { with: "new-upload" });
+    };
+    const target = join(this.#directory, getName(entry));
+    if (sizeBytes <= smallBytesMax) {
+      const chunks: Buffer[] = [];
+      for await (const chunk of receive()) chunks.push(chunk);
+      await writeFile(target, Buffer.concat(chunks), { mode: 0o600 });
+    } else {
+      const partial = join(this.#directory, partialName);
+      const file = await open(partial, "w", 0o600);
+      try {
+        await writeFile(file, receive());
+        await rename(partial, target);
+      } finally {
+        await file.close();
+        await rm(partial, { force: true });
+      }
+    }
+    this.#names.add(getName(entry));
+  }
+
+  /** The last chunk is yielded only after the whole file has been verified. */
+  async *read(entry: FileEntry): AsyncGenerator<Uint8Array> {
+    const [path, , sizeBytes, digest] = entry;
+    const stored = join(this.#directory, getName(entry));
+    const hash = createHash("sha256");
+    let last: Buffer = Buffer.alloc(0);
+    const chunks = sizeBytes <= smallBytesMax ? [await readFile(stored)] : createReadStream(stored);
+    for await (const chunk of chunks) {
+      if (last.byteLength > 0) yield last;
+      last = chunk as Buffer;
+      hash.update(last);
+    }
+    if (hash.digest("hex") !== digest) {
+      // What has damaged one file, such as a power loss, has probably damaged others.
+      await this.#remove([...this.#names]);
+      throw new RetryableFailure(`the node's copy of ${path} was damaged`, { with: "new-upload" });
+    }
+    yield last;
+  }
+
+  async #remove(names: readonly string[]): Promise<void> {
+    for (const name of names) {
+      await rm(join(this.#directory, name), { force: true });
+      this.#names.delete(name);
+    }
+  }
+}
+
+function getName([, , sizeBytes, digest]: FileEntry): string {
+  return `${digest}-${sizeBytes}`;
+}

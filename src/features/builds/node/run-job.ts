@@ -1,0 +1,172 @@
+/** Runs a client's job on this node. */
+import type { HostCapabilities } from "../../../api/convert/host-resources.ts";
+import type { BuildBackend, BuildLine, BuiltImage } from "../../../backend/builds.ts";
+import type { CacheMounts } from "../../../image/builder/steps/run-mounts.ts";
+import { abortable } from "../../../lib/abortable.ts";
+import type { Clock } from "../../../lib/clock.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import type { DiskSpace } from "../../../model/disk-level.ts";
+import { type Channel, RetryableFailure } from "../channel.ts";
+import type { BaseImageReply, FileEntry, NodeReply, NodeRequest } from "../model/messages.ts";
+import { describeBuild, type SourceFiles } from "./build-request.ts";
+import { FileStore } from "./file-store.ts";
+import { type BaseImageContext, type ImageSupply, resolveBaseImage } from "./images.ts";
+import { findPrivateFiles } from "./private-files.ts";
+import { receiveSource } from "./upload.ts";
+
+export interface JobOptions extends ImageSupply {
+  readonly builder: Pick<BuildBackend, "build">;
+  /** The uploaded files are kept like a cache mount, so that they are collected like one. */
+  readonly cacheMounts: CacheMounts;
+  readonly capabilities: HostCapabilities;
+  readDisk(): Promise<DiskSpace>;
+  readonly clock: Clock;
+}
+
+export type ManagerChannel = Channel<NodeRequest | BaseImageReply, NodeReply>;
+type JobRequest = Extract<NodeRequest, { type: "build" }>;
+
+export async function runJob(
+  options: JobOptions,
+  channel: ManagerChannel,
+  request: JobRequest,
+): Promise<NodeReply> {
+  const { stack, job, platform, allowsHostNetwork } = request;
+  const { images } = options;
+  const source = new ReceivedSource(options, channel, request);
+  const print = (text: string) => channel.send({ type: "output", text });
+  const ask: BaseImageContext["ask"] = async (query) => {
+    await channel.send(query);
+    const reply = await channel.receiveMessage();
+    if (reply.type === "base-image") return reply;
+    throw failure("internal", "the manager sent an unexpected message");
+  };
+  const baseLayers = new Set<string>();
+  let result: NodeReply | null = null;
+  const take = async (image: BuiltImage) => {
+    await image.keep();
+    await images.collection.addSourceKeys(image.id, [], true);
+    const stored = await images.get(image.id);
+    const diffIds = stored.diffIds.filter((diffId) => !baseLayers.has(diffId));
+    const layers = images.layerDirectories({ ...stored, diffIds });
+    const advice = job.definition.kind === "build" ? "add it to .dockerignore" : "mount less";
+    for (const path of await findPrivateFiles(source.entries, layers)) {
+      const text = `WARNING: the image ${job.name} contains ${path} from the project; ${advice}`;
+      await channel.send({ type: "notice", text });
+    }
+    result = { type: "built", imageId: image.id, contentKey: image.contentKey };
+  };
+  const onlyCopies = job.definition.kind === "files";
+  let location = "";
+  const report = async (line: BuildLine) => {
+    if ("errorLocation" in line)
+      location = `${line.errorLocation.file}:${line.errorLocation.first}: `;
+    const message = onlyCopies ? null : toMessage(line);
+    if (message !== null) await channel.send(message);
+  };
+  try {
+    const outcome = await options.builder.build(
+      {
+        ...describeBuild(stack, job, source, options.capabilities),
+        platform,
+        take,
+        confinement: { scope: stack, allowsHostNetwork, onlyCopies },
+        async resolveImage(name, wanted, signal) {
+          const context = { job, ask, print, signal };
+          const id = await abortable(resolveBaseImage(options, context, name, wanted), signal);
+          for (const diffId of images.find(id)?.diffIds ?? []) baseLayers.add(diffId);
+          return id;
+        },
+        signal: channel.signal,
+      },
+      report,
+    );
+    if ("reason" in outcome) throw failure("invalid", outcome.reason);
+    if (result === null) throw failure("internal", "the build produced no image");
+    return result;
+  } catch (error) {
+    if (source.failure instanceof RetryableFailure) throw source.failure;
+    if (!(error instanceof ShoalError)) throw error;
+    // The builder adds the name of the instruction to an error.
+    if (error.cause instanceof RetryableFailure) throw error.cause;
+    if (error instanceof RetryableFailure) throw error;
+    throw failure(error.code, `${onlyCopies ? "" : location}${error.message}`, error);
+  } finally {
+    await source.close();
+  }
+}
+
+/** The files of a job. They are uploaded when the build first needs them, which is after the queue. */
+class ReceivedSource implements SourceFiles {
+  entries: readonly FileEntry[] = [];
+  failure: unknown = null;
+  readonly #options: JobOptions;
+  readonly #channel: ManagerChannel;
+  readonly #request: JobRequest;
+  #received: Promise<ReadonlyMap<string, readonly FileEntry[]>> | null = null;
+  #store: FileStore | null = null;
+  #release = () => {};
+  nowMs = 0;
+
+  constructor(options: JobOptions, channel: ManagerChannel, request: JobRequest) {
+    this.#options = options;
+    this.#channel = channel;
+    this.#request = request;
+  }
+
+  async list(context: string): Promise<readonly FileEntry[]> {
+    this.#received ??= this.#receive();
+    return (await this.#received).get(context) ?? [];
+  }
+
+  async *read(entry: FileEntry): AsyncGenerator<Uint8Array> {
+    try {
+      yield* this.#store?.read(entry) ?? [];
+    } catch (error) {
+      this.failure = error;
+      throw error;
+    }
+  }
+
+  /** The store stays locked until an upload that is still running has ended with its connection. */
+  async close(): Promise<void> {
+    const release = () => this.#release();
+    this.#received?.then(release, release);
+  }
+
+  async #receive() {
+    const { cacheMounts, readDisk, clock } = this.#options;
+    const { stack, job } = this.#request;
+    const channel = this.#channel;
+    try {
+      const id = `uploads\0${job.definition.kind}\0${stack}`;
+      const mount = { id, target: "", sharing: "locked", mode: 0o700, uid: 0, gid: 0 } as const;
+      const { path, release } = await cacheMounts.open(mount, channel.signal);
+      this.#release = release;
+      const store = await FileStore.open(path);
+      this.#store = store;
+      const lists = await receiveSource({ job, channel, store, readDisk });
+      this.entries = [...lists.values()].flat();
+      this.nowMs = clock.now();
+      return lists;
+    } catch (error) {
+      this.failure = error;
+      throw error;
+    }
+  }
+}
+
+function toMessage(line: BuildLine): NodeReply | null {
+  if ("outputStep" in line) return { type: "output", text: line.text };
+  if ("text" in line) {
+    const warning = /^(?: ---> )?\[warning\]:? (.*)/i.exec(line.text)?.[1];
+    return warning === undefined ? null : { type: "notice", text: `WARNING: ${warning}` };
+  }
+  if (!("state" in line) || line.name.startsWith("[internal]")) return null;
+  const { step, name, state, error } = line;
+  if (step.startsWith("queue-")) return state === "running" ? { type: "notice", text: name } : null;
+  if (state === "running") return { type: "output", text: `=> ${name}\n` };
+  if (state === "cached") return { type: "output", text: "   cached\n" };
+  const isCacheSource = state === "failed" && name.startsWith("importing cache");
+  return isCacheSource ? { type: "output", text: `   skipped: ${error}\n` } : null;
+}

@@ -1,0 +1,49 @@
+/** Serves a manager's request to find, hold or build an image on this node. */
+import type { Duplex } from "node:stream";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import type { Log } from "../../../lib/log.ts";
+import { toSourceTag } from "../../../specs/image/retention.ts";
+import { Channel, toFailed } from "../channel.ts";
+import type { NodeReply } from "../model/messages.ts";
+import { fetchImage } from "./images.ts";
+import { type JobOptions, type ManagerChannel, runJob } from "./run-job.ts";
+
+/** Never rejects. Closing the connection cancels the request. */
+export async function serveManager(
+  options: JobOptions & { readonly log: Log },
+  connection: Duplex,
+): Promise<void> {
+  const channel: ManagerChannel = new Channel(connection, connection, "the manager", options.clock);
+  try {
+    await channel.send(await handle(options, channel));
+  } catch (error) {
+    if (!(error instanceof ShoalError) && !channel.signal.aborted)
+      options.log.error({ error }, "a request for a built image failed unexpectedly");
+    await channel.send(toFailed(error));
+  } finally {
+    channel.close();
+  }
+}
+
+async function handle(options: JobOptions, channel: ManagerChannel): Promise<NodeReply> {
+  const { images } = options;
+  const request = await channel.receiveMessage();
+  switch (request.type) {
+    case "find": {
+      const found = request.keys.map((key) => images.find(toSourceTag(key)));
+      for (const image of found) if (image !== null) images.collection.reserve(image.id);
+      return {
+        type: "found",
+        images: found.map((image) => image && { id: image.id, createdAt: image.createdAt ?? 0 }),
+      };
+    }
+    case "hold":
+      await fetchImage(options, request, channel.signal);
+      await images.collection.addSourceKeys(request.imageId, request.keys, false);
+      return { type: "held" };
+    case "build":
+      return await runJob(options, channel, request);
+    default:
+      throw failure("invalid", "the manager sent an unknown request; upgrade this node");
+  }
+}

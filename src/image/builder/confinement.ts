@@ -1,0 +1,222 @@
+/** Keeps a build from hurting the containers that run beside it. */
+
+import type { BuildConfinement, BuildLine, BuildRequest } from "../../backend/builds.ts";
+import type { CreateRequest } from "../../backend/containers.ts";
+import { after, type Clock, monotonic } from "../../lib/clock.ts";
+import { failure, type ShoalError } from "../../lib/errors.ts";
+import type { Container } from "../../model/container.ts";
+import { type DiskSpace, diskThresholds } from "../../model/disk-level.ts";
+import { formatDiskSize } from "../../model/disk-usage.ts";
+import { BuildQueue } from "./queue.ts";
+
+const mebibyte = 1024 * 1024;
+/** @limit Builds: Duration of a build on the swarm, in milliseconds. */
+export const buildMsMax = 3_600_000;
+/** @limit Builds: Processes and threads of a build on the swarm. */
+const processesMax = 4_096;
+/** @limit Builds: Output of a build on the swarm, in characters. The rest is dropped. */
+const outputLengthMax: number = 16 * 1024 * 1024;
+/** The share of the free memory that a step may use, and the memory that it always leaves free. */
+const memoryShare = 0.75;
+const keptMemoryBytes: number = 128 * mebibyte;
+const stepMemoryBytesMin: number = 32 * mebibyte;
+const stepProcessesMin = 16;
+/** The lowest value that the kernel accepts. A container has 1,024 by default. */
+const lowestCpuShares = 2;
+const checkIntervalMs = 200;
+
+/** What the node has left for a build. */
+export interface BuildRoom {
+  freeMemoryBytes(): number;
+  freeProcessIds(): number;
+  readDisk(): Promise<DiskSpace>;
+  /** Returns true if the container's own limit has made a fork fail. */
+  hasReachedProcessLimit(containerId: string): boolean;
+}
+
+/** Applies to each container that runs a command of the build. */
+export interface StepGuard {
+  /** Adds the limits to the request. Throws if the step may not run. */
+  limit(request: CreateRequest): CreateRequest;
+  onStarted(containerId: string): void;
+  /** Throws if the command has failed because of a limit. */
+  onExited(containerId: string, exitCode: number): Promise<void>;
+}
+
+export interface ConfinementOptions {
+  readonly room: BuildRoom;
+  readonly container: (id: string) => Promise<Pick<Container, "oomKilled">>;
+  readonly clock: Clock;
+}
+
+type Emit = (line: BuildLine) => Promise<void>;
+
+/** Returns the space that a build may use. It stops before the node would count as full. */
+export function spaceForBuilds({ sizeBytes, availableBytes }: DiskSpace): number {
+  return availableBytes - diskThresholds(sizeBytes).fullUntil;
+}
+
+export class Confinement {
+  readonly #options: ConfinementOptions;
+  readonly #queue: BuildQueue;
+
+  constructor(options: ConfinementOptions) {
+    this.#options = { ...options, clock: monotonic(options.clock) };
+    this.#queue = new BuildQueue(this.#options.clock);
+  }
+
+  /** Waits for the build's turn, and runs it within the limits. */
+  async run<T>(
+    request: BuildRequest,
+    confinement: BuildConfinement,
+    emit: Emit,
+    build: (request: BuildRequest, emit: Emit, guard: StepGuard) => Promise<T>,
+  ): Promise<T> {
+    const leave = confinement.onlyCopies ? null : await this.#queue.enter(emit, request.signal);
+    const watch = new BuildWatch(this.#options, confinement);
+    try {
+      const { keptContainers: _, ...rest } = request;
+      const signal = AbortSignal.any([request.signal, watch.signal]);
+      return await build({ ...rest, signal }, limitOutput(emit), watch);
+    } catch (error) {
+      throw watch.signal.aborted ? watch.signal.reason : error;
+    } finally {
+      watch.close();
+      leave?.();
+    }
+  }
+}
+
+/** Limits the steps of one build, and aborts it when it runs out of time, disk space or processes. */
+class BuildWatch implements StepGuard {
+  readonly #options: ConfinementOptions;
+  readonly #confinement: BuildConfinement;
+  readonly #stop = new AbortController();
+  readonly #cancelDeadline: () => void;
+  #cancelCheck: (() => void) | null = null;
+  #limits = { memoryBytes: 0, pids: 0 };
+  #runningId: string | null = null;
+
+  constructor(options: ConfinementOptions, confinement: BuildConfinement) {
+    this.#options = options;
+    this.#confinement = confinement;
+    const { clock } = options;
+    const message = `the build was stopped after its limit of ${buildMsMax / 60_000} minutes; the finished steps are cached, so it continues if you run it again`;
+    this.#cancelDeadline = clock.wakeAt(after(clock.now(), buildMsMax), () =>
+      this.#stop.abort(failure("invalid", message)),
+    );
+    this.#scheduleCheck();
+  }
+
+  get signal(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  limit(request: CreateRequest): CreateRequest {
+    const { spec, limits, host } = request;
+    if (host.networkMode === "host" && !this.#confinement.allowsHostNetwork) {
+      throw failure(
+        "forbidden",
+        "a build step may not use the host's network: this requires the role admin or the grant host-network",
+      );
+    }
+    const { memoryBytes, pids } = findStepLimits(this.#options.room, limits.memoryBytes);
+    this.#limits = { memoryBytes, pids };
+    const resources = {
+      ...host.resources,
+      memorySwapBytes: memoryBytes,
+      memoryReservationBytes: 0,
+      oomKillDisable: false,
+      cpuShares: lowestCpuShares,
+    };
+    return {
+      ...request,
+      spec: { ...spec, oomScoreAdj: 1_000 },
+      limits: { ...limits, memoryBytes, pids },
+      host: { ...host, resources, cgroupParent: "" },
+    };
+  }
+
+  onStarted(containerId: string): void {
+    this.#runningId = containerId;
+  }
+
+  async onExited(containerId: string, exitCode: number): Promise<void> {
+    this.#runningId = null;
+    if (exitCode === 0) return;
+    if ((await this.#options.container(containerId)).oomKilled) {
+      throw failure(
+        "invalid",
+        `the build ran out of memory: a step may use ${formatDiskSize(this.#limits.memoryBytes)}, which is most of what the node has free; ${largerNodeAdvice}`,
+      );
+    }
+    if (this.#options.room.hasReachedProcessLimit(containerId)) throw this.#processError();
+  }
+
+  close(): void {
+    this.#cancelDeadline();
+    this.#cancelCheck?.();
+    this.#cancelCheck = null;
+  }
+
+  #scheduleCheck(): void {
+    const { clock } = this.#options;
+    this.#cancelCheck = clock.wakeAt(after(clock.now(), checkIntervalMs), () => {
+      this.#check().then(
+        () => this.#cancelCheck && this.#scheduleCheck(),
+        (error: unknown) => this.#stop.abort(error),
+      );
+    });
+  }
+
+  async #check(): Promise<void> {
+    const { room } = this.#options;
+    // A shell retries a failed fork, so the command may never exit.
+    if (this.#runningId !== null && room.hasReachedProcessLimit(this.#runningId))
+      throw this.#processError();
+    if (spaceForBuilds(await room.readDisk()) >= 0) return;
+    throw failure(
+      "invalid",
+      'the build ran out of disk space: it was stopped at the reserve that the node keeps for running containers; see "shoal node df"',
+    );
+  }
+
+  #processError(): ShoalError {
+    return failure(
+      "invalid",
+      `the build ran out of processes: a step may have ${this.#limits.pids} processes and threads; run fewer jobs in parallel`,
+    );
+  }
+}
+
+const largerNodeAdvice =
+  'use less, or select a larger node with "shoal swarm update --build-constraint-add"';
+
+/** `requestedBytes` is the memory limit that the user has asked for, or 0. */
+function findStepLimits(room: BuildRoom, requestedBytes: number) {
+  const freeBytes = room.freeMemoryBytes();
+  const usableBytes = Math.min(freeBytes * memoryShare, freeBytes - keptMemoryBytes);
+  if (usableBytes < stepMemoryBytesMin) {
+    throw failure(
+      "unavailable",
+      `the build ran out of memory: the node has only ${formatDiskSize(freeBytes)} free; ${largerNodeAdvice}`,
+    );
+  }
+  const pids = Math.min(processesMax, Math.floor(room.freeProcessIds() / 4));
+  if (pids < stepProcessesMin) {
+    throw failure("unavailable", "the build ran out of processes: the node has almost none left");
+  }
+  const roundedBytes = Math.floor(usableBytes / mebibyte) * mebibyte;
+  return { memoryBytes: Math.min(roundedBytes, requestedBytes || roundedBytes), pids };
+}
+
+function limitOutput(emit: Emit): Emit {
+  let length = 0;
+  return async (line) => {
+    if (!("outputStep" in line)) return await emit(line);
+    if (length > outputLengthMax) return;
+    length += line.text.length;
+    const notice = `\n[the output exceeds ${outputLengthMax} characters; the rest is not shown]\n`;
+    await emit(length > outputLengthMax ? { ...line, text: notice } : line);
+  };
+}
