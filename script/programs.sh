@@ -25,13 +25,19 @@ tool_programs=(
 # For building and signing a release.
 release_programs=(gpg:gpg gpg-agent:gpg-agent rpmbuild:rpm createrepo_c:createrepo-c apt-ftparchive:apt-utils)
 
+# For the base image of the tutorial's application.
+tutorial_programs=(
+  /usr/lib/python3/dist-packages/flask:python3-flask /usr/lib/python3/dist-packages/redis:python3-redis
+  /usr/bin/gunicorn:gunicorn /usr/bin/pip3:python3-pip
+)
+
 # Real clients and workloads. Their tests are skipped without them. Debian's docker is one, whatever other one is in PATH.
 client_programs=(
   /usr/bin/docker:docker.io /usr/bin/podman:podman /usr/bin/containerd:containerd /usr/bin/skopeo:skopeo
   /usr/bin/docker-compose:docker-compose /usr/bin/prometheus:prometheus /usr/bin/chromium:chromium /usr/bin/rclone:rclone
   /usr/bin/fusermount3:fuse3 /usr/bin/setfattr:attr /usr/bin/etcd:etcd-server /usr/bin/etcdctl:etcd-client
-  /usr/bin/pg_ctlcluster:postgresql /usr/bin/pip3:python3-pip /usr/sbin/rsyslogd:rsyslog /usr/bin/redis-server:redis-server
-  /usr/lib/python3/dist-packages/django:python3-django /usr/lib/python3/dist-packages/psycopg2:python3-psycopg2 /usr/bin/gunicorn:gunicorn
+  /usr/bin/pg_ctlcluster:postgresql /usr/sbin/rsyslogd:rsyslog /usr/bin/redis-server:redis-server
+  /usr/lib/python3/dist-packages/django:python3-django /usr/lib/python3/dist-packages/psycopg2:python3-psycopg2 "${tutorial_programs[@]}"
   /usr/bin/sudo:sudo /usr/bin/curl:curl zsh:zsh fish:fish xz:xz-utils bzip2:bzip2 zstd:zstd "${release_programs[@]}"
 )
 

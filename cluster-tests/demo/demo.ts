@@ -1,8 +1,9 @@
 /**
- * A timed demo of the main use case: a web application on five nodes serves HTTPS while it is
+ * A timed demo of the main use case: a web application is built on five nodes, and serves HTTPS while it is
  * updated and while nodes fail. A database then follows its task to another node.
  */
 import { existsSync } from "node:fs";
+import { cp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { checkout, must, programs, until } from "../lib/command.ts";
 import { holdings, leaked } from "../lib/leaks.ts";
@@ -31,13 +32,18 @@ function step(text: string): void {
 const name = "shop.test";
 const visitorCount = 8;
 const visitorPauseMs = 20;
-const folder = join(checkout, "cluster-tests/demo");
+const project = join(checkout, "cluster-tests/demo/shop");
+const deployMsMax = 300_000;
 
+/** Edits a line in a copy of the project, and deploys that. */
 async function deploy(swarm: Swarm, manager: string, release: number): Promise<void> {
-  const file = join(folder, "demo-stack.yml");
-  const args = ["stack", "deploy", "--detach=true", "-c", file, "shop"];
-  const env = { ...swarm.dockerEnvironment(manager), RELEASE: String(release) };
-  print((await must("docker", args, { env })).replaceAll(/^/gm, "         "));
+  const folder = join(swarm.storage, "shop");
+  await cp(project, folder, { recursive: true });
+  const source = await readFile(join(folder, "start.sh"), "utf8");
+  await writeFile(join(folder, "start.sh"), source.replace("release 1", `release ${release}`));
+  const env = { ...swarm.dockerEnvironment(manager), SHOP_PASSWORD: "open sesame" };
+  const args = ["-c", 'cd "$1" && exec "$0" stack deploy 2>&1', join(programs, "shoal"), folder];
+  print((await must("sh", args, { env, timeoutMs: deployMsMax })).replaceAll(/^/gm, "         "));
 }
 
 /** Waits until every address serves the page of this release. */
@@ -56,16 +62,6 @@ async function served(
   return last;
 }
 
-async function updated(swarm: Swarm, manager: string): Promise<void> {
-  await until("the update to complete", async () => {
-    const service = await swarm.api<{ UpdateStatus?: { State: string } }>(
-      manager,
-      "/services/shop_web",
-    );
-    return service.UpdateStatus?.State === "completed" ? true : null;
-  });
-}
-
 async function story(swarm: Swarm): Promise<void> {
   const [m1 = ""] = swarm.managers;
   const addresses = await swarm.addresses();
@@ -75,12 +71,13 @@ async function story(swarm: Swarm): Promise<void> {
     `${swarm.managers.length} managers and ${swarm.workers.length} workers are machines of their own, and one swarm`,
   );
   print(await swarm.docker(m1, "node", "ls"));
-  await swarm.docker(m1, "import", await busyboxTar(swarm.storage), "shop:1");
-  step("the application's image is on one manager; the other nodes will fetch it from there");
+  const base = await busyboxTar(swarm.storage);
+  for (const manager of swarm.managers) await swarm.docker(manager, "import", base, "base:1");
+  step("the managers have the Dockerfile's base image, because the demo uses no registry");
 
   await deploy(swarm, m1, 1);
   await swarm.converged(m1, "shop_web", 6);
-  step("docker stack deploy: 6 tasks of the web application run and are healthy");
+  step("shoal stack deploy has built the project, and its 6 tasks run and are healthy");
   print(await swarm.docker(m1, "service", "ps", "shop_web"));
   const shoal = (...args: string[]) =>
     must(join(programs, "shoal"), args, { env: swarm.dockerEnvironment(m1) });
@@ -110,7 +107,7 @@ async function followingDatabase(swarm: Swarm): Promise<void> {
     insert into orders select null from generate_series(1, 1000)" && exec sleep 1d`;
   await services.docker(
     ...["service", "create", "-d", "--name", "db", "--stop-signal", "KILL", ...binds],
-    ...[...managedMount("orders", "shoal.volume=follow"), "shop:1", "sh", "-c", insert],
+    ...[...managedMount("orders", "shoal.volume=follow"), "base:1", "sh", "-c", insert],
   );
   await services.printed("db", /has 0 orders/);
   const { Node: source } = await volumes.until("orders", ({ Size }) => Size !== null);
@@ -138,9 +135,8 @@ async function failures(
 ): Promise<void> {
   const [m1 = ""] = swarm.managers;
   await deploy(swarm, m1, 2);
-  await updated(swarm, m1);
   await served(without(), site, 2);
-  step("release 2 rolled out while people visit the page");
+  step("a line has changed: release 2 is built and rolled out while people visit the page");
 
   const [, w2 = ""] = swarm.workers;
   visitors.visit(without(w2));
@@ -160,7 +156,6 @@ async function failures(
   });
   step(`${next} leads`);
   await deploy(swarm, witness, 3);
-  await updated(swarm, witness);
   await swarm.converged(witness, "shop_web", 6, { notOn: [w2, leader] });
   await served(without(w2, leader), site, 3);
   step("release 3 rolled out by the managers that are left");

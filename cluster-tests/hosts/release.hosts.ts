@@ -3,7 +3,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { shoalVersion } from "../../src/lib/version.ts";
-import { buildTutorialImage, readPage, runTutorial } from "../lib/tutorial.ts";
+import { readPage, runTutorial } from "../lib/tutorial.ts";
 import { earlierPackage } from "./artifacts.ts";
 import { eventually, Guest, removeGuests } from "./guest.ts";
 import { createOperator } from "./operator.ts";
@@ -64,10 +64,8 @@ test("tutorial: one command makes a swarm of three servers with only sshd and uf
       await guest.sh(`mkdir -p ~${user}/.ssh; echo '${key}' >> ~${user}/.ssh/authorized_keys`);
     }),
   );
-  const imageFile = join(home, "image.tar");
-  await buildTutorialImage(imageFile);
   const addresses = guests.map(({ address }) => address);
-  await runTutorial({ addresses, releaseUrl, imageFile, shell });
+  await runTutorial({ addresses, releaseUrl, imageFolder: home, shell });
 
   for (const guest of guests) {
     const rules = (await guest.sh("ufw status"))

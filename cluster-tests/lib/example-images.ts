@@ -17,7 +17,7 @@ export const hasPatroni: boolean = [
   "/usr/sbin/haproxy",
   `${postgres}/bin/postgres`,
 ].every(existsSync);
-const pythonPackages = "/usr/lib/python3/dist-packages";
+export const pythonPackages = "/usr/lib/python3/dist-packages";
 export const hasDjango: boolean = [
   `${pythonPackages}/django`,
   `${pythonPackages}/psycopg2`,
@@ -80,6 +80,24 @@ printf 'root:x:0:0::/:/bin/sh\\nnobody:x:65534:65534::/nonexistent:/bin/false\\n
 printf 'root:x:0:\\nnogroup:x:65534:\\n' >etc/group
 chmod 1777 tmp`;
   return ["import", await buildArchive(directory, script), "debian:12-slim"];
+}
+
+/** Builds the base image of the tutorial, and returns its path. Its pip finds the packages installed. */
+export function buildPythonBase(directory: string): Promise<string> {
+  const names =
+    "flask,werkzeug,jinja2,markupsafe,itsdangerous,click,redis,async_timeout,gunicorn,pip,setuptools,pkg_resources";
+  const script = `
+library=$(/usr/bin/python3 -c 'import os; print(os.path.dirname(os.__file__))')
+packages=$(for name in {${names}}; do find ${pythonPackages} -maxdepth 1 -iname $name -o -iname "$name-*-info"; done)
+tar -c -C / --exclude='config-3*' --exclude=test --exclude=EXTERNALLY-MANAGED $library $packages 2>/dev/null | tar -x
+add /usr/bin/{python3,pip,gunicorn} /bin/busybox $(find $library $packages -name '*.cpython-*.so')
+mkdir -p etc tmp root
+for applet in $(/bin/busybox --list); do [ -e bin/$applet ] || ln -s busybox bin/$applet; done
+printf '[global]\\nno-index = true\\ndisable-pip-version-check = true\\n' >etc/pip.conf
+echo root:x:0:0::/root:/bin/sh >etc/passwd
+echo root:x:0: >etc/group
+chmod 1777 tmp`;
+  return buildArchive(directory, script);
 }
 
 /** Archives the files that a bash script creates in its working directory, and returns the path. */

@@ -4,17 +4,21 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { checkout, must, type Outcome } from "./command.ts";
+import { buildPythonBase, pythonPackages } from "./example-images.ts";
 
 const redis = "/usr/bin/redis-server";
 export const hasRedis: boolean = existsSync(redis);
+export const hasFlask: boolean = ["flask", "redis", "gunicorn", "pip"].every((name) =>
+  existsSync(`${pythonPackages}/${name}`),
+);
 export const exampleUrl = "https://releases.example.com/shoal";
 
 export interface TutorialSetting {
   /** The addresses of the three servers. The first two have the user root, and the third `ubuntu`. */
   readonly addresses: readonly string[];
   readonly releaseUrl: string;
-  /** The result of `buildTutorialImage`, at a path that the operator can read. */
-  readonly imageFile: string;
+  /** A folder that the operator can read, for the replacements of the images. */
+  readonly imageFolder: string;
   /** Runs a bash script as the operator, always in the same directory. */
   shell(script: string): Promise<Outcome>;
 }
@@ -38,6 +42,11 @@ export async function readPage(
 export async function runTutorial(setting: TutorialSetting): Promise<void> {
   const steps = parseSteps(await readPage("docs/start/tutorial.md", setting));
   expect(steps.length).toBeGreaterThan(15);
+  const images = {
+    "redis:7": join(setting.imageFolder, "redis.tar"),
+    "python:3.13-slim": await buildPythonBase(setting.imageFolder),
+  };
+  await buildTutorialImage(images["redis:7"]);
   const exports: string[] = [];
   const shell = (script: string) =>
     setting.shell(["set -eo pipefail", ...exports, script].join("\n"));
@@ -49,11 +58,11 @@ export async function runTutorial(setting: TutorialSetting): Promise<void> {
     expect(err, context).not.toMatch(/^\(node:\d+\)/m);
     if (output?.endsWith("...")) expect(out, context).toContain(output.slice(0, -3));
     else if (output !== null) expect(out.trim(), context).toBe(output);
-    exports.push(...(script.match(/^export .*/gm) ?? []));
+    exports.push(...(script.match(/^(export|cd) .*/gm) ?? []));
     if (!script.includes("context use")) continue;
     // Tests cannot reach a registry. The other nodes copy the images from the first one.
-    for (const name of ["busybox:1.37", "redis:7"]) {
-      expect(await shell(`shoal import ${setting.imageFile} ${name}`)).toMatchObject({ code: 0 });
+    for (const [name, file] of Object.entries(images)) {
+      expect(await shell(`shoal import ${file} ${name}`)).toMatchObject({ code: 0 });
     }
   }
 }
@@ -73,7 +82,7 @@ function parseSteps(page: string): readonly Step[] {
   );
 }
 
-/** Writes a root file system with the host's BusyBox and Redis, which replaces both images. */
+/** Writes a root file system with the host's BusyBox and Redis. */
 export async function buildTutorialImage(file: string): Promise<void> {
   const root = await mkdtemp(`${file}.root-`);
   const script = `cd "$0"; chmod 755 .; mkdir -p bin data

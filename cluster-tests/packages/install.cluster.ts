@@ -11,7 +11,7 @@ import { isLong, must, type Outcome, run, until } from "../lib/command.ts";
 import { DebianHost } from "../lib/debian-host.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 import { buildRelease } from "../lib/release.ts";
-import { buildTutorialImage, hasRedis, runTutorial } from "../lib/tutorial.ts";
+import { hasFlask, hasRedis, runTutorial } from "../lib/tutorial.ts";
 
 const stepMsMax = 400_000;
 const releaseUrl = "http://10.199.0.1:8000";
@@ -79,7 +79,7 @@ async function findTraces(node: LoneNode): Promise<string> {
   );
 }
 
-describe.runIf(hasTools && hasRedis)("a release", { timeout: 2 * stepMsMax }, () => {
+describe.runIf(hasTools && hasRedis && hasFlask)("a release", { timeout: 2 * stepMsMax }, () => {
   beforeAll(async () => {
     folder = await mkdtemp("/var/tmp/shoal-install-");
     await chmod(folder, 0o755);
@@ -88,7 +88,6 @@ describe.runIf(hasTools && hasRedis)("a release", { timeout: 2 * stepMsMax }, ()
     await createHost(computer, "ana");
     for (const number of [1, 2, 3]) await createServer(number);
     await buildRelease(release(), releaseUrl);
-    await buildTutorialImage(join(folder, "image.tar"));
     const script = `install -D -o ana -m 600 ${folder}/key /var/lib/ana/.ssh/id_ed25519; chown ana /var/lib/ana/.ssh
 busybox httpd -p 8000 -h ${release()}`;
     await computer.inside("sh", "-ec", script);
@@ -147,7 +146,7 @@ rpmkeys --dbpath "$work" --import shoal.asc; rpmkeys --dbpath "$work" --checksig
 
   test("takes three servers through the tutorial", async () => {
     const addresses = servers.map(({ address }) => address);
-    await runTutorial({ addresses, releaseUrl, imageFile: join(folder, "image.tar"), shell });
+    await runTutorial({ addresses, releaseUrl, imageFolder: folder, shell });
     const roles = await succeed("node ls --format '{{.ManagerStatus}} {{.EngineVersion}}'");
     expect(roles.trim().split("\n").sort()).toEqual(
       ["Leader", "Reachable", "Reachable"].map((role) => `${role} ${shoalVersion}`),
@@ -174,7 +173,7 @@ rpmkeys --dbpath "$work" --import shoal.asc; rpmkeys --dbpath "$work" --checksig
   });
 
   test.runIf(isLong)("leads a drained volume back to the directory with its backups", async () => {
-    await succeed("stack deploy --wait -c stack.yml guestbook");
+    await succeed("stack deploy --file guestbook/compose.yaml");
     await succeed("volume backup guestbook_data");
     const node = (await succeed("volume inspect guestbook_data --format '{{.Node}}'")).trim();
     const { err } = await shoal(`node drain --wait ${node}`);

@@ -34,6 +34,8 @@ export interface DeploymentOptions {
   /** The token of a plan that must still be valid, or null. */
   readonly ifUnchanged: string | null;
   readonly message: string;
+  /** The message of a revision without one. Unlike `message`, it does not cause a revision. */
+  readonly defaultMessage?: string;
   /** The text of the stack file, to store with the revision. */
   readonly file: string | null;
   /** Makes the leader deploy all services or none. It can back up the stack's volumes first. */

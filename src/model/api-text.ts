@@ -31,7 +31,7 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   // The following errors are those of earlier releases, for requests that they do not know.
   ["unknown-cluster-route", /no such path/],
   ["unknown-depends-on-field", /ServicesWithDependsOn/],
-  ["unknown-atomic-field", /unknown field "Atomic"/],
+  ["unknown-atomic-field", /unknown field "(Atomic|DefaultMessage)"/],
   ["unknown-copy-operation", /^the other node requested an unknown operation$/],
 ];
 

@@ -38,3 +38,12 @@ export function validateEtcEntries(
     );
   }
 }
+
+/** Stands for the container's own addresses in a hosts entry, as `host-gateway` does for the node's. */
+export const ownAddressKeyword = "container-address";
+
+/** Returns the names of a hosts entry for the container's own addresses, or null for another entry. */
+export function readOwnNames(line: string): string | null {
+  const [address, ...names] = line.trim().split(/\s+/);
+  return address === ownAddressKeyword ? names.join(" ") : null;
+}

@@ -47,3 +47,8 @@ test.for([["127.0.0.1"], ["::1"], ["9.9.9.9", "127.0.0.53"]])(
     expect([true, false].map((asked) => canQueryDirectly(servers, asked))).toEqual([true, false]);
   },
 );
+
+test("the names of container-address follow the host name on each of its addresses", () => {
+  const hosts = hostsFile("h", ["10.0.0.2", "10.0.1.2"], ["container-address web www"], "", false);
+  expect(hosts).toBe("127.0.0.1\tlocalhost\n10.0.0.2\th web www\n10.0.1.2\th web www\n");
+});

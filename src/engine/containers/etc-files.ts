@@ -1,6 +1,7 @@
 /** Generates the files under /etc for each container: hosts, hostname and resolv.conf. */
 
 import { parseIpv4 } from "../../lib/ipv4.ts";
+import { readOwnNames } from "../../model/etc-entries.ts";
 
 /** The address of the embedded DNS resolver inside a networked container. */
 export const resolverAddress = "127.0.0.11";
@@ -41,13 +42,19 @@ export function hostsFile(
   gateway: string,
   hasIpv6 = true,
 ): string {
+  const ownNames = extraHosts.flatMap((line) => readOwnNames(line) ?? []);
+  const names = [hostname, ...ownNames].map(truncateAtControlChar).join(" ");
   return joinLines([
     "127.0.0.1\tlocalhost",
     ...(hasIpv6 ? ipv6Hosts : []),
-    ...extraHosts.map((line) =>
-      truncateAtControlChar(line.trim()).replace(hostGatewayPattern, gateway).replace(/\s+/, "\t"),
-    ),
-    ...addresses.map((address) => `${address}\t${truncateAtControlChar(hostname)}`),
+    ...extraHosts
+      .filter((line) => readOwnNames(line) === null)
+      .map((line) =>
+        truncateAtControlChar(line.trim())
+          .replace(hostGatewayPattern, gateway)
+          .replace(/\s+/, "\t"),
+      ),
+    ...addresses.map((address) => `${address}\t${names}`),
   ]);
 }
 

@@ -1,6 +1,8 @@
 /** Builds and finds the one-off tasks of a service. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { readOwnNames } from "../../model/etc-entries.ts";
 import { findLabel, type LabelDefinition, shoalLabels } from "../../model/labels.ts";
 import type { OneOff } from "../../model/one-off.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
@@ -100,6 +102,8 @@ function toOneOffSpec(task: TaskSpec, overrides: Partial<ContainerSpec>): TaskSp
       openStdin: false,
       ...overrides,
       env: [...kept, ...added],
+      // The service's names must lead to its replicas.
+      hosts: task.container.hosts.filter((line) => readOwnNames(line) === null),
       health: noHealthCheck,
     },
     restart: { condition: "none", delayNs: null, maxAttempts: null, windowNs: null },

@@ -5,7 +5,9 @@
 
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { defaultRestart } from "../../model/defaults.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { restartDelayMs } from "../../model/restart-delay.ts";
+import { isJob, type Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { hasEndedWithNode, type PastFailure, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -188,7 +190,10 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     if (!mayReplace || replacement !== null || !needsReplacement(context, task, healthy)) continue;
     const isLost = isOnDownNode(task, view) || isLostToShutdown(task, view);
     const reason = nodeLossReason(task, view);
-    const isAlwaysReplaced = reason === "volume" || reason === "blocked";
+    const isAlwaysReplaced =
+      reason === "volume" ||
+      reason === "blocked" ||
+      ((!hasEnded || isLost) && outlivesNode(context.service));
     if (!isAlwaysReplaced && !shouldRestart(task, slot, isLost)) continue;
     const startNotBefore = hasEnded && !isLost ? restartTime(task, context) : now;
     const target = {
@@ -203,6 +208,11 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
   if (replacement !== null) actions.push(checkRow("services", context.service), replacement);
   builder.add(actions);
   return actions.length > 0;
+}
+
+/** With `shoal.drain=stop-first`, the restart policy decides only about tasks that exit by themselves. */
+function outlivesNode({ spec }: Service): boolean {
+  return !isJob(spec) && readLabel(shoalLabels.drain, spec.labels) === "stop-first";
 }
 
 /**

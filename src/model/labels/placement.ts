@@ -94,7 +94,7 @@ export const drain: LabelDefinition<"start-first" | "stop-first" | null> = label
   soakValue: "start-first",
   values: "`start-first`, `stop-first`",
   effect:
-    "Sets [the order in which tasks leave a drained node](../operate/nodes.md#drain-a-node). Without it, the update order applies.",
+    "Sets [the order in which tasks leave a drained node](../operate/nodes.md#drain-a-node). Without it, the update order applies. With `stop-first`, a task that loses its node is replaced even if the restart condition is `none`.",
 });
 
 export const dataWait: LabelDefinition<number | null> = label({

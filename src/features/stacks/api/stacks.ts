@@ -174,7 +174,9 @@ async function readStackRequest(
   };
   const [isAtomic, wantsBackup] = [fields.flag("Atomic"), fields.flag("Backup")];
   const atomic = isAtomic || wantsBackup ? { wantsBackup } : undefined;
-  const options = { ...readDeploymentOptions(fields), file: fields.textOrNull("File"), atomic };
+  const defaultMessage = fields.text("DefaultMessage").slice(0, revisionMessageLengthMax);
+  const file = fields.textOrNull("File");
+  const options = { ...readDeploymentOptions(fields), defaultMessage, file, atomic };
   fields.rejectUnknownFields();
   return { stack, options };
 }

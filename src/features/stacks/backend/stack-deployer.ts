@@ -190,7 +190,7 @@ export class StackDeployer {
     view: View,
     stack: string,
     selection: Selection,
-    { ifUnchanged, message, atomic }: Omit<DeploymentOptions, "file">,
+    { ifUnchanged, message, defaultMessage = "", atomic }: Omit<DeploymentOptions, "file">,
   ): Steps<PreparedDeployment> {
     const { steps, rollbackTo } = selection;
     if (ifUnchanged !== null && ifUnchanged !== (yield* computeToken(view, stack, steps))) {
@@ -236,7 +236,7 @@ export class StackDeployer {
       ...selection,
       file,
       stack,
-      message,
+      message: message || (recordsRevision ? defaultMessage : ""),
       rehearsed: joinsRollout ? rehearsed.map((one) => ({ ...one, group: [] })) : rehearsed,
       joinsRollout,
       rollout: recordsRevision ? (planned?.rollout ?? null) : null,

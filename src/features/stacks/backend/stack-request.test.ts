@@ -8,7 +8,7 @@ import { readServiceSpec } from "../../../api/convert/service-spec.ts";
 import { stackConverters } from "./stack-converters.ts";
 import { parseStack, readSource } from "./stack-request.ts";
 
-const demo = readFileSync("cluster-tests/demo/demo-stack.yml", "utf8");
+const demo = readFileSync("src/features/stacks/backend/testing/shop-stack.yml", "utf8");
 const files = {
   "demo-start.sh": "c3RhcnQ=",
   "demo-password.txt": "cGFzcw==",

@@ -16,15 +16,20 @@ import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
 import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+import { withDependencyHashes } from "../project/pins.ts";
 import { warnAboutStepRegistries } from "./step-images.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;
+  /** For each service, those whose update also replaces its tasks. */
+  readonly restartsWith?: ReadonlyMap<string, readonly string[]>;
 }
 
 export interface RevisionOptions {
   readonly ifUnchanged: string | null;
   readonly message: string | null;
+  /** The message of a revision without one. Only an atomic deployment sends it. */
+  readonly defaultMessage?: string | null;
   /** The text of the stack file, if it is complete without other files and variables. */
   readonly file: string | null;
   readonly isAtomic: boolean;
@@ -62,11 +67,15 @@ export async function deployStack(
   stack: DesiredStack,
   options: StackOptions & RevisionOptions,
 ): Promise<DeploymentJson | null> {
-  const { ifUnchanged, message, file, isAtomic, wantsBackup } = options;
+  const { ifUnchanged, message, defaultMessage, file, isAtomic, wantsBackup } = options;
   const { deployment, state, body } = await prepare(cli, stack, options);
   const usesRevisions = ifUnchanged !== null || message !== null;
   // A manager of an earlier release refuses these fields.
-  const atomic = isAtomic && { Atomic: true, Backup: wantsBackup };
+  const atomic = isAtomic && {
+    Atomic: true,
+    Backup: wantsBackup,
+    ...(defaultMessage && { DefaultMessage: defaultMessage }),
+  };
   let result: DeploymentJson;
   try {
     result = await cli.engine().unversionedJson("POST", stackPath(stack.name, "deploy"), {
@@ -127,10 +136,12 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
       Object.values(getHeaders(getImage(spec))).map((value) => [spec.Name, value]),
     ),
   );
+  const request = toStackRequest(stack, steps, options.prune);
+  const Services = withDependencyHashes(request.Services, options.restartsWith ?? new Map());
   return {
     deployment,
     state,
-    body: { ...toStackRequest(stack, steps, options.prune), RegistryAuth },
+    body: { ...request, Services, RegistryAuth },
   };
 }
 

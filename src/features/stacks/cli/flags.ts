@@ -21,16 +21,32 @@ export const stackFileFlags: readonly FlagSpec[] = [
     short: "c",
     kind: "list",
     shown: "strings",
-    help: 'Path to a Compose file, or "-" to read from stdin',
+    help: 'Path to a stack file, or "-" for stdin, with the rules of "docker stack deploy"',
   },
-  { name: "env-file", kind: "list", help: "Read variables for the Compose files from a file" },
+  {
+    name: "file",
+    short: "f",
+    kind: "list",
+    shown: "strings",
+    help: 'Path to a Compose file, or "-" for stdin, with the rules of "docker compose up"',
+    default: "compose.yaml",
+  },
+  {
+    name: "no-build",
+    kind: "bool",
+    help: "Do not build images; a plan lists the builds that are needed",
+  },
+  {
+    name: "env-file",
+    kind: "list",
+    help: "Read variables for the Compose files from a file, instead of .env",
+  },
   { name: "profile", kind: "list", help: "Enable the services of a Compose profile" },
   { name: "prune", kind: "bool", help: "Prune services that are no longer referenced" },
   {
     name: "resolve-image",
     kind: "string",
-    help: 'Query the registry to resolve image digest and supported platforms ("always", "changed", "never")',
-    default: "always",
+    help: 'Query the registry to resolve image digest and supported platforms ("always", "changed", "never"); without it, pull_policy decides, or "always" with --compose-file',
   },
   {
     name: "with-registry-auth",
@@ -76,6 +92,24 @@ export const waitFlags: readonly FlagSpec[] = [
   { name: "wait", short: "w", kind: "bool", help: "Wait until all services are running" },
 ];
 
+/** Without `--compose-file`, the files have the meaning that Docker Compose gives them. */
+export function isProjectMode(flags: Flags): boolean {
+  if (!flags.has("compose-file")) return true;
+  if (flags.has("file")) {
+    throw failure(
+      "invalid",
+      "--compose-file and --file read files by different rules; use only one of them",
+    );
+  }
+  if (flags.isEnabled("no-build")) {
+    throw failure(
+      "invalid",
+      "--no-build has no effect with --compose-file, which never builds; use --file for the rules of Docker Compose",
+    );
+  }
+  return false;
+}
+
 export function parseStackOptions(flags: Flags): StackOptions {
   const mode = flags.text("resolve-image") ?? "always";
   const resolveImage = resolveModes.find((candidate) => candidate === mode);
@@ -101,13 +135,17 @@ type WaitGoal = StackGoal | { readonly kind: "atomic"; readonly revision: number
 /** Returns a function that waits for the stack, or null unless the flags request it. */
 export function parseWaitFlags(
   flags: Flags,
+  waitsByDefault = false,
 ): ((cli: Cli, stack: string, goal: WaitGoal) => Promise<void>) | null {
   const timeoutNs = flags.durationNs("timeout");
   const shouldWait = flags.isEnabled("wait") || timeoutNs !== null;
   if (shouldWait && flags.isEnabled("detach")) {
     throw failure("invalid", "--detach cannot be combined with --wait or --timeout");
   }
-  if (!shouldWait && (!flags.has("detach") || flags.isEnabled("detach"))) return null;
+  const isDetached = flags.has("detach")
+    ? flags.isEnabled("detach")
+    : !waitsByDefault || flags.has("wait");
+  if (!shouldWait && isDetached) return null;
   const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
   return async (cli, stack, goal) => {
     const report = new WaitReport(cli, flags.isEnabled("quiet"));

@@ -9,16 +9,18 @@ import { failure } from "../../../lib/errors.ts";
 import { stackLabel } from "../files/stack.ts";
 import { deployStack, planStack } from "./deploy.ts";
 import {
+  isProjectMode,
   messageFlag,
   parsePlanFormat,
-  parseStackOptions,
   parseWaitFlags,
   planFormatFlag,
   showValuesFlag,
   stackFileFlags,
   waitFlags,
 } from "./flags.ts";
-import { loadStack } from "./load.ts";
+import { describeCommit } from "./git-commit.ts";
+import { readInput } from "./input.ts";
+import { describeBuild, formatNotes } from "./project-output.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { describeRoutes } from "./routes.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
@@ -27,13 +29,13 @@ const deploy: CommandSpec = {
   name: "deploy",
   aliases: ["up"],
   usage: "[OPTIONS] [STACK]",
-  summary: "Deploy a new stack or update an existing stack",
+  summary: "Build and deploy a Compose project, or deploy a stack file",
   arguments: [0, 1],
   flags: [
     {
       name: "atomic",
       kind: "bool",
-      help: "Deploy all services, or return all of them to the last good revision",
+      help: "Deploy all services, or return all of them to the last good revision (default without --compose-file)",
     },
     {
       name: "backup",
@@ -48,10 +50,15 @@ const deploy: CommandSpec = {
       help: "Deploy only if nothing has changed since the plan that printed this token",
     },
     messageFlag,
-    ...waitFlags,
+    ...waitFlags.map(({ default: value, ...flag }) =>
+      flag.name === "detach"
+        ? { ...flag, help: `${flag.help} (default with --compose-file)` }
+        : { ...flag, ...(value && { default: value }) },
+    ),
   ],
   run: async ({ cli, args, flags }) => {
-    const [options, wait] = [parseStackOptions(flags), parseWaitFlags(flags)];
+    const isProject = isProjectMode(flags);
+    const wait = parseWaitFlags(flags, isProject);
     const [ifUnchanged, message] = [flags.text("if-unchanged"), flags.text("message")];
     if (ifUnchanged === "") {
       throw failure("invalid", "--if-unchanged needs the token that `shoal stack plan` prints");
@@ -60,17 +67,28 @@ const deploy: CommandSpec = {
     if (wantsBackup && flags.has("atomic") && !flags.isEnabled("atomic")) {
       throw failure("invalid", "--backup cannot be combined with --atomic=false");
     }
-    const { stack, file, locate } = await loadStack(cli, args[0] ?? null, flags);
+    const { stack, file, locate, options, project } = await readInput(
+      cli,
+      args[0] ?? null,
+      flags,
+      "deploy",
+    );
     const result = await deployStack(cli, stack, {
       ...options,
       ifUnchanged,
       message,
       file,
-      isAtomic: wantsBackup || flags.isEnabled("atomic"),
+      defaultMessage: project && message === null ? await describeCommit(project.directory) : null,
+      isAtomic: wantsBackup || (flags.has("atomic") ? flags.isEnabled("atomic") : isProject),
       wantsBackup,
     }).catch((error) => {
       throw locate(error);
     });
+    const changed = (result?.Steps ?? []).filter(({ Action }) => Action !== "none");
+    const notes = (project?.notes ?? []).filter(({ Service }) =>
+      changed.some(({ Name }) => Service === null || Name === Service),
+    );
+    if (!flags.isEnabled("quiet")) cli.out.write(formatNotes(notes));
     const { urls, warnings } = await describeRoutes(cli, stack, result?.Warnings ?? []);
     for (const warning of warnings) warn(cli, warning);
     const revision = result?.IsAtomic ? result.Revision : null;
@@ -78,7 +96,9 @@ const deploy: CommandSpec = {
     await wait?.(
       cli,
       stack.name,
-      revision ? { kind: "atomic", revision } : { kind: "deploy", since },
+      revision
+        ? { kind: "atomic", revision }
+        : { kind: "deploy", since, isUnchanged: changed.length === 0 },
     );
     if (revision && wait === null) {
       const command = `shoal stack history ${stack.name}`;
@@ -97,13 +117,30 @@ const plan: CommandSpec = {
   flags: [...stackFileFlags, planFormatFlag, showValuesFlag],
   run: async ({ cli, args, flags }) => {
     const format = parsePlanFormat(flags);
-    const options = { ...parseStackOptions(flags), showValues: flags.isEnabled("show-values") };
-    const { stack, locate } = await loadStack(cli, args[0] ?? null, flags);
-    const result = await planStack(cli, stack, options).catch((error) => {
+    const { stack, locate, options, project, warnings } = await readInput(
+      cli,
+      args[0] ?? null,
+      flags,
+      "plan",
+    );
+    const showValues = flags.isEnabled("show-values");
+    const planned = await planStack(cli, stack, { ...options, showValues }).catch((error) => {
       throw locate(error);
     });
+    const { builds = [], notes = [] } = project ?? {};
+    // No deployment can match the token of an image that does not exist.
+    const hasToken = builds.every(({ Status }) => Status !== "needed");
+    const result = {
+      ...planned,
+      Token: hasToken ? planned.Token : "",
+      Warnings: [...planned.Warnings, ...warnings],
+      ...(project && { Builds: builds, Notes: notes }),
+    };
     if (format === "json") printLines(cli, JSON.stringify(result));
-    else cli.out.write(formatPlan(result));
+    else
+      cli.out.write(
+        formatNotes([...builds.map(describeBuild), ...notes]) + formatPlan(result, hasToken),
+      );
     return planExitCode(result);
   },
 };

@@ -23,7 +23,7 @@ export type StackGoal =
    * Only an operator can continue a held update, so a deployment does not wait for that. `since` is
    * the manager's time before the deployment's first write, if it has sent one.
    */
-  | { readonly kind: "deploy"; readonly since?: string | undefined }
+  | { readonly kind: "deploy"; readonly since?: string | undefined; readonly isUnchanged?: boolean }
   | { readonly kind: "promote"; readonly promoted: readonly string[] }
   | {
       readonly kind: "rollback";
@@ -65,7 +65,10 @@ export async function waitForServices(wait: Wait, goal: StackGoal): Promise<stri
     }
     const pending = progress.filter(({ state }) => state === "open");
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
-    if (convergedAt !== null && cli.now() - convergedAt >= stableMsMin) {
+    if (
+      convergedAt !== null &&
+      (cli.now() - convergedAt >= stableMsMin || wasStable(state, goal))
+    ) {
       return progress.some((service) => service.isHeld) ? "has a held update" : "converged";
     }
     if (cli.now() >= wait.deadline) {
@@ -80,6 +83,15 @@ export async function waitForServices(wait: Wait, goal: StackGoal): Promise<stri
     }
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
+}
+
+/** A deployment that has changed nothing need not watch tasks that have worked for a while. */
+function wasStable({ services, getTasks }: StackState, goal: StackGoal): boolean {
+  if (goal.kind !== "deploy" || !goal.isUnchanged || goal.since === undefined) return false;
+  const latest = Date.parse(goal.since) - stableMsMin;
+  return services
+    .flatMap((service) => getTasks(service).current)
+    .every(({ Status }) => Date.parse(Status.Timestamp ?? "") <= latest);
 }
 
 export function listProgress(

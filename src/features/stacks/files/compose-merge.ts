@@ -18,6 +18,7 @@ const entryKeys: Readonly<Record<string, (entry: YamlNode) => string>> = {
       entry.child("published").numberOrNull() ?? 0,
       entry.child("target").text(),
       entry.child("protocol").text() || "tcp",
+      entry.child("host_ip").text(),
     ].join("/"),
 };
 const replacedValues = /^(command|entrypoint|healthcheck\.test|ulimits\.[^.]+|environment\..*)$/s;

@@ -5,11 +5,12 @@
 import { failure } from "../../../lib/errors.ts";
 import { getMergeTags } from "../../../lib/yaml-scalars.ts";
 import { mergeDefinitions, withoutTaggedKeys } from "./compose-merge.ts";
-import { parseDotenv, substituteCompose } from "./compose-variables.ts";
-import { orderServices } from "./dependencies.ts";
+import { parseDotenv, parseRawEnv, substituteCompose } from "./compose-variables.ts";
+import { orderServices, requireDependencies } from "./dependencies.ts";
 import { writtenSource } from "./mounts.ts";
 import { attempt, type Report, StopReading } from "./problems.ts";
 import { placeholderDefinition, placeholderService } from "./schema.ts";
+import type { Schema } from "./schema-types.ts";
 import { type StackFile, sections } from "./stack.ts";
 import {
   isValidDefinition,
@@ -47,6 +48,23 @@ export interface ProjectOptions {
   readonly profiles: readonly string[];
   readonly files: ComposeFileSystem;
   readonly report: Report;
+  /** Without it, only the keys of a stack file are allowed, with their meaning in a stack. */
+  readonly dialect?: Dialect;
+}
+
+/** The additional rules for a project that has the meaning of `docker compose up`. */
+export interface Dialect {
+  readonly schema: Schema;
+  readonly directory: string;
+  /** The name of a project that has no other. */
+  readonly defaultName: string;
+  toLongSyntax(service: YamlNode, scope: DialectScope): Dict;
+}
+
+/** What applies to the file that defines a service. */
+export interface DialectScope extends Pick<LoadContext, "environment" | "report" | "warn"> {
+  resolve(path: string): string;
+  readText(path: string): string;
 }
 
 /** The directory and the variables that apply to a group of files. */
@@ -94,13 +112,13 @@ class ProjectLoader {
   }
 
   load(files: readonly ComposeFile[]): LoadedStack & { readonly name: string | null } {
-    const { environment: variables, files: fileSystem } = this.#options;
-    const name = this.#options.name ?? this.#findName(files);
+    const { environment: variables, files: fileSystem, dialect } = this.#options;
+    const name = this.#options.name ?? (this.#findName(files) || (dialect?.defaultName ?? null));
     const environment = variables && {
       ...variables,
       ...(name !== null && { COMPOSE_PROJECT_NAME: name }),
     };
-    const directory = fileSystem.resolve(files[0]?.path ?? "/", "..");
+    const directory = dialect?.directory ?? fileSystem.resolve(files[0]?.path ?? "/", "..");
     const project = this.#loadFiles(files, { directory, environment, chain: [] });
     const all = new YamlNode(project.services, "services").entries();
     const enabled = all.filter(([, service]) => this.#isEnabled(service));
@@ -117,10 +135,15 @@ class ProjectLoader {
         Object.entries(project[section]).filter(([key]) => needed.has(key) || !used.has(key)),
       );
     };
+    const defined = Object.fromEntries(services);
     const file = {
       ...project,
-      services: orderServices(Object.fromEntries(services), this.#warn),
-      secrets: withoutDisabled("secrets"),
+      services: orderServices(
+        dialect ? requireDependencies(defined, this.#options.report) : defined,
+        this.#warn,
+      ),
+      // A build can use a secret too.
+      secrets: dialect ? project.secrets : withoutDisabled("secrets"),
       configs: withoutDisabled("configs"),
     };
     return { name, file, ignored: [...this.#ignored].sort(), warnings: [...this.#warnings] };
@@ -282,7 +305,10 @@ class ProjectLoader {
   #normalize(node: YamlNode, context: LoadContext, { directory, environment }: Scope): Dict {
     const resolve = (path: string) => this.#options.files.resolve(directory, path);
     const { env_file: _envFile, extends: _extends, ...settings } = node.value as Dict;
-    const service = normalizeService(new YamlNode(settings, node.keyPath), context);
+    const { dialect, files } = this.#options;
+    const scope = { ...context, resolve, readText: (path: string) => files.readText(path) };
+    const expanded = dialect?.toLongSyntax(new YamlNode(settings, node.keyPath), scope) ?? settings;
+    const service = normalizeService(new YamlNode(expanded, node.keyPath), context);
     const envFile = node.child("env_file");
     const envFiles = (Array.isArray(envFile.value) ? envFile.list() : [envFile])
       .filter(({ isSet }) => isSet)
@@ -290,6 +316,7 @@ class ProjectLoader {
         (item): EnvFile => ({
           path: resolve((isDict(item.value) ? item.child("path") : item).text()),
           isRequired: item.child("required").value !== false,
+          isRaw: item.child("format").text() === "raw",
           environment,
         }),
       );
@@ -307,11 +334,12 @@ class ProjectLoader {
     const { files } = this.#options;
     const { env_file: envFiles = [], environment: inline, ...settings } = service.value as Dict;
     let variables: Dict = {};
-    for (const { path, isRequired, environment } of envFiles as readonly EnvFile[]) {
+    for (const { path, isRequired, isRaw, environment } of envFiles as readonly EnvFile[]) {
       if (!isRequired && !files.exists(path)) continue;
       const text = readReferenced(service.child("env_file"), () => files.readText(path));
       const scope = { ...variables, ...environment } as Environment;
-      variables = { ...variables, ...parseDotenv(text, path, scope, this.#warn) };
+      const own = isRaw ? parseRawEnv(text, scope) : parseDotenv(text, path, scope, this.#warn);
+      variables = { ...variables, ...own };
     }
     return { ...settings, environment: { ...variables, ...(inline as Dict) } };
   }
@@ -325,6 +353,7 @@ class ProjectLoader {
     return {
       environment,
       isCompose: true,
+      ...(this.#options.dialect && { projectSchema: this.#options.dialect.schema }),
       readEnvFile: () => [],
       ports: { count: 0 },
       ignore,
@@ -337,6 +366,7 @@ class ProjectLoader {
 interface EnvFile {
   readonly path: string;
   readonly isRequired: boolean;
+  readonly isRaw: boolean;
   readonly environment: Environment;
 }
 

@@ -123,3 +123,12 @@ export function parseDotenv(
   }
   return Object.fromEntries(values);
 }
+
+/** Parses an env file with `format: raw`, in which quotes and `$` are ordinary characters. */
+export function parseRawEnv(content: string, environment: Environment): Record<string, string> {
+  const entries = content.split(/\r?\n/).flatMap((line) => {
+    const [name = "", value = getVariable(environment, name)] = line.trimStart().split(/=(.*)/s);
+    return name === "" || name.startsWith("#") || value === undefined ? [] : [[name, value]];
+  });
+  return Object.fromEntries(entries);
+}

@@ -1,7 +1,8 @@
 /**
- * Resolves `depends_on`. The Docker CLI ignores this key, so it must never cause a deployment to
- * fail.
+ * Resolves `depends_on`. The Docker CLI ignores this key, so it must never cause the deployment of a
+ * stack file to fail.
  */
+import type { Report } from "./problems.ts";
 import { type Dict, YamlNode } from "./yaml-node.ts";
 
 /**
@@ -38,4 +39,25 @@ export function orderServices(services: Dict, warn: (message: string) => void): 
     }
   }
   return Object.fromEntries(ordered);
+}
+
+/** Compose refuses a dependency on a missing service unless it is optional. Returns the services without those. */
+export function requireDependencies(services: Dict, report: Report): Dict {
+  const entries = new YamlNode(services, "services").entries().map(([name, service]) => {
+    const kept = service
+      .child("depends_on")
+      .entries()
+      .filter(([dependency, entry]) => {
+        if (Object.hasOwn(services, dependency)) return true;
+        if (entry.child("required").value === false) return false;
+        const error = entry.invalid(
+          `: service ${dependency} is not defined, or its profile is not enabled with --profile`,
+        );
+        report({ error, key: entry.keyPath });
+        return false;
+      });
+    const dependencies = Object.fromEntries(kept.map(([key, { value }]) => [key, value]));
+    return [name, { ...(service.value as Dict), depends_on: dependencies }];
+  });
+  return Object.fromEntries(entries);
 }

@@ -38,6 +38,8 @@ export interface DesiredStack {
   readonly services: readonly ServiceSpecJson[];
   /** The names of the services whose label `shoal.depends_on` comes from the key `depends_on`. */
   readonly servicesWithDependsOn: readonly string[];
+  /** The services that keep their image while its name is unchanged, as with `pull_policy: missing`. */
+  readonly keptImages?: readonly string[];
   /** Warnings about `shoal.*` labels of networks, secrets and configs that have no effect. */
   readonly warnings: readonly string[];
 }
@@ -57,7 +59,9 @@ export function toDesiredStack(
       const path = definition.child("file").text();
       const hasDriver = definition.child("driver").text() !== "";
       const readData = () => {
-        if (path === "") throw definition.invalid(": specify a file, or set external to true");
+        const hasContent = ["content", "environment"].some((one) => definition.child(one).isSet);
+        if (path === "" && !hasContent)
+          throw definition.invalid(": specify a file, or set external to true");
         return readFile(path, definition);
       };
       const fileName = getObjectName(stack, definition, key);
@@ -89,7 +93,7 @@ export function toDesiredStack(
     services,
     servicesWithDependsOn: serviceEntries
       .filter(([, service]) => Object.keys(dependencyLabels(service)).length > 0)
-      .map(([key]) => stack.scopedName(key)),
+      .map(([key]) => stack.dnsName(key)),
     warnings: [
       ...networks.flatMap((network) => bodyLabelWarnings("network", network.name, network.body)),
       ...files.flatMap((file) => bodyLabelWarnings(file.kind, file.name, file.body)),

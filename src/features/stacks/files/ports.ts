@@ -8,6 +8,14 @@ import type { Dict, YamlNode } from "./yaml-node.ts";
 
 /** Expands an entry to the long syntax, with one item per port. Throws `invalid`. */
 export function expandPort(port: YamlNode, warn: (message: string) => void): Dict[] {
+  const { address, ports, text } = parsePort(port);
+  if (/[^0.:]/.test(address))
+    warn(`ignoring IP-address (${text}) service will listen on '0.0.0.0'`);
+  return ports;
+}
+
+/** Returns the ports of an entry, its address or "", and its text in full. Throws `invalid`. */
+export function parsePort(port: YamlNode): { address: string; ports: Dict[]; text: string } {
   const formatError = (problem: string) =>
     port.invalid(`Does not match format 'ports': ${problem}`);
   const fields = port.text().split(":");
@@ -29,18 +37,14 @@ export function expandPort(port: YamlNode, warn: (message: string) => void): Dic
   }
   if (!["tcp", "udp", "sctp"].includes(protocol))
     throw formatError(`invalid proto: ${protocolText}`);
-  if (/[^0.:]/.test(address)) {
-    const host = address.includes(":") ? `[${address}]` : address;
-    warn(
-      `ignoring IP-address (${host}:${publishedText}:${targetText}/${protocol}) service will listen on '0.0.0.0'`,
-    );
-  }
-  return Array.from({ length: Math.max(targets.count, published.count) }, (_, index) => ({
+  const host = address.includes(":") ? `[${address}]` : address;
+  const ports = Array.from({ length: Math.max(targets.count, published.count) }, (_, index) => ({
     protocol,
     target: BigInt(targets.first + (targets.count > 1 ? index : 0)),
     published: BigInt(published.first + (published.count > 1 ? index : 0)),
     mode: "ingress",
   }));
+  return { address, ports, text: `${host}:${publishedText}:${targetText}/${protocol}` };
 }
 
 function parseRange(text: string): { readonly first: number; readonly count: number } | null {

@@ -8,7 +8,15 @@ export function networkBody(stack: Stack, network: YamlNode, name: string): obje
   const subnets = ipam
     .child("config")
     .list()
-    .map((entry) => ({ Subnet: entry.child("subnet").text() }));
+    .map((entry) => ({
+      Subnet: entry.child("subnet").text(),
+      ...omitEmpty({
+        IPRange: entry.child("ip_range").text(),
+        Gateway: entry.child("gateway").text(),
+        AuxiliaryAddresses: entry.child("aux_addresses").map(),
+      }),
+    }));
+  const hasIpv4 = network.child("enable_ipv4");
   return {
     Name: name,
     Driver: network.child("driver").text() || "overlay",
@@ -17,8 +25,14 @@ export function networkBody(stack: Stack, network: YamlNode, name: string): obje
       Options: network.child("driver_opts").map(),
       Internal: network.child("internal").boolean(),
       Attachable: network.child("attachable").boolean(),
-      IPAM: omitEmpty({ Driver: ipam.child("driver").text(), Config: subnets }),
+      EnableIPv6: network.child("enable_ipv6").boolean(),
+      IPAM: omitEmpty({
+        Driver: ipam.child("driver").text(),
+        Config: subnets,
+        Options: ipam.child("options").map(),
+      }),
     }),
+    ...(hasIpv4.isSet && { EnableIPv4: hasIpv4.boolean() }),
   };
 }
 

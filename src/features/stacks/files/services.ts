@@ -38,7 +38,7 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
   const restart = read("restart", () => restartPolicy(service)) ?? null;
   const [update, rollback] = [deploy.child("update_config"), deploy.child("rollback_config")];
   return {
-    Name: stack.scopedName(name),
+    Name: stack.dnsName(name),
     Labels: {
       ...dependencyLabels(service),
       ...read("deploy", () => runtimeLabels(service)),
@@ -101,9 +101,8 @@ export function networkNames(service: YamlNode): readonly string[] {
 
 /** Returns the name that a network, secret or config from the file has in the swarm. */
 export function getObjectName(stack: Stack, definition: YamlNode, key: string): string {
-  return (
-    externalName(definition, key) ?? (definition.child("name").text() || stack.scopedName(key))
-  );
+  const scoped = definition.keyPath.startsWith("networks.") ? stack.dnsName : stack.scopedName;
+  return externalName(definition, key) ?? (definition.child("name").text() || scoped(key));
 }
 
 /**
@@ -232,7 +231,7 @@ function fileReferences(stack: Stack, node: YamlNode, kind: "secrets" | "configs
   return references.sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name));
 }
 
-function ulimits(node: YamlNode): NonNullable<ContainerSpecJson["Ulimits"]> {
+export function ulimits(node: YamlNode): NonNullable<ContainerSpecJson["Ulimits"]> {
   return node
     .entries()
     .map(([name, limit]) => {
@@ -403,6 +402,7 @@ function ports(node: YamlNode): PortConfig[] {
     .list()
     .map((port) =>
       omitEmpty({
+        Name: port.child("name").text(),
         Protocol: port.child("protocol").text(),
         TargetPort: port.child("target").numberOrNull() ?? 0,
         PublishedPort: port.child("published").numberOrNull() ?? 0,

@@ -139,7 +139,8 @@ export function normalizeService(service: YamlNode, context: LoadContext): Dict 
     deploy: (node) => ({ ...(node.value as Dict), labels: node.child("labels").map() }),
     dns: (node) => node.stringList(),
     dns_search: (node) => node.stringList(),
-    entrypoint: (node) => node.commandArgs(),
+    // In a project, null selects the image's entrypoint, and an empty list removes it.
+    entrypoint: (node) => (node.isSet ? node.commandArgs() : null),
     extra_hosts: (node) => hostLines(node, context),
     labels: (node) => node.map(),
     networks: listToMapping,

@@ -16,6 +16,8 @@ export interface Stack {
   readonly path: (path: string) => string;
   readonly report: Report;
   scopedName(name: string): string;
+  /** Returns the name of a service or network. */
+  dnsName(name: string): string;
   labels(labels: Readonly<Record<string, string>>): Record<string, string>;
 }
 
@@ -28,6 +30,7 @@ export function createStack(
     ...source,
     report,
     scopedName: (key) => `${name}_${key}`,
+    dnsName: (key) => `${name}_${key}`,
     labels: (labels) => ({ ...labels, [stackLabel]: name }),
   };
 }

@@ -19,6 +19,8 @@ export interface ValidationContext {
   readonly environment: Environment;
   /** True if the rules of Docker Compose apply instead of those of the Docker CLI. */
   readonly isCompose?: true;
+  /** The schema of a project that has the meaning of `docker compose up`. */
+  readonly projectSchema?: Schema;
   /** Called with the path of each key that is accepted but has no effect. */
   ignore(key: string): void;
   warn(message: string): void;
@@ -52,7 +54,10 @@ export function validateDocument(document: Dict, context: ValidationContext): Di
 export function validateComposeDocument(document: Dict, context: ValidationContext): Dict {
   const { version: _version, ...rest } = document;
   const minorVersion = newestMinorVersion;
-  return validateValue(rest, composeFileSchema, "", { ...context, minorVersion }) as Dict;
+  return validateValue(rest, context.projectSchema ?? composeFileSchema, "", {
+    ...context,
+    minorVersion,
+  }) as Dict;
 }
 
 function validationError(path: string, problem: string): ShoalError {
@@ -81,8 +86,10 @@ function validateValue(rawValue: unknown, schema: Schema, path: string, context:
   const interpolated =
     typeof rawValue === "string" ? interpolate(rawValue, schema, path, context) : rawValue;
   const value = context.isCompose ? convertComposeScalar(interpolated, schema, path) : interpolated;
-  if (context.isCompose && value === null && /^services\.[^.]+\.(command|entrypoint)$/.test(path))
-    return [];
+  if (value === null && context.isCompose && !schema.kinds.includes("null")) {
+    if (/^services\.[^.]+\.(command|entrypoint)$/.test(path)) return [];
+    if (context.projectSchema && /^services\..*\.command$/.test(path)) return [];
+  }
   if (!schema.kinds.some((kind) => isKind(value, kind, schema))) {
     const [first, ...others] = schema.kinds;
     const kinds =
@@ -150,8 +157,9 @@ function interpolate(text: string, schema: Schema, path: string, context: Contex
   const replaceVariables = context.isCompose ? substituteCompose : substitute;
   const result = replaceVariables(text, context.environment, path, context.warn);
   if (context.isCompose && /^0\d+$/.test(result)) return result;
-  if (result === text || !schema.castsInterpolated) return result;
   const [kind] = schema.kinds;
+  const isProjectSwitch = context.projectSchema !== undefined && kind === "boolean";
+  if ((result === text && !isProjectSwitch) || !schema.castsInterpolated) return result;
   if (kind === "boolean" && /^(y|yes|true|on)$/i.test(result)) return true;
   if (kind === "boolean" && /^(n|no|false|off)$/i.test(result)) return false;
   if (kind === "integer" && /^[-+]?\d{1,19}$/.test(result)) return BigInt(result);
@@ -226,12 +234,19 @@ function validateMapping(mapping: Dict, schema: Schema, path: string, context: C
 function findKeyError(schema: Schema, key: string, path: string, context: Context) {
   const keySchema = findKeySchema(schema, key);
   const notAllowed = `Additional property ${key} is not allowed`;
+  const keyPath = path === "" ? key : `${path}.${key}`;
   if (keySchema === undefined) {
     const isAllowed = schema.others === "extensions" ? key.startsWith("x-") : schema.others;
-    return isAllowed ? null : validationError(path, notAllowed);
+    if (isAllowed) return null;
+    if (!context.projectSchema || !schema.keys) return validationError(path, notAllowed);
+    return validationError(
+      keyPath,
+      "is not a key of the Compose specification; check its spelling and indentation",
+    );
   }
   const { refusal, since = 0 } = keySchema;
   if (refusal !== undefined) {
+    if (context.projectSchema) return failure("invalid", `${keyPath} is not supported: ${refusal}`);
     return failure("invalid", `Compose file contains unsupported options:\n\n${key}: ${refusal}\n`);
   }
   if (since <= context.minorVersion) return null;

@@ -100,7 +100,7 @@ export function planDeploy(
   }
   for (const desired of stack.services) {
     const existing = findService(state.services, desired);
-    const spec = completeSpec(desired, existing, state, options);
+    const spec = completeSpec(desired, existing, state, selectOptions(stack, desired, options));
     steps.push({ kind: "write-service", name: desired.Name ?? "", spec, existing });
   }
   return { problems, steps };
@@ -111,7 +111,7 @@ export function toStackRequest(
   stack: DesiredStack,
   steps: readonly DeployStep[],
   prune: boolean,
-): object {
+): { readonly Services: readonly ServiceSpecJson[]; readonly [field: string]: unknown } {
   const listFiles = (kind: SecretOrConfig) =>
     stack.files.filter((file) => file.kind === kind).map(({ body }) => body);
   return {
@@ -138,14 +138,23 @@ export function listImagesToResolve(
   if (options.resolveImage === "never") return [];
   const images = stack.services.flatMap((spec) => {
     const existing = findService(services, spec);
+    const own = selectOptions(stack, spec, options);
     return [
-      ...(keepsPinnedImage(spec, existing, options) ? [] : [getImage(spec)]),
+      ...(keepsPinnedImage(spec, existing, own) ? [] : [getImage(spec)]),
       ...getStepImages(spec).filter(
-        (image) => isTag(image) && findKeptStepImage(image, existing, options) === undefined,
+        (image) => isTag(image) && findKeptStepImage(image, existing, own) === undefined,
       ),
     ];
   });
   return [...new Set(images)].filter((image) => !image.includes("@"));
+}
+
+function selectOptions(
+  stack: DesiredStack,
+  { Name = "" }: ServiceSpecJson,
+  options: DeployOptions,
+): DeployOptions {
+  return stack.keptImages?.includes(Name) ? { ...options, resolveImage: "changed" } : options;
 }
 
 function findMissingFiles(stack: DesiredStack, state: ClusterState): string[] {
@@ -217,8 +226,8 @@ function completeSpec(
         }),
       },
       Placement: {
-        ...template.Placement,
         ...(platforms.length > 0 && { Platforms: [...platforms] }),
+        ...template.Placement,
       },
       // Resetting the counter of `service update --force` would restart the tasks.
       ForceUpdate: (existing?.Spec ?? spec).TaskTemplate.ForceUpdate,
@@ -236,6 +245,8 @@ function keepsPinnedImage(
   { resolveImage }: DeployOptions,
 ): boolean {
   if (existing === null || resolveImage === "always") return false;
+  // A built image has a new digest under the same name.
+  if (getImage(spec).includes("@") && !spec.Labels?.[imageLabel]?.includes("@")) return false;
   if (resolveImage === "unless-unpinned") {
     const image = getImage(existing.Spec);
     return !image.includes("@") && [image, `${image}:latest`].includes(getImage(spec));

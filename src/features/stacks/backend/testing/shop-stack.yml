@@ -1,4 +1,4 @@
-# A web application as people write it: docker stack deploy -c demo-stack.yml shop
+# A web application as people write it for docker stack deploy.
 version: "3.8"
 
 services:

@@ -1,0 +1,4 @@
+FROM base:1
+COPY start.sh /app/
+RUN sh -n /app/start.sh
+CMD ["sh", "/app/start.sh"]

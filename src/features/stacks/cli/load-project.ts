@@ -1,0 +1,116 @@
+/** Reads a Compose project for `shoal stack deploy` and `plan` without `--compose-file`. */
+
+import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
+import { type Cli, warn } from "../../../cli/cli.ts";
+import type { Flags } from "../../../cli/flag.ts";
+import { escapeLine } from "../../../cli/output/escape.ts";
+import { readUserFile } from "../../../cli/user-file.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import { findSpecProblems } from "../backend/spec-problems.ts";
+import { type ComposeFile, readProject } from "../files/compose-project.ts";
+import { ProblemList } from "../files/problems.ts";
+import { toLongSyntax } from "../project/long-syntax.ts";
+import { mountFileSystem } from "../project/mounts/adapters/file-system.ts";
+import type { ProjectNote } from "../project/note.ts";
+import { projectSchema } from "../project/schema.ts";
+import { type TranslatedProject, translateProject } from "../project/translate.ts";
+import { type FoundProject, findProject } from "./find-project.ts";
+import { checkStackName, describeRefusal, formatPath, SourceFiles } from "./source-files.ts";
+
+export interface ProjectInput extends TranslatedProject {
+  readonly directory: string;
+  readonly notes: readonly ProjectNote[];
+  /** Adds the location in the files, and their other problems, to an error from the manager. */
+  locate(error: unknown): unknown;
+}
+
+/** Prints which files it uses, and their warnings. Throws `invalid` with all problems of the files. */
+export async function loadProject(
+  cli: Cli,
+  argument: string | null,
+  flags: Flags,
+  workingDirectory: string = process.cwd(),
+): Promise<ProjectInput> {
+  if (argument !== null) checkStackName(argument);
+  const sources = new SourceFiles(cli);
+  const warnings = new Set<string>();
+  const found = findProject({
+    workingDirectory,
+    files: flags.list("file"),
+    envFiles: flags.list("env-file"),
+    environment: cli.env,
+    fileSystem: sources,
+    warn: (message) => warnings.add(message),
+  });
+  const { directory, environment } = found;
+  const problems = new ProblemList();
+  const { report } = problems;
+  const files: ComposeFile[] = [];
+  for (const input of found.paths) {
+    const bytes = input === "-" ? await buffer(cli.input()) : undefined;
+    const path = input === "-" ? join(directory, "-") : input;
+    problems.collect(() => files.push({ path, document: sources.readYaml(path, bytes) }));
+  }
+  const notes: ProjectNote[] = [];
+  const translate = () => {
+    const { name, file, ...loaded } = readProject(files, {
+      name: argument ?? (environment["COMPOSE_PROJECT_NAME"] || null),
+      environment,
+      profiles: flags.list("profile"),
+      files: sources,
+      report,
+      dialect: { schema: projectSchema, toLongSyntax, defaultName: found.folderName, directory },
+    });
+    for (const warning of loaded.warnings) warnings.add(warning);
+    if (!name) {
+      throw failure(
+        "invalid",
+        `the name of the folder ${directory} cannot name a stack; specify the name as an argument, or with the key name in the Compose file`,
+      );
+    }
+    checkStackName(name);
+    describeSources(cli, name, found);
+    if (Object.keys(file.services).length === 0 && problems.all.length === 0) {
+      throw failure(
+        "invalid",
+        "the project has no service to deploy; if all of them have profiles, select one with --profile",
+      );
+    }
+    const note = (one: ProjectNote) => void notes.push(one);
+    const context = { name, directory, environment, report, note, readFile: readUserFile };
+    return translateProject(file, context, mountFileSystem);
+  };
+  const project = problems.all.length === 0 ? problems.collect(translate) : undefined;
+  // An unset variable often explains a problem.
+  for (const warning of warnings) warn(cli, `WARNING: ${escapeLine(warning)}`);
+  if (project === undefined || problems.all.length > 0) {
+    problems.collect(() => {
+      for (const problem of project ? findSpecProblems(project.stack, problems.all) : [])
+        report(problem);
+    });
+    throw problems.toError((problem) => sources.locate(problem));
+  }
+  return {
+    ...project,
+    directory,
+    notes,
+    locate: (error) =>
+      error instanceof ShoalError ? describeRefusal(error, project.stack, sources) : error,
+  };
+}
+
+function describeSources(cli: Cli, name: string, found: FoundProject): void {
+  const [files, envFiles] = [found.paths.map(formatPath), found.envFiles.map(formatPath)];
+  const variables =
+    envFiles.length === 0 ? "" : `, with the variables of ${envFiles.join(" and ")}`;
+  warn(cli, escapeLine(`Reading stack ${name} from ${files.join(" and ")}${variables}`));
+  if (found.unusedOverride === null) return;
+  const override = formatPath(found.unusedOverride);
+  warn(
+    cli,
+    escapeLine(
+      `${override} is not used, because it is meant for your computer; to use it, add "--file ${files[0]} --file ${override}"`,
+    ),
+  );
+}

@@ -1,0 +1,157 @@
+/** Deploys Compose projects without builds, against the real controllers. */
+import { expect, onTestFinished, test } from "vitest";
+import { serve } from "../../../api/testing/serve.ts";
+import { runCli } from "../../../cli/testing/fixture-engine.ts";
+import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
+import { writeProject } from "./testing/project-folder.ts";
+
+/** Each poll lets two simulated seconds pass. `digests` has the images of the registry and of the swarm. */
+async function open() {
+  const stack = new ReleaseFixture();
+  const { services, tasks, stacks, networks, secrets, configs } = stack.backend;
+  const digests = { registry: "a", swarm: "", lookups: 0, polls: 0 };
+  const describe = (letter: string) => ({
+    descriptor: { mediaType: "", digest: `sha256:${letter.repeat(64)}`, size: 0 },
+    platforms: [],
+  });
+  const server = await serve(undefined, (backend) => ({
+    ...backend,
+    stacks,
+    networks,
+    secrets,
+    configs,
+    tasks: { ...tasks, async *logs() {} },
+    services: {
+      ...services,
+      async list(...args) {
+        digests.polls += 1;
+        await stack.cluster.clock.advance(2_000);
+        return await services.list(...args);
+      },
+    },
+    registry: {
+      ...backend.registry,
+      async distribution() {
+        digests.lookups += 1;
+        return describe(digests.registry);
+      },
+      findLocal: async () => (digests.swarm === "" ? null : describe(digests.swarm)),
+    },
+  }));
+  onTestFinished(() => server.close());
+  const env = { DOCKER_HOST: `unix://${server.socketPath}` };
+  const run = (command: string, text: string, ...flags: string[]) => {
+    const path = `${writeProject({ "compose.yaml": `name: st\nservices:\n${text}` })}/compose.yaml`;
+    return runCli(["stack", command, "--file", path, ...flags], env);
+  };
+  const digestOf = (name: string) => stack.service(name).spec.task.container.image.at(-1);
+  return { stack, digests, digestOf, run };
+}
+
+test("a deployment is atomic and waits, unless flags say otherwise", async () => {
+  const { stack, run } = await open();
+  const file = (image: string) => `  web: {image: '${image}'}\n  worker: {image: 'app:2'}`;
+  expect((await run("deploy", "  web: {image: 'app:1'}")).out).toMatch(/Stack st converged\n$/);
+  expect(await run("deploy", file("app:crash"))).toMatchObject({ code: 1 });
+  expect(stack.liveTasks().map(({ spec }) => spec.container.image.split("@")[0])).toEqual([
+    "app:1",
+  ]);
+  expect((await run("deploy", file("app:2"), "--detach")).out).toContain("The managers deploy");
+  await stack.settle();
+  expect((await run("deploy", file("app:3"), "-d", "--atomic=false")).out).not.toContain(
+    "managers",
+  );
+});
+
+test("an unchanged project adds no revision, and does not watch tasks that are stable", async () => {
+  const { stack, digests, run } = await open();
+  await run("deploy", "  web: {image: 'app:1'}");
+  digests.polls = 0;
+  expect((await run("deploy", "  web: {image: 'app:1'}")).code).toBe(0);
+  expect([digests.polls, await stack.outcomes()]).toEqual([2, ["deployed"]]);
+});
+
+test("pull_policy decides which services get the new image of a tag", async () => {
+  const { digests, digestOf, run } = await open();
+  const file = "  db: {image: db}\n  web: {image: app, pull_policy: always}";
+  await run("deploy", file);
+  Object.assign(digests, { registry: "b", lookups: 0 });
+  await run("deploy", file);
+  expect([digestOf("st_db"), digestOf("st_web"), digests.lookups]).toEqual(["a", "b", 1]);
+  await run("deploy", file, "--resolve-image=always");
+  expect(digestOf("st_db")).toBe("b");
+  digests.swarm = "c";
+  await run("deploy", file);
+  expect([digestOf("st_db"), digestOf("st_web")]).toEqual(["c", "b"]);
+});
+
+test("pull_policy: never asks no registry", async () => {
+  const { digests, run } = await open();
+  const { code, err } = await run("deploy", "  web: {image: app, pull_policy: never}");
+  expect([code, digests.lookups]).toEqual([1, 0]);
+  expect(err).toMatch(/compose.yaml:3: .*the swarm does not have the image app:latest/);
+});
+
+test("a migration runs once before the service, and its failure leaves the old version", async () => {
+  const { stack, run } = await open();
+  const file = (
+    image: string,
+    command: string,
+  ) => `  migrate: {image: '${image}', command: ${command}}
+  web: {image: '${image}', depends_on: {migrate: {condition: service_completed_successfully}}}`;
+  expect((await run("deploy", file("app:1", "up"), "--resolve-image=never")).code).toBe(0);
+  expect((await run("deploy", file("app:2", "broken"), "--resolve-image=never")).code).toBe(1);
+  await stack.settle();
+  expect(stack.events).toEqual([
+    "start st_migrate app:1 up",
+    "start st_web app:1",
+    "start st_migrate app:2 broken",
+  ]);
+});
+
+test('with restart: "no", a task outlives its node, but not its own exit', async () => {
+  const { stack, run } = await open();
+  await run("deploy", "  web: {image: app, restart: 'no'}");
+  const findNode = () => stack.liveTasks()[0]?.nodeId ?? "";
+  const drained = findNode();
+  const { spec } = stack.cluster.store.view().table("nodes").get(drained) ?? {};
+  stack.cluster.setNode(drained, (spec && { spec: { ...spec, availability: "drain" } }) || {});
+  await stack.settle();
+  const lost = findNode();
+  await stack.losePower(lost);
+  expect(new Set([drained, lost, findNode()])).toEqual(new Set(["n1", "n2", "n3"]));
+  await stack.kill("st_web");
+  expect(stack.liveTasks()).toEqual([]);
+});
+
+test("a release step reaches the service's replicas by its name", async () => {
+  const { stack, run } = await open();
+  await run("deploy", "  web: {image: app, pre_start: [{command: [slow]}]}", "--detach");
+  await stack.settle();
+  expect(stack.service("st_web").spec.task.container.hosts).toEqual(["container-address web"]);
+  expect(stack.runningStep().spec.container.hosts).toEqual([]);
+});
+
+test("the plan has the notes and the warnings of the ports", async () => {
+  const { run } = await open();
+  const file = "  db: {image: db, ports: ['5432:5432', '127.0.0.1:9187:9187']}";
+  const { code, out } = await run("plan", file, "--format=json");
+  expect([code, JSON.parse(out)]).toMatchObject([
+    2,
+    {
+      Notes: [{ Kind: "port", Service: "st_db", Message: expect.stringContaining("9187") }],
+      Warnings: [expect.stringContaining("PostgreSQL")],
+    },
+  ]);
+  expect((await run("plan", file)).out).toMatch(
+    /^Service st_db:\n {4}port 9187\/tcp is not published/,
+  );
+});
+
+test.each([
+  [["--compose-file", "a.yml"], /use only one of them/],
+  [["--backup", "--atomic=false"], /cannot be combined/],
+])("--file with %j is refused", async (flags, error) => {
+  const { run } = await open();
+  expect((await run("deploy", "  web: {image: app}", ...flags)).err).toMatch(error);
+});
