@@ -40,6 +40,7 @@ import { type ReadContainerFile, resolveExecUser } from "./oci/exec-user.ts";
 import { retryingCore } from "./retrying-core.ts";
 import { VolumeFreezer } from "./volumes/freeze.ts";
 import { withCurrentPaths } from "./volumes/mount-points.ts";
+import { ProjectFiles } from "./volumes/project-files.ts";
 import type { VolumeStore } from "./volumes/volume-store.ts";
 import { Volumes, type VolumesOptions } from "./volumes/volumes.ts";
 
@@ -102,6 +103,7 @@ export interface EngineLogLine {
 export interface Engine {
   readonly events: EventLog;
   readonly volumes: Volumes;
+  readonly projectFiles: ProjectFiles;
   readonly freezer: Pick<VolumeFreezer, "freeze">;
   readonly execs: ExecBackend;
   /** Returns true if an exec runs in the container. */
@@ -177,6 +179,7 @@ export function createEngine(options: EngineOptions): Engine {
 class NativeEngine implements Engine {
   readonly events: EventLog;
   readonly volumes: Volumes;
+  readonly projectFiles: ProjectFiles;
   readonly freezer: VolumeFreezer;
   readonly execs: Execs;
   readonly hasActiveExec = (id: string): boolean => this.execs.hasRunning(id);
@@ -211,6 +214,12 @@ class NativeEngine implements Engine {
       log: options.log,
     });
     const { images, host } = options;
+    this.projectFiles = new ProjectFiles({
+      ...options,
+      store: options.volumes,
+      volumes: this.volumes,
+      containers: () => this.#table.containers(),
+    });
     const native = retryingCore(options.native, options.clock);
     this.deadlines = new ContainerDeadlines(options.native, this.#table);
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
@@ -226,7 +235,12 @@ class NativeEngine implements Engine {
       native,
       table: this.#table,
       volumes: this.volumes,
-      context: { ...options, volumes: this.volumes, logReceivers: new LogReceivers() },
+      context: {
+        ...options,
+        volumes: this.volumes,
+        projectFiles: this.projectFiles,
+        logReceivers: new LogReceivers(),
+      },
       attachments: new PendingAttachments(),
       containerLocks: new KeyedQueue(),
       onExit: (id: string) => this.execs.markAllKilled(id),

@@ -28,7 +28,7 @@ export interface MountPoint extends Mount {
   readonly isAnonymous: boolean;
   /** The path of a volume's data on the node. Null for other kinds of mounts. */
   readonly hostPath: string | null;
-  /** The image of an image mount, as it was resolved when the container was created. */
+  /** The image of an image mount or of a volume's files, as it was resolved when the container was created. */
   readonly imageId?: string;
   /** The plugin that provides the volume. It is not stored: see `Volumes.describeMounts`. */
   readonly driver?: string;

@@ -9,7 +9,9 @@ import { describeVolumes, isSeparatedFromData } from "./task-volumes.ts";
  * Returns a notice that explains the managers' decisions about the task, or null if there is none.
  */
 export function taskNotice(task: Task): string | null {
-  const notices = [stopNotice(task), dataNotice(task)].filter((text) => text !== null);
+  const notices = [stopNotice(task), dataNotice(task), task.status.warning ?? null].filter(
+    (text) => text !== null,
+  );
   return notices.length === 0 ? null : notices.join("; ");
 }
 

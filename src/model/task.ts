@@ -241,6 +241,8 @@ export interface TaskStatus {
   readonly ports?: readonly PublishedPort[];
   /** True while a running task fails its readiness check, and therefore gets no new connections. */
   readonly isUnready?: boolean;
+  /** What the user should know about a task that has started nevertheless. */
+  readonly warning?: string;
 }
 /** An address of a task on a network. */
 export interface Attachment {

@@ -15,6 +15,7 @@ import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import type { ContainerSpec, Mount } from "./task.ts";
 import { localVolumes } from "./task-volumes.ts";
+import { isLocalDriver } from "./volume-driver.ts";
 
 export interface VolumeDeclaration {
   readonly name: string;
@@ -90,6 +91,11 @@ export function validateManagedVolume(
   options: Readonly<Record<string, string>>,
 ): void {
   validateLabelValues("volume", labels);
+  const files = labelText(shoalLabels.volumeFiles, labels);
+  if (files !== undefined && (!isLocalDriver(driver) || Object.keys(options).length > 0)) {
+    const reason = "files are placed only in local volumes without mount options";
+    throw invalidLabel(shoalLabels.volumeFiles.key, files, reason);
+  }
   // The number of writers can also be declared for storage that the managers do not track.
   if (findTrackingLabel(labels) === undefined) return;
   validateBackupLabels(labels);

@@ -178,6 +178,8 @@ export interface TaskJson {
     readonly Timestamp: string;
     readonly Message?: string;
     readonly Err?: string;
+    /** Shoal sets it if a task has started without a part of its version. */
+    readonly Warning?: string;
     readonly ContainerStatus?: {
       readonly ContainerID?: string;
       readonly PID?: number;

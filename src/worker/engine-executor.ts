@@ -117,7 +117,8 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async start(taskId) {
       const container = await engine.start(taskContainerId(taskId));
-      return { containerId: container.id, pid: container.pid };
+      const warning = engine.projectFiles.describeKept(container.id);
+      return { containerId: container.id, pid: container.pid, ...(warning && { warning }) };
     },
     async waitUntilHealthy(taskId, signal) {
       const { health } = await engine.waitUntilHealthKnown(taskContainerId(taskId), signal);

@@ -75,7 +75,9 @@ export interface Executor {
    * receives the PID of its process.
    */
   waitForClient?(taskId: string, onWait: (pid: number) => void, signal: AbortSignal): Promise<void>;
-  start(taskId: string): Promise<{ readonly containerId: string; readonly pid: number }>;
+  start(
+    taskId: string,
+  ): Promise<{ readonly containerId: string; readonly pid: number; readonly warning?: string }>;
   /**
    * Waits for the first verdict of a started task's health check, if it has one. Resolves to false
    * if the task is unhealthy or has exited, in which case `wait` returns the details.

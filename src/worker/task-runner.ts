@@ -227,7 +227,8 @@ export class TaskRunner {
         const containerStatus = await semaphore.run(() =>
           this.#runAbortable((signal) => this.#startContainer(signal, setDeadline)),
         );
-        this.#report("starting", "starting", {});
+        const { warning } = containerStatus;
+        this.#report("starting", "starting", warning === undefined ? {} : { warning });
         if (!(await this.#runAbortable((signal) => this.#waitUntilUsable(signal)))) {
           return await this.#reportExit(
             await this.#runAbortable((signal) => executor.wait(id, signal)),
@@ -314,7 +315,7 @@ export class TaskRunner {
   async #startContainer(
     signal: AbortSignal,
     setDeadline: (() => Promise<void>) | null,
-  ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
+  ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports" | "warning">> {
     const { executor, networks } = this.#options;
     const { task, networking, containerId, hasEnded } = await this.#createContainer(signal);
     // A container that has already exited has no interfaces to attach. Only its exit status remains
@@ -322,9 +323,9 @@ export class TaskRunner {
     if (!hasEnded) await networks.attach(task, containerId);
     if (!hasEnded && setDeadline !== null) await setDeadline();
     signal.throwIfAborted();
-    const { pid } = await executor.start(task.id);
+    const { pid, warning } = await executor.start(task.id);
     const { ports } = networking;
-    return { containerId, pid, ...(ports.length > 0 && { ports }) };
+    return { containerId, pid, ...(ports.length > 0 && { ports }), ...(warning && { warning }) };
   }
 
   /** Does nothing more if the container exists. */

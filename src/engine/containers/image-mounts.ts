@@ -2,17 +2,20 @@
 
 import { failure } from "../../lib/errors.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
+import { getMountImage } from "../../model/image-mounts.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 
 type Images = Pick<ImageStore, "find" | "layerDirectories">;
 
 /**
- * Pins an image mount to the image that its source names now, and makes it read-only. Add the
- * container to the table without an `await` in between, so that the image cannot be removed.
+ * Pins the image of a mount to the one that has its name now, and makes an image mount read-only. Add
+ * the container to the table without an `await` in between, so that the image cannot be removed.
  */
 export function withMountedImage(mount: MountPoint, images: Images): MountPoint {
-  if (mount.kind !== "image") return mount;
-  return { ...mount, readOnly: true, imageId: requireImage(mount, images).id };
+  const source = getMountImage(mount);
+  if (source === null) return mount;
+  const imageId = requireImage({ ...mount, source }, images).id;
+  return { ...mount, readOnly: mount.readOnly || mount.kind === "image", imageId };
 }
 
 /** Returns what the host mounts for an image mount. */
@@ -27,7 +30,8 @@ export function describeMountedImage(
 /** Returns the name under which a container runs or mounts the image, or null if it does neither. */
 export function findImageUse(container: Container, imageId: string): string | null {
   if (container.imageId === imageId) return container.imageRef;
-  return container.mounts.find((mount) => mount.imageId === imageId)?.source ?? null;
+  const mount = container.mounts.find((candidate) => candidate.imageId === imageId);
+  return mount === undefined ? null : getMountImage(mount);
 }
 
 export function hasImageMounts({ mounts }: Pick<Container, "mounts">): boolean {

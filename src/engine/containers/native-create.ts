@@ -28,6 +28,7 @@ import type { JoinedNamespaces } from "../oci/namespaces.ts";
 import { nvidiaDeviceRequest } from "../oci/nvidia-runtime.ts";
 import { ociSpec } from "../oci/spec.ts";
 import type { ContainerUser } from "../oci/user.ts";
+import type { ProjectFiles } from "../volumes/project-files.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
@@ -56,6 +57,7 @@ export interface CreateContext {
   readonly records: ContainerRecords;
   readonly host: HostFacts;
   readonly volumes: Volumes;
+  readonly projectFiles: ProjectFiles;
   readonly logReceivers: LogReceivers;
   readonly initPath: string;
   readonly cgroupParent: string;
@@ -95,7 +97,7 @@ export async function prepareCreate(
   const filePaths = await records.writeInMemory(id, files);
   const envFile = filePaths.find((_path, index) => files[index]?.target === null);
   const layers = images.layerDirectories(image);
-  const mounts = await prepareMounts(context, container, layers, waitFor);
+  const mounts = await prepareMounts(context, container, { layers, user }, waitFor);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
   return {
     containerId: id,
@@ -257,9 +259,9 @@ function withEffectivePropagation(mount: MountPoint): Mount {
  * existing host path.
  */
 async function prepareMounts(
-  { host, volumes, images, records }: CreateContext,
+  { host, volumes, projectFiles, images, records }: CreateContext,
   container: Pick<Container, "id" | "host" | "mounts" | "volumeUse">,
-  layers: readonly string[],
+  { layers, user }: { readonly layers: readonly string[]; readonly user: ContainerUser },
   waitFor: WaitFor,
 ): Promise<readonly MountPoint[]> {
   volumes.admission.admit(container);
@@ -267,7 +269,9 @@ async function prepareMounts(
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {
       const source = await waitFor(volumes.describeWait(mount), async () => {
-        const path = await volumes.attach(container, mount, layers);
+        const path = await volumes.attach(container, mount, layers, (volume) =>
+          projectFiles.place(container.id, mount, volume, user),
+        );
         await host.requireResponsive(path);
         return path;
       });

@@ -254,6 +254,7 @@ export class TaskContainers {
     // The container is kept for its logs, but its replacement may need the volume on another node.
     await this.#options.volumes.plugins?.releaseAfterExit(entry.container);
     onExit(id);
+    void this.#options.context.projectFiles.release(entry.container);
     table.publish(id, "die", dieAttributes(entry.container));
     table.notify(entry);
   }
@@ -273,5 +274,6 @@ export class TaskContainers {
     await records.remove(id);
     if (event !== null) table.publish(id, event, {});
     table.drop(entry);
+    void this.#options.context.projectFiles.release(entry.container);
   }
 }

@@ -152,6 +152,7 @@ export class EngineFixture {
       mount: async () => {},
       unmount: async () => {},
       populate: async () => {},
+      placeFiles: async () => [],
       resolveSubpath: async ({ mountpoint }, subpath) => `${mountpoint}/${subpath}`,
       hasOwnData: async () => true,
       diskUsage: async () => 0,

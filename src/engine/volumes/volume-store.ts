@@ -18,6 +18,23 @@ export interface PopulateRequest {
   readonly copyMode: "empty" | "interrupted" | "never";
 }
 
+export interface FileOwner {
+  readonly uid: number;
+  readonly gid: number;
+}
+
+export interface FilesRequest {
+  /** The image with the project's files, or null if it has none. */
+  readonly imageId: string | null;
+  readonly layers: readonly string[];
+  /** The user of the container that is about to start, if there is one. */
+  readonly user: FileOwner | null;
+  /** The name of a file that is created empty if it is missing. */
+  readonly dataFile: string | null;
+  /** The paths in the volume on which containers have other mounts. */
+  readonly mountPoints: ReadonlySet<string>;
+}
+
 export interface VolumeStore {
   /**
    * Returns all volumes, including directories with `_data` that have no record. `foreign` lists
@@ -47,6 +64,11 @@ export interface VolumeStore {
   unmount(volume: Volume): Promise<void>;
   /** Copies a directory of an image into the volume, with owners and modes. */
   populate(volume: Volume, request: PopulateRequest): Promise<void>;
+  /**
+   * Adds, updates and removes the files that earlier calls have placed, to match an image. Returns the
+   * paths that it left alone, because the application has written them.
+   */
+  placeFiles(volume: Volume, request: FilesRequest): Promise<readonly string[]>;
   /**
    * Resolves a subpath. Throws "not-found" if it is missing, and "invalid" if a symlink points
    * outside the volume.

@@ -271,12 +271,13 @@ export class Volumes {
 
   /**
    * Mounts a volume for a starting container, and returns the path to bind. A task's volume is also
-   * created and populated here.
+   * created and populated here. `prepare` runs before that, while no other container can attach it.
    */
   async attach(
     container: Pick<Container, "id" | "host" | "volumeUse">,
     mount: MountPoint,
     layers: readonly string[],
+    prepare?: (volume: Volume) => Promise<void>,
   ): Promise<string> {
     if (this.plugins && (await this.plugins.handlesMount(mount))) {
       return await this.plugins.attach(container, mount, layers);
@@ -289,6 +290,7 @@ export class Volumes {
         container.volumeUse?.stack,
       );
       this.#getHolders(name).add(container.id);
+      await prepare?.(volume);
       const copyMode = container.host === undefined ? "empty" : "interrupted";
       return await this.#mountAndPopulate(volume, mount, layers, copyMode);
     });

@@ -71,7 +71,7 @@ export function parseStatusReport(report: unknown): StatusReport | null {
   if (!isRecord(report) || typeof report["taskId"] !== "string") return null;
   const status = report["status"];
   if (!isRecord(status) || !reportableStates.has(status["state"] as TaskState)) return null;
-  const { state, message, error, exitCode, containerId, pid, at } = status;
+  const { state, message, error, exitCode, containerId, pid, at, warning } = status;
   const ports = status["ports"] ?? [];
   if (!Array.isArray(ports) || ports.length > portsMax || !ports.every(isPort)) return null;
   if (typeof message !== "string" || !isNumber(at) || !isNumber(pid)) return null;
@@ -91,6 +91,7 @@ export function parseStatusReport(report: unknown): StatusReport | null {
       appliedAt: null,
       ...(ports.length > 0 && { ports }),
       ...(state === "running" && status["isUnready"] === true && { isUnready: true }),
+      ...(typeof warning === "string" && { warning: warning.slice(0, statusTextLengthMax) }),
     },
   };
 }
@@ -226,6 +227,7 @@ function isSameStatus(a: TaskStatus, b: TaskStatus): boolean {
     a.containerId === b.containerId &&
     a.pid === b.pid &&
     a.isUnready === b.isUnready &&
+    a.warning === b.warning &&
     JSON.stringify(a.ports ?? []) === JSON.stringify(b.ports ?? [])
   );
 }

@@ -3,6 +3,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readOwnNames } from "../../model/etc-entries.ts";
+import { getMountImage } from "../../model/image-mounts.ts";
 import { findLabel, type LabelDefinition, shoalLabels } from "../../model/labels.ts";
 import type { OneOff } from "../../model/one-off.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
@@ -114,7 +115,10 @@ function toOneOffSpec(task: TaskSpec, overrides: Partial<ContainerSpec>): TaskSp
 
 /** A pull must not wait for room, for an address or for a volume. */
 function withImagesOnly(task: TaskSpec): TaskSpec {
-  const mounts = task.container.mounts.filter(({ kind }) => kind === "image");
+  const mounts = task.container.mounts.flatMap((mount) => {
+    const source = getMountImage(mount);
+    return source === null ? [] : { ...mount, kind: "image" as const, source, volume: null };
+  });
   return {
     ...task,
     container: { ...task.container, mounts, secrets: [], configs: [], sysctls: {} },

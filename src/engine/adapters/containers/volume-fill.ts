@@ -41,14 +41,25 @@ export async function fillVolume(
   const isInterrupted = await pathExists(marker);
   if (!isInterrupted && (copyMode === "interrupted" || !(await isEmptyDirectory(directory))))
     return;
-  const workDirectory = await mkdtemp(join(root, ".image-"));
-  try {
-    const source = await resolveWithin(await mountImage(layers, workDirectory), path);
+  await withMountedLayers(root, layers, async (image) => {
+    const source = await resolveWithin(image, path);
     if (source !== null && (await stat(source)).isDirectory()) {
       await makeDirectories(marker);
       await copyTree(source, directory, keepsHoles);
     }
     await removeIfEmpty(marker);
+  });
+}
+
+/** Calls `use` with a directory that shows the image. `root` is the directory that contains all volumes. */
+export async function withMountedLayers<T>(
+  root: string,
+  layers: readonly string[],
+  use: (directory: string) => Promise<T>,
+): Promise<T> {
+  const workDirectory = await mkdtemp(join(root, ".image-"));
+  try {
+    return await use(await mountImage(layers, workDirectory));
   } finally {
     await unmountAllBelow(workDirectory);
     await removeTree(workDirectory);

@@ -17,7 +17,8 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { isVolumeName, type Volume } from "../../../model/volume.ts";
 import type { VolumeStore } from "../../volumes/volume-store.ts";
-import { fillVolume, imageMountName } from "./volume-fill.ts";
+import { placeFiles } from "./project-files/place-files.ts";
+import { fillVolume, imageMountName, withMountedLayers } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";
 
 export const recordName = "volume.json";
@@ -145,6 +146,10 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     mount: (volume) => mounts.mount(volume),
     unmount: (volume) => mounts.unmount(volume),
     populate: (volume, request) => fillVolume(root, volume.name, request),
+    placeFiles: ({ mountpoint }, request) =>
+      placeFiles(mountpoint, request, {
+        withImage: (use) => withMountedLayers(root, request.layers, use),
+      }),
     resolveSubpath: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
     async hasOwnData({ name, mountpoint }) {
       try {

@@ -45,6 +45,7 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
     );
     if (["steps", "update", "succeeded"].includes(phase)) {
       report.showProgress(progress.filter(({ isQueued }) => !isQueued));
+      report.showWarnings(state);
     }
     if (phase === "succeeded") return report.say("end", `Stack ${stack} converged`);
     const isHeld =

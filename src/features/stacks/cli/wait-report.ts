@@ -1,9 +1,9 @@
 /** Prints what happens to a stack while a command waits for it. */
-import { type Cli, printLine } from "../../../cli/cli.ts";
+import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import type { ServiceProgress } from "./progress.ts";
-import { fetchTasks, selectMigrations } from "./stack-state.ts";
+import { fetchTasks, type StackState, selectMigrations } from "./stack-state.ts";
 import { TaskOutput } from "./task-output.ts";
 
 export class WaitReport {
@@ -11,6 +11,7 @@ export class WaitReport {
   readonly #isQuiet: boolean;
   readonly #output: TaskOutput;
   readonly #lastLines = new Map<string, string>();
+  readonly #warnings = new Set<string>();
 
   constructor(cli: Cli, isQuiet: boolean) {
     this.#cli = cli;
@@ -27,6 +28,18 @@ export class WaitReport {
 
   showProgress(progress: readonly ServiceProgress[]): void {
     for (const { name, text } of progress) this.say(`service ${name}`, `${name}: ${text}`);
+  }
+
+  /** Prints the warnings of the current tasks, each once. */
+  showWarnings({ services, getTasks }: StackState): void {
+    for (const service of services) {
+      for (const { Status, DesiredState } of getTasks(service).current) {
+        if (Status.Warning === undefined || DesiredState === "shutdown") continue;
+        const line = `service ${service.Spec.Name}: ${Status.Warning}`;
+        if (!this.#warnings.has(line)) warn(this.#cli, escapeLine(line));
+        this.#warnings.add(line);
+      }
+    }
   }
 
   /** Prints the output of the release steps and the awaited jobs that have started since `since`. */

@@ -56,6 +56,7 @@ export async function waitForServices(wait: Wait, goal: StackGoal): Promise<stri
     acceptsRollback ??= listExpectedRollbacks(goal, state.services);
     const progress = listProgress(state, goal, acceptsRollback);
     report.showProgress(progress);
+    report.showWarnings(state);
     if (goal.kind === "rollback") await requireRevision(wait, goal.revision);
     const explain = (services: readonly ServiceProgress[]) =>
       explainProblems(wait, services, state, since);

@@ -1,0 +1,127 @@
+/** Keeps the project files in a volume at the version of the newest container that uses it. */
+import { errorMessage, failure } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { Container, MountPoint } from "../../model/container.ts";
+import { hasProjectFiles } from "../../model/image-mounts.ts";
+import type { Volume } from "../../model/volume.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import type { FileOwner, VolumeStore } from "./volume-store.ts";
+import type { Volumes } from "./volumes.ts";
+
+/** The paths that a warning names. */
+const namedPathsMax = 5;
+
+export interface ProjectFilesOptions {
+  readonly store: Pick<VolumeStore, "placeFiles">;
+  readonly volumes: Pick<Volumes, "withLock">;
+  readonly images: Pick<ImageStore, "find" | "layerDirectories">;
+  readonly containers: () => readonly Container[];
+  readonly log: Log;
+}
+
+export class ProjectFiles {
+  readonly #options: ProjectFilesOptions;
+  /** The paths that did not get the project's version, keyed by container ID. */
+  readonly #keptPaths = new Map<string, Set<string>>();
+
+  constructor(options: ProjectFilesOptions) {
+    this.#options = options;
+  }
+
+  /** Places the files for a container that is about to be created. The caller holds the volume's lock. */
+  async place(containerId: string, mount: MountPoint, volume: Volume, user: FileOwner) {
+    if (!hasProjectFiles(mount)) return;
+    const others = this.#listUsers(volume.name).filter(({ id }) => id !== containerId);
+    const kept = await this.#apply(volume, mount, user, others);
+    if (kept.length === 0) return;
+    const paths = this.#keptPaths.get(containerId) ?? new Set();
+    for (const path of kept) paths.add(`${mount.target}/${path}`);
+    this.#keptPaths.set(containerId, paths);
+  }
+
+  /** Returns the warning about the changes that did not reach the container, or null. */
+  describeKept(containerId: string): string | null {
+    const paths = [...(this.#keptPaths.get(containerId) ?? [])];
+    if (paths.length === 0) return null;
+    const rest = paths.length > namedPathsMax ? ` and ${paths.length - namedPathsMax} more` : "";
+    return `the application has written ${paths.slice(0, namedPathsMax).join(", ")}${rest}, so the project's change was not applied there; to get the project's version, delete the file in the container, and restart the service`;
+  }
+
+  /** Returns the volumes of a container that has ended to the files of the newest one that is left. */
+  async release({ id, mounts }: Container): Promise<void> {
+    const { volumes, log } = this.#options;
+    this.#keptPaths.delete(id);
+    for (const { source, imageId } of mounts.filter(hasProjectFiles)) {
+      const name = source ?? "";
+      const findNewest = () =>
+        this.#listUsers(name)
+          .toSorted((a, b) => b.createdAt - a.createdAt)
+          .flatMap((container) => container.mounts)
+          .find((mount) => mount.source === name && hasProjectFiles(mount));
+      const restore = async (volume: Volume | undefined) => {
+        const newest = findNewest();
+        if (volume === undefined || volume.isSealed === true || newest === undefined) return;
+        await this.#apply(volume, newest, null, this.#listUsers(name));
+      };
+      const newest = findNewest();
+      if (newest === undefined || newest.imageId === imageId) continue;
+      await volumes.withLock(name, restore).catch((error: unknown) => {
+        log.warn({ volume: name, error: errorMessage(error) }, "restoring project files failed");
+      });
+    }
+  }
+
+  /** A task's container that is not running yet is about to start. */
+  #listUsers(name: string): readonly Container[] {
+    return this.#options
+      .containers()
+      .filter(
+        ({ state, host }) => state === "running" || (state === "created" && host === undefined),
+      )
+      .filter(({ mounts }) =>
+        mounts.some(({ kind, source }) => kind === "volume" && source === name),
+      );
+  }
+
+  async #apply(
+    volume: Volume,
+    mount: MountPoint,
+    user: FileOwner | null,
+    users: readonly Container[],
+  ) {
+    const { store, images } = this.#options;
+    const { imageId = null } = mount;
+    const subpath = mount.volume?.subpath ?? "";
+    try {
+      if (Object.keys(volume.options).length > 0) {
+        throw failure("invalid", "the volume has mount options; use another name for it");
+      }
+      const image = imageId === null ? null : images.find(imageId);
+      if (imageId !== null && image === null)
+        throw failure("not-found", `No such image: ${imageId}`);
+      return await store.placeFiles(volume, {
+        imageId,
+        layers: image === null ? [] : images.layerDirectories(image),
+        user: user && { uid: user.uid, gid: user.gid },
+        dataFile: imageId === null && /^[^/]+$/.test(subpath) ? subpath : null,
+        mountPoints: new Set(users.flatMap((container) => listMountPoints(container, volume.name))),
+      });
+    } catch (error) {
+      const message = `placing the project's files in volume ${volume.name}: ${errorMessage(error)}`;
+      throw failure("invalid", message, error);
+    }
+  }
+}
+
+/** Returns the paths in the volume on which the container has other mounts. */
+function listMountPoints({ mounts, spec }: Container, name: string): readonly string[] {
+  const files = [...spec.secrets, ...spec.configs].map(({ file }) => file.name);
+  const targets = [...mounts.map(({ target }) => target), ...files];
+  return mounts.flatMap(({ kind, source, target: parent }) =>
+    kind === "volume" && source === name
+      ? targets.flatMap((path) =>
+          path.startsWith(`${parent}/`) ? path.slice(parent.length + 1) : [],
+        )
+      : [],
+  );
+}
