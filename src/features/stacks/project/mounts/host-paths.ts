@@ -6,7 +6,7 @@ import { type DeclaredMount, getWrittenSource, restate } from "./declared-mounts
 import { pathBelow } from "./paths.ts";
 import {
   getServiceLabels,
-  isGlobal,
+  staysWithHostPaths,
   type TranslatedMount,
   type Translation,
 } from "./translation.ts";
@@ -36,7 +36,7 @@ export function translateHostPath(mount: DeclaredMount, translation: Translation
   const isCreated = !isPortable && !systemPaths.test(path) && (!create.isSet || create.boolean());
   const { selinux: _selinux, ...options } = (node.child("bind").value ?? {}) as Dict;
   const value = restate(mount, { source: path, bind: { ...options, create_host_path: isCreated } });
-  const isFree = isPortable || isGlobal(translation, service);
+  const isFree = isPortable || !staysWithHostPaths(translation, service);
   const isHome = getWrittenSource(node).startsWith("~");
   const message = [
     `${target} is the node's own ${path}`,

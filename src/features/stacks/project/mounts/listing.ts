@@ -83,14 +83,21 @@ function listParents(path: string): readonly string[] {
 function visit(walk: Walk, directory: string, outer: IgnoreRules, isBelowOutput: boolean): void {
   const absolute = posix.join(walk.path, directory);
   const entries = readEntries(walk, absolute);
-  if (entries === null) return void walk.unreadable.push(directory);
+  if (entries === null) {
+    // A database server closes its directory to other users.
+    walk.hasDatabase ||= walk.isWritten;
+    return void walk.unreadable.push(directory);
+  }
   if (walk.isWritten && data.isServerDirectory(entries.map(({ name }) => name))) {
     walk.hasDatabase = true;
     return void walk.localData.push(directory);
   }
   const depth = directory === "" ? 0 : directory.split("/").length;
   const isNamedOutput =
-    absolute !== walk.root && data.isOutputFolder(posix.basename(absolute), depth);
+    absolute !== walk.root &&
+    data.isOutputFolder(posix.basename(absolute), depth) &&
+    // A module of the application can have such a name.
+    !entries.some(({ name }) => name === "__init__.py");
   const isInOutput = walk.isWritten && (isBelowOutput || isNamedOutput);
   if (directory !== "") walk.found.push({ path: directory, isDirectory: true, isInOutput });
   const rules = walk.isWritten ? enterDirectory(outer, absolute, walk.files) : [];

@@ -3,7 +3,13 @@ import { labelText, shoalLabels } from "../../../../model/labels.ts";
 import { isPerSlot } from "../../../../model/task-volumes.ts";
 import { type Dict, YamlNode } from "../../files/yaml-node.ts";
 import { listSome, nameAfterPath, pathBelow } from "./paths.ts";
-import { getService, isGlobal, type TranslatedMount, type Translation } from "./translation.ts";
+import {
+  countReplicas,
+  getService,
+  isGlobal,
+  type TranslatedMount,
+  type Translation,
+} from "./translation.ts";
 
 /** A directory of the container's /dev, where a mount point touches no file of the image or the node. */
 const anchorDirectory = "/dev/.shoal";
@@ -50,13 +56,6 @@ function isSameData(written: string, other: string): boolean {
   const contains = (parent: string, path: string) =>
     parent.lastIndexOf("/") > 0 && pathBelow(parent, path) !== null;
   return written === other || contains(written, other) || contains(other, written);
-}
-
-function countReplicas(translation: Translation, name: string): number {
-  const service = getService(translation, name);
-  return Number(
-    service.child("deploy").child("replicas").text() || service.child("scale").text() || 1,
-  );
 }
 
 export function getVolumeKey({ value }: TranslatedMount): string | null {

@@ -268,7 +268,11 @@ export class ProjectPaths {
     ].join("");
   }
 
-  #note({ target }: DeclaredMount, { warning }: ProjectPath, text: string) {
+  #note({ target }: DeclaredMount, { path, warning: problem }: ProjectPath, text: string) {
+    const hasVariables = this.#listings.get(path)?.paths.includes(".env") === true;
+    const warning = hasVariables
+      ? "this sends its .env, which every user who may deploy the stack can then read"
+      : problem;
     const message = `${target} ${text}${warning === "" ? "" : `; ${warning}`}`;
     return { kind: warning === "" ? "mount" : "warning", message } as const;
   }

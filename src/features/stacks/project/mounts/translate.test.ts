@@ -203,6 +203,15 @@ describe("project paths that are written", () => {
     );
   });
 
+  test("a module named like a folder of uploads is sent, and so is .env with a warning", () => {
+    const result = translate(
+      { web: [".:/app"] },
+      { ".env": "A=1", "upload/__init__.py": "", "upload/a.html": "1" },
+    );
+    expect(result.sent["shop_files"]).toContain("upload/a.html");
+    expect(result.warnings).toContain("this sends its .env");
+  });
+
   test("of a folder with a database, only settings are sent", () => {
     const files = {
       "data/app.db": "SQLite\0",
@@ -372,6 +381,13 @@ describe("host paths", () => {
     expect(result.summary("b")[1]).toBe(result.summary("a")[1]);
     expect(["a", "b", "monitor"].map(result.modes)).toEqual([["pinned"], ["pinned"], []]);
     expect(result.sources).toEqual([]);
+  });
+
+  test("a path on shared storage ties nothing", () => {
+    const deploy = { labels: { "shoal.placement.sticky": "false" } };
+    const service = { volumes: ["/nfs:/nfs", "db:/db"], deploy };
+    const result = translate({ a: service, b: service }, {}, { db: null });
+    expect([result.modes("a"), result.labels("a")]).toEqual([["follow"], deploy.labels]);
   });
 
   test("the Docker socket is a limited one", () => {

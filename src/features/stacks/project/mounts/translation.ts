@@ -1,4 +1,5 @@
 /** What the parts of the translation of mounts share. */
+import { labelText, shoalLabels } from "../../../../model/labels.ts";
 import type { FilesSource } from "../../../builds/model/source.ts";
 import { type Dict, YamlNode } from "../../files/yaml-node.ts";
 import type { ProjectNote } from "../note.ts";
@@ -31,6 +32,19 @@ export function getService({ file }: MountedProject, service: string): YamlNode 
 
 export function getServiceLabels(project: MountedProject, service: string): Record<string, string> {
   return getService(project, service).child("deploy").child("labels").map();
+}
+
+export function countReplicas(translation: Translation, name: string): number {
+  const service = getService(translation, name);
+  return Number(
+    service.child("deploy").child("replicas").text() || service.child("scale").text() || 1,
+  );
+}
+
+/** Returns false if the service runs on every node, or if the file says that its host paths are shared. */
+export function staysWithHostPaths(project: MountedProject, service: string): boolean {
+  const sticky = labelText(shoalLabels.sticky, getServiceLabels(project, service));
+  return !isGlobal(project, service) && shoalLabels.sticky.parser.parse(sticky ?? "true") !== false;
 }
 
 export function isGlobal(project: MountedProject, service: string): boolean {

@@ -4,7 +4,14 @@ import { externalName } from "../../files/stack.ts";
 import type { Dict } from "../../files/yaml-node.ts";
 import { type DeclaredMount, getBoundDevice, getDefinition, restate } from "./declared-mounts.ts";
 import { nameAfterPath, pathBelow } from "./paths.ts";
-import { isGlobal, type TranslatedMount, type Translation } from "./translation.ts";
+import {
+  countReplicas,
+  getService,
+  isGlobal,
+  staysWithHostPaths,
+  type TranslatedMount,
+  type Translation,
+} from "./translation.ts";
 
 /** The folders that package managers and compilers fill while an image is built. */
 const builtFolders =
@@ -19,7 +26,7 @@ export function translateNamedVolume(
   const external = externalName(definition, source);
   const name = external ?? (definition.child("name").text() || `${translation.name}_${source}`);
   const path = getBoundDevice(definition);
-  const isTied = path !== null && !isGlobal(translation, service);
+  const isTied = path !== null && staysWithHostPaths(translation, service);
   const details =
     external !== null
       ? `, which is external; unless it is managed or remote, each node has its own, so create it with --label shoal.volume=follow`
@@ -40,7 +47,11 @@ export function translateAnonymousVolume(
 ): TranslatedMount {
   const { service, owner, target, node } = mount;
   const { mounts, name, volumes } = translation;
-  const isShared = mounts.some((other) => other.node === node && other.service !== owner);
+  // Services that inherit the volume, and release steps, share that of the first replica.
+  const isShared =
+    mounts.some((other) => other.node === node && other.service !== owner) ||
+    (getService(translation, owner).child("pre_start").isSet &&
+      countReplicas(translation, owner) <= 1);
   const masksProject =
     builtFolders.test(posix.basename(target)) &&
     mounts.some(
@@ -61,7 +72,6 @@ export function translateAnonymousVolume(
     };
   }
   const key = nameAfterPath("anonymous", `${owner}${target}`);
-  // The services that inherit the volume share that of the first replica.
   volumes.set(key, { name: `${name}_${key}-${isShared ? "1" : "{{.Task.Slot}}"}` });
   const message = `${target} is volume ${name}_${key}-${isShared ? "1" : "SLOT"}`;
   return { service, value: restate(mount, { source: key }), note: { kind: "mount", message } };
