@@ -5,6 +5,7 @@ import { connectionPoolWarnings } from "../../../manager/common/proxies.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { slotHasOneWriter } from "../../../manager/common/writers.ts";
 import { findChangedPaths } from "../../../model/changed-paths.ts";
+import { hasProjectFiles } from "../../../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { NetworkSpec } from "../../../model/network.ts";
 import { readScalePolicy } from "../../../model/scale-policy.ts";
@@ -18,6 +19,7 @@ import { getStack } from "../../access/model/user.ts";
 import { policyWarnings } from "../../policy/control/refused-clients.ts";
 import { findListedCopies } from "../../volumes/control/node-lists.ts";
 import type { PlanWarningJson } from "../model/stack-plan.ts";
+import { isProjectChange } from "./project-data.ts";
 import { listServiceRevisions } from "./service-revisions.ts";
 import { listStackRevisions } from "./stack-revisions.ts";
 
@@ -63,9 +65,12 @@ export function findReplacedVolumes(
   after: Service,
 ): readonly PlanWarningJson[] {
   const { mounts } = after.spec.task.container;
-  return writtenMounts(before.spec.task.container).flatMap(({ source, target }) => {
+  return writtenMounts(before.spec.task.container).flatMap((old) => {
+    const { source, target } = old;
     if (mounts.some((mount) => mount.source === source && mount.target === target)) return [];
     const next = mounts.find((mount) => mount.target === target);
+    // A deployment reports these too, so they are among the warnings of the whole plan.
+    if (hasProjectFiles(old) || (next !== undefined && isProjectChange(old, next))) return [];
     const name = next?.kind === "volume" ? next.source : null;
     const isNew =
       name !== null &&
@@ -121,7 +126,18 @@ export function findAbandonedData(
       `the data of volume ${name} is left behind on node ${node}, where no task will use it`,
     );
   });
-  return [...anonymous, ...named];
+  const hostPaths = spec.container.mounts.flatMap(({ kind, source, readOnly }) => {
+    const { nodeId: nextId = null, spec: next = null } = successor ?? {};
+    const isCreated = next?.container.mounts.some(
+      (one) => one.source === source && one.createSource,
+    );
+    if (kind !== "bind" || readOnly || !isCreated || nextId === null || nextId === nodeId)
+      return [];
+    return warn(
+      `the data in ${source} is left behind on node ${node}, because its task moves to node ${nodeName(after, nextId)}`,
+    );
+  });
+  return [...anonymous, ...named, ...hostPaths];
 }
 
 function listVolumeNames(task: Task): readonly string[] {

@@ -38,6 +38,7 @@ import {
   findTrafficWarnings,
   findUndoneScaling,
 } from "./plan-warnings.ts";
+import { findHiddenData, findUnmountedData, refuseEmptyStart } from "./project-data.ts";
 import {
   type RehearsedStep,
   rehearseDeployment,
@@ -108,7 +109,10 @@ export function* computePlan(
   };
 }
 
-/** Returns the warnings about settings that have no effect. `written` contains the steps' writes. */
+/**
+ * Returns the warnings that a plan and a deployment share. `written` contains the steps' writes.
+ * Throws if a service would lose sight of its data.
+ */
 export function* collectWarnings(
   view: View,
   written: View,
@@ -125,6 +129,11 @@ export function* collectWarnings(
       const current = step.origin === "update" ? view.table("services").get(id) : undefined;
       if (current !== undefined) add(ignoredCountWarnings(step.spec, current));
       add(findTrafficWarnings(view, written, id));
+      const before = view.table("services").get(id);
+      if (before !== undefined) {
+        if (step.origin === "file") refuseEmptyStart(view, before, step.spec);
+        add([...findHiddenData(view, before, step.spec), ...findUnmountedData(before, step.spec)]);
+      }
     } else if (step.kind !== "remove-service") add(labelWarnings(step.kind, step.spec.labels));
     const network = step.kind === "network" ? view.table("networks").get(id) : undefined;
     if (network !== undefined && step.kind === "network") {
