@@ -1,4 +1,5 @@
 /** The label `shoal.api`, which gives a service's tasks a Docker socket with limited rights. */
+import { cleanPath } from "../lib/clean-path.ts";
 import { canaryShare } from "./canary.ts";
 import { invalidLabel, readLabel, shoalLabels } from "./labels.ts";
 import type { Service, ServiceSpec } from "./service.ts";
@@ -48,10 +49,10 @@ export function selectDiscoverableTasks(
 export function validateTaskApi({ labels, task: { container } }: ServiceSpec): void {
   const value = readLabel(shoalLabels.api, labels);
   if (value === null) return;
-  const isSocket = (target: string) => socketPaths.includes(normalizePath(target));
+  const isSocket = (target: string) => socketPaths.includes(cleanPath(target));
   // Inside a bind mount, the socket's mount point would be created in a directory of the host.
   const containsSocket = (target: string) =>
-    socketPaths.some((path) => path.startsWith(`${normalizePath(target)}/`));
+    socketPaths.some((path) => path.startsWith(`${cleanPath(target)}/`));
   const conflict =
     container.mounts.find(
       ({ kind, target }) => isSocket(target) || (kind === "bind" && containsSocket(target)),
@@ -65,14 +66,4 @@ export function validateTaskApi({ labels, task: { container } }: ServiceSpec): v
     value,
     `the label provides ${taskSocketTarget}, which conflicts with the mount at ${conflict}; remove the mount or the label`,
   );
-}
-
-/** Returns the absolute path without empty, `.` and `..` components. */
-function normalizePath(path: string): string {
-  const components: string[] = [];
-  for (const component of path.split("/")) {
-    if (component === "..") components.pop();
-    else if (component !== "" && component !== ".") components.push(component);
-  }
-  return `/${components.join("/")}`;
 }

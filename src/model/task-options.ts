@@ -1,6 +1,6 @@
 /** Applies the label `shoal.container` to the container of a task. */
 
-import { posix } from "node:path";
+import { cleanPath } from "../lib/clean-path.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "./container.ts";
 import { type BlockRate, type ContainerOptions, splitTmpfs } from "./container-options.ts";
@@ -55,7 +55,7 @@ export function findOptionConflict(
       "cannot be host if the service has a hostname or a domainname; remove one of them",
     ];
   }
-  const targets = new Set(mountTargets.map((target) => posix.resolve("/", target)));
+  const targets = new Set(mountTargets.map(cleanPath));
   for (const { target } of (options.tmpfs ?? []).map(toTmpfsMount)) {
     if (target === "/") return ["tmpfs", "cannot replace the root file system"];
     if (targets.has(target))
@@ -82,7 +82,7 @@ function toTmpfsMount(text: string): Mount {
   return {
     kind: "tmpfs",
     source: null,
-    target: posix.resolve("/", target),
+    target: cleanPath(target),
     readOnly: false,
     propagation: null,
     sizeBytes: null,

@@ -3,6 +3,7 @@
  * structure has already been checked.
  */
 
+import { cleanPath } from "../lib/clean-path.ts";
 import { nsPerMs } from "../lib/clock.ts";
 import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import { parseCidr, parseIpv4 } from "../lib/ipv4.ts";
@@ -525,20 +526,6 @@ export const ulimitNames: ReadonlySet<string> = new Set(
  */
 export function isCapability(text: string): boolean {
   return capabilities.has(text.toUpperCase().replace(/^CAP_/, ""));
-}
-
-/**
- * Normalizes a path by resolving `.` and `..` and removing extra slashes, so that mount targets can
- * be compared.
- */
-function cleanPath(path: string): string {
-  const parts: string[] = [];
-  for (const part of path.split("/")) {
-    if (part === "" || part === ".") continue;
-    if (part === "..") parts.pop();
-    else parts.push(part);
-  }
-  return `/${parts.join("/")}`;
 }
 
 function invalid(text: string): ShoalError {

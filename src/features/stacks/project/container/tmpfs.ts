@@ -1,5 +1,5 @@
 /** Converts the key `tmpfs` to mounts, as far as a mount of a stack file can express its options. */
-import { posix } from "node:path";
+import { cleanPath } from "../../../../lib/clean-path.ts";
 import { findOptionProblem, splitTmpfs } from "../../../../model/container-options.ts";
 import type { MountJson } from "../../../../specs/engine-types.ts";
 import { omitEmpty } from "../../../../specs/service-values.ts";
@@ -18,9 +18,9 @@ export function readTmpfs(
   if (problem !== null) throw node.invalid(problem);
   // As in Compose, a later entry replaces an earlier one that has the same path.
   const byTarget = new Map(
-    node.stringList().map((text) => [posix.resolve("/", splitTmpfs(text).target), text]),
+    node.stringList().map((text) => [cleanPath(splitTmpfs(text).target), text]),
   );
-  const taken = otherMounts.find(({ Target = "" }) => byTarget.has(posix.resolve("/", Target)));
+  const taken = otherMounts.find(({ Target = "" }) => byTarget.has(cleanPath(Target)));
   if (taken !== undefined) {
     throw node.invalid(`has the path ${taken.Target} of another mount; remove one of them`);
   }
