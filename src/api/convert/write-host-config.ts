@@ -9,6 +9,7 @@ import { resolveHiddenPaths } from "../../model/hidden-paths.ts";
 import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
 import { memorySwapLimit, requestedSwappiness } from "../../model/resources.ts";
 import { builtInRuntime } from "../../model/runtimes.ts";
+import { contextLabels } from "../../model/selinux.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import { getHostConfig } from "../../model/task-options.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
@@ -26,6 +27,8 @@ export function writeHostConfig(container: Container): object {
   const { spec } = container;
   const hostConfig = getHostConfig(container) ?? taskHostConfig;
   const hiddenPaths = resolveHiddenPaths(hostConfig, []);
+  const { layerBytesMax: size } = container;
+  const storageOptions = size === undefined ? hostConfig.storageOptions : { size: String(size) };
   const fields = {
     Binds: nullIfEmpty(hostConfig.binds),
     ContainerIDFile: "",
@@ -61,7 +64,7 @@ export function writeHostConfig(container: Container): object {
       ...(container.host === undefined ? securityOptions(spec) : []),
       ...hostConfig.securityOptions,
     ]),
-    ...omitEmpty({ StorageOpt: hostConfig.storageOptions, Tmpfs: writeTmpfs(container) }),
+    ...omitEmpty({ StorageOpt: storageOptions, Tmpfs: writeTmpfs(container) }),
     UTSMode: hostConfig.utsMode,
     UsernsMode: hostConfig.usernsMode,
     ShmSize: hostConfig.shmBytes || spec.defaultShmBytes || shmBytesDefault,
@@ -195,8 +198,12 @@ function securityOptions({
   seccomp,
   noNewPrivileges,
   appArmorDisabled,
+  selinuxDisabled,
+  selinuxContext,
 }: ContainerSpec): readonly string[] {
+  const labels = selinuxDisabled ? ["disable"] : contextLabels(selinuxContext);
   return [
+    ...labels.map((label) => `label=${label}`),
     ...(appArmorDisabled ? ["apparmor=unconfined"] : []),
     ...(noNewPrivileges ? ["no-new-privileges"] : []),
     ...(seccomp === null
