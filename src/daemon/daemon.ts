@@ -377,7 +377,7 @@ async function openNode(
 
 /** Combines the engine, the builder and the swarm into the backend that the API calls. */
 async function createBackend(
-  { config, clock, random, engineId, host, startedAtMs }: Environment,
+  { config, clock, log, random, engineId, host, startedAtMs }: Environment,
   node: Awaited<ReturnType<typeof openNode>>,
 ): Promise<ServerBackend> {
   const { nodeEngine, registries, metrics, sources, worker, swarm, autoJoin, shutdown, dashboard } =

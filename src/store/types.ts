@@ -109,7 +109,8 @@ export interface Indexes {
     | "http-host"
     | "http-restorable-host"
     | "http-auth-service"
-    | "http-secret";
+    | "http-secret"
+    | "followsTag";
   tasks:
     | "service"
     | "one-off"
