@@ -85,7 +85,7 @@ chmod 1777 tmp`;
 /** Builds the base image of the tutorial, and returns its path. Its pip finds the packages installed. */
 export function buildPythonBase(directory: string): Promise<string> {
   const names =
-    "flask,werkzeug,jinja2,markupsafe,itsdangerous,click,redis,async_timeout,gunicorn,pip,setuptools,pkg_resources";
+    "flask,werkzeug,jinja2,markupsafe,itsdangerous,click,redis,async_timeout,packaging,gunicorn,pip,setuptools,pkg_resources";
   const script = `
 library=$(/usr/bin/python3 -c 'import os; print(os.path.dirname(os.__file__))')
 packages=$(for name in {${names}}; do find ${pythonPackages} -maxdepth 1 -iname $name -o -iname "$name-*-info"; done)

@@ -5,7 +5,7 @@ import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
 import { writeProject } from "./testing/project-folder.ts";
 
-/** Each poll lets two simulated seconds pass. `digests` has the images of the registry and of the swarm. */
+/** Each poll lets ten simulated seconds pass. `digests` has the images of the registry and of the swarm. */
 async function open() {
   const stack = new ReleaseFixture();
   const { services, tasks, stacks, networks, secrets, configs } = stack.backend;
@@ -25,7 +25,7 @@ async function open() {
       ...services,
       async list(...args) {
         digests.polls += 1;
-        await stack.cluster.clock.advance(2_000);
+        await stack.cluster.clock.advance(10_000);
         return await services.list(...args);
       },
     },
@@ -154,4 +154,32 @@ test.each([
 ])("--file with %j is refused", async (flags, error) => {
   const { run } = await open();
   expect((await run("deploy", "  web: {image: app}", ...flags)).err).toMatch(error);
+});
+
+test.each([
+  [40_000, 0],
+  [Number.POSITIVE_INFINITY, 1],
+])(
+  "a new service that exits for %d ms beside its new database gives the code %d",
+  async (ms, code) => {
+    const { stack, run } = await open();
+    const { clock, plan } = stack.cluster;
+    const readyAt = clock.now() + ms;
+    stack.cluster.plan = {
+      ...plan,
+      end: (task) => (clock.now() < readyAt ? plan.end(task) : null),
+    };
+    const deployed = await run(
+      "deploy",
+      "  db: {image: db}\n  web: {image: crash, depends_on: [db]}",
+    );
+    expect(deployed).toMatchObject({ code });
+  });
+
+test("a deployment that repeats a failed one shows the output of the task again", async () => {
+  const { stack, run } = await open();
+  await run("deploy", "  web: {image: crash}");
+  await run("deploy", "  web: {image: crash}");
+  const { Rollout } = (await stack.backend.stacks.history("st")).at(-1) ?? {};
+  expect(Rollout).toMatchObject({ Phase: "failed", Task: { Service: "st_web" } });
 });

@@ -27,7 +27,7 @@ export interface ImageOptions {
 }
 
 /** Stands for the digest of an image that a plan has not built. */
-const unbuiltDigest = `sha256:${"0".repeat(64)}`;
+export const unbuiltDigest: string = `sha256:${"0".repeat(64)}`;
 const lookupsMax = 8;
 
 export async function prepareImages(

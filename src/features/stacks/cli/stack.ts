@@ -20,6 +20,7 @@ import {
 } from "./flags.ts";
 import { describeCommit } from "./git-commit.ts";
 import { readInput } from "./input.ts";
+import { unbuiltDigest } from "./project-images.ts";
 import { describeBuild, formatNotes } from "./project-output.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { describeRoutes } from "./routes.ts";
@@ -139,7 +140,8 @@ const plan: CommandSpec = {
     if (format === "json") printLines(cli, JSON.stringify(result));
     else
       cli.out.write(
-        formatNotes([...builds.map(describeBuild), ...notes]) + formatPlan(result, hasToken),
+        formatNotes([...builds.map(describeBuild), ...notes]) +
+          formatPlan(result, hasToken).replaceAll(`@${unbuiltDigest}`, " (needs a build)"),
       );
     return planExitCode(result);
   },

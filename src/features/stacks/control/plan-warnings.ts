@@ -28,6 +28,8 @@ export function findMovedTag(before: Service, after: Service): readonly PlanWarn
   const [oldTag, oldDigest] = before.spec.task.container.image.split("@");
   const [newTag, newDigest] = after.spec.task.container.image.split("@");
   if (oldTag !== newTag || !oldDigest || !newDigest || oldDigest === newDigest) return [];
+  // An image that is built from source has no tag.
+  if (!/:[^/]*$/.test(newTag ?? "")) return [];
   const Message = `the tag ${newTag} has moved from ${oldDigest} to ${newDigest}`;
   return [{ Kind: "image-moved", Message }];
 }

@@ -15,10 +15,14 @@ import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { isAsleep } from "../../../../model/sleep.ts";
 import { compareAge, type Task } from "../../../../model/task.ts";
+import { isTerminal } from "../../../../model/task-state.ts";
 import { findHoldReason, toFailureCause } from "../../../../model/update-reason.ts";
 import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { PhaseResult, RolloutContext } from "./context.ts";
+
+/** @limit Stacks and revisions: Time that a new service may crash after another new one has started, in milliseconds. */
+const firstStartMsMax = 60_000;
 
 /** Returns "done" once the service has worked with its new spec for a while. */
 export function judgeService(context: RolloutContext, service: Service): PhaseResult {
@@ -53,7 +57,11 @@ export function judgeService(context: RolloutContext, service: Service): PhaseRe
   }
   const outcome = judgeCurrentSpec(view, service, now);
   const hasExited = (task: Task) => isOwnFailure(task) || task.status.state === "complete";
-  if (outcome === "failed" && tasks.some(hasExited)) return fail("its tasks do not keep running");
+  if (outcome === "failed" && tasks.some(hasExited)) {
+    const isRestarted = status === null && tasks.some(isLive);
+    if (isRestarted && hasStartingNeighbor(context, service)) return "waiting";
+    return fail("its tasks do not keep running");
+  }
   const dependency = outcome === "updating" ? dependencyWaitReason(service, view) : null;
   if (dependency !== null && status !== null && findHoldReason(status) === null) {
     const progressAt = tasks.reduce(
@@ -65,6 +73,23 @@ export function judgeService(context: RolloutContext, service: Service): PhaseRe
       return fail(`it still ${dependency} after ${minutes} minutes`);
   }
   return outcome === "deployed" && isStable(context, service, tasks) ? "done" : "waiting";
+}
+
+/** Many applications exit until their new database accepts connections, and rely on being restarted. */
+function hasStartingNeighbor(context: RolloutContext, service: Service): boolean {
+  const { view, now, services, builder } = context;
+  return services.some((other) => {
+    if (other.id === service.id || other.updateStatus !== null || isJob(other.spec)) return false;
+    const tasks = [...view.table("tasks").by("service", other.id)];
+    if (tasks.some(({ status }) => isTerminal(status.state))) return false;
+    return tasks.some(({ desired, runningAt }) => {
+      if (desired !== "running" || isOverdue(context, other.meta.createdAt)) return false;
+      if (runningAt == null) return true;
+      const readyAt = after(runningAt, firstStartMsMax);
+      if (readyAt > now) builder.requeueAt(readyAt);
+      return readyAt > now;
+    });
+  });
 }
 
 function isStable(context: RolloutContext, service: Service, tasks: readonly Task[]): boolean {
@@ -140,7 +165,15 @@ function describeFailure(
     .filter(({ oneOff }) => oneOff === undefined || oneOff.kind === "step")
     .filter((task) => task.specVersion > since && !(isRestored && task.specVersion === specVersion))
     .sort(compareAge);
-  const failed = tasks.findLast(isOwnFailure);
+  // A deployment that repeats a failed one changes no spec.
+  const failed =
+    tasks.findLast(isOwnFailure) ??
+    (specVersion > since
+      ? undefined
+      : [...view.table("tasks").by("service", id)]
+          .filter((task) => task.specVersion === specVersion)
+          .sort(compareAge)
+          .findLast(isOwnFailure));
   const taskId =
     updateStatus?.failedTaskId ??
     (failed ?? tasks.findLast(({ runningAt }) => runningAt != null))?.id;
