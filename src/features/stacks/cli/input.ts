@@ -71,6 +71,7 @@ export async function readInput(
       withRegistryAuth: options.withRegistryAuth,
       isQuiet: flags.isEnabled("quiet"),
       followsPolicies: !flags.has("resolve-image"),
+      pullsBaseImages: flags.text("resolve-image") === "always",
     });
   };
   const { stack, builds } = await prepare().catch((error: unknown) => {

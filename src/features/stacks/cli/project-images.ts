@@ -24,6 +24,8 @@ export interface ImageOptions {
   readonly isQuiet: boolean;
   /** False if `--resolve-image` decides instead of `pull_policy`. */
   readonly followsPolicies: boolean;
+  /** True if the builds ask the registry for their base images. */
+  readonly pullsBaseImages: boolean;
 }
 
 /** Stands for the digest of an image that a plan has not built. */
@@ -33,10 +35,10 @@ const lookupsMax = 8;
 export async function prepareImages(
   cli: Cli,
   project: ProjectInput,
-  { followsPolicies, ...options }: ImageOptions,
+  { followsPolicies, pullsBaseImages, ...options }: ImageOptions,
 ): Promise<{ readonly stack: DesiredStack; readonly builds: readonly BuildJson[] }> {
   const { stack, directory, pullPolicies } = project;
-  const sources = [...project.builds.map(({ source }) => source), ...project.fileSources];
+  const sources = [...project.builds.map(({ source }) => ({ ...source, alwaysPull: source.alwaysPull || pullsBaseImages })), ...project.fileSources];
   const local = followsPolicies ? await findSwarmImages(cli, project) : new Map<string, Pin>();
   const provided =
     sources.length === 0
