@@ -9,6 +9,7 @@ export const unusedCommands: Readonly<Record<string, string>> = {
   "import docker": "It needs a Docker swarm to import.",
   machine: "It is the harness itself, which creates the nodes and injects their faults.",
   raft: "It works on the files of a stopped manager, and the operator works through the API.",
+  "registry token": "The nodes of the harness run no built-in registry.",
   "swarm abort-upgrade": "The nodes of the harness have no packages, so no upgrade can begin.",
   "swarm init": "The harness creates the swarm, and all episodes of a run share it.",
   "system dial-stdio": "Clients run it over SSH, which the nodes of the harness do not have.",

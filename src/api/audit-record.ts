@@ -87,6 +87,22 @@ export class AuditRecord implements AuditNotes {
     this.noteStacks(services.flatMap((service) => service?.stack ?? []));
   }
 
+  /** Names the images that a request writes. The first one is its object. */
+  noteImages(names: readonly string[]): void {
+    const images = names
+      .slice(0, changesMax)
+      .map((name) => this.#backend.access.describe("image", name) ?? { name, stack: "" });
+    this.#target = images[0] ?? null;
+    this.noteStacks(images.map(({ stack }) => stack));
+  }
+
+  /** Returns the record of one of the operations that the request's stream carries. */
+  forOperation(): AuditRecord {
+    const record = new AuditRecord(this.#audited, this.#backend, this.#clock);
+    record.principal = this.principal;
+    return record;
+  }
+
   noteStacks(stacks: Iterable<string>): void {
     for (const stack of stacks) if (stack !== "") this.#stacks.add(stack.slice(0, textLengthMax));
   }

@@ -183,7 +183,8 @@ export class RequestEntry {
       this.#closeOnRevocation(principal, exchange);
     }
     const onCommit = audit.isRequired ? audit.noteChanges.bind(audit) : null;
-    const scope = { caller, principal, audit };
+    const issueRegistryToken = principal && (() => backend.access.issueRegistryToken(principal));
+    const scope = { caller, principal, audit, ...(issueRegistryToken && { issueRegistryToken }) };
     const scoped = this.#scopeBackend(principal, onCommit);
     setScope(request, { ...scope, backend: scoped });
     // A request is forwarded at most once, so a request from a manager stays on this node.

@@ -1,6 +1,7 @@
 /** The state that the entry establishes for a request, and that route handlers read. */
 import type { IncomingMessage } from "node:http";
 import type { FastifyRequest } from "fastify";
+import type { RegistryToken } from "../backend/access.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { ExecRequest } from "../backend/containers.ts";
 import type { Caller, Principal } from "../backend/requests.ts";
@@ -14,6 +15,8 @@ export interface RequestScope {
   /** The backend as the caller sees it. */
   readonly backend: Backend;
   readonly audit: AuditRecord;
+  /** Returns the user's password for the built-in registry. It is absent unless the caller is a user. */
+  readonly issueRegistryToken?: () => RegistryToken | null;
   /** Checks and creates a restricted user's exec on the container's node. Returns its ID. */
   readonly createExec?: (exec: ExecRequest) => Promise<string>;
 }

@@ -19,6 +19,8 @@ export type DiscoverySource = "manager" | "node" | "both";
 export interface RouteDeclaration extends Operation {
   /** The lowest role that may call the route. The caller's backend then checks each object. */
   readonly role: Role;
+  /** The grant that a user who is not an admin also needs. */
+  readonly grant?: "build";
   /** Opens the route to tasks with `shoal.api=discover`, and names the daemon that serves them. */
   readonly discovery?: DiscoverySource;
   /**

@@ -4,14 +4,13 @@
 import type { IncomingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
 import type { FastifyRequest } from "fastify";
-import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
 import { describeBody } from "./api-request.ts";
 import type { ApiContext } from "./context.ts";
 import { headersTimeoutMs } from "./limits.ts";
 import { openStream } from "./reply.ts";
 import { parseQuery, readJson } from "./request.ts";
-import { getBackend } from "./request-scope.ts";
+import { getBackend, getScope, type RequestScope } from "./request-scope.ts";
 import type { RouteDeclaration, RouteTable } from "./route-table.ts";
 import { readBody, skipEmptyBody } from "./upgrade-body.ts";
 import { type StreamHandler, serveUpgrade, type UpgradeHandler } from "./upgrades.ts";
@@ -78,21 +77,21 @@ export function http2Route(
   routes: RouteTable,
   path: string,
   declaration: RouteDeclaration,
-  serve: (connection: Duplex, headers: IncomingHttpHeaders, backend: Backend) => void,
+  serve: (connection: Duplex, headers: IncomingHttpHeaders, scope: RequestScope) => void,
 ): void {
   const upgrade: UpgradeHandler = (request, socket) => {
     const { headers } = request;
     if (headers.upgrade?.toLowerCase() !== "h2c") return false;
     socket.write("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n");
-    const backend = getBackend({ raw: request });
-    if (describeBody(request) === "none") serve(socket, headers, backend);
+    const scope = getScope({ raw: request });
+    if (describeBody(request) === "none") serve(socket, headers, scope);
     else {
       const deadline = setTimeout(() => socket.destroy(), headersTimeoutMs);
       void readBody(request, socket)
         .then(() => skipEmptyBody(request, socket))
         .then(() => {
           clearTimeout(deadline);
-          if (!socket.destroyed) serve(socket, headers, backend);
+          if (!socket.destroyed) serve(socket, headers, scope);
         });
     }
     return true;

@@ -106,6 +106,11 @@ export interface TaskContainer {
   readonly stack: string;
 }
 
+export interface RegistryToken {
+  readonly token: string;
+  readonly expiresAt: InstantMs;
+}
+
 /** `B` is the backend's type. It is a parameter because the backend's module imports this one. */
 export interface AccessBackend<B> {
   /**
@@ -113,6 +118,10 @@ export interface AccessBackend<B> {
    * committed changes, so that a revocation applies on every manager as soon as it is confirmed.
    */
   authenticate(credential: UserCredential): Promise<Principal>;
+  /** Like `authenticate`, for a token from `issueRegistryToken` and the name of its user. */
+  authenticateRegistryToken(name: string, token: string): Promise<Principal>;
+  /** Returns a password for the built-in registry, or null if the principal has no certificate. */
+  issueRegistryToken(principal: Principal): RegistryToken | null;
   /**
    * Calls `onChange` once if the principal's certificate becomes invalid or its rights change.
    * Returns a function that stops watching.

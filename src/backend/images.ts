@@ -2,6 +2,18 @@
 import type { Image, ImageStep, ImageUsage } from "../model/image.ts";
 
 export type RemovedImage = { readonly untagged: string } | { readonly deleted: string };
+/** The rules for the archive of a user who is limited to some stacks. Each method throws to refuse it. */
+export interface ArchiveGuard {
+  /** Receives the tags of each image, before anything is stored. */
+  checkNames(names: readonly string[]): void;
+  /** Checks that the disk can take this many further bytes. */
+  requireRoom(bytes: number): Promise<void>;
+}
+export interface LoadOptions {
+  /** Receives all tags in the archive, before they are checked. */
+  readonly noteNames?: (names: readonly string[]) => void;
+  readonly guard?: ArchiveGuard;
+}
 export interface ImageBackend {
   list(): Promise<readonly Image[]>;
   /**
@@ -14,7 +26,11 @@ export interface ImageBackend {
    * "Loaded image: NAME" for each image. If the archive is corrupt, it throws and keeps nothing
    * from it.
    */
-  load(archive: AsyncIterable<Uint8Array>, platform?: string | null): AsyncIterable<string>;
+  load(
+    archive: AsyncIterable<Uint8Array>,
+    platform?: string | null,
+    options?: LoadOptions,
+  ): AsyncIterable<string>;
   /**
    * Returns an archive that any Docker version can load. Here and in `load`, `platform` may be a
    * comma-separated list.
@@ -34,6 +50,7 @@ export interface ImageBackend {
       readonly message: string;
       readonly platform: string | null;
     },
+    guard?: ArchiveGuard,
   ): Promise<string>;
   tag(reference: string, target: string): Promise<void>;
   remove(

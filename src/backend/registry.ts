@@ -27,6 +27,8 @@ export interface RegistryBackend {
      * If set, the pull does not update any tag and passes the image ID to this function instead.
      */
     readonly withoutName?: (imageId: string) => void;
+    /** Lets garbage collection remove the image, like one that a task has pulled. */
+    readonly isForTask?: boolean;
   }): AsyncIterable<PullProgress>;
   /** Pushes an image. Yields Docker's progress lines and the digest of each pushed tag. */
   push(request: {

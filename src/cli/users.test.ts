@@ -55,7 +55,7 @@ describe.each(["viewer", "deployer"])("inspect without a type, as a %s,", (user)
 
 test("a deployer who inspects an image learns which role that requires", async () => {
   expect((await shoal("deployer", "image inspect busybox")).err).toContain(
-    "No such image: busybox for user deployer: inspecting images requires the role admin",
+    "No such image: busybox for user deployer: inspecting images requires the grant build",
   );
   expect((await fixture.call("deployer", "GET", "/images/busybox/get")).status).toBe(403);
 });

@@ -68,6 +68,7 @@ import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
 import { Housekeeping } from "./housekeeping/housekeeping.ts";
 import { createNodeDiskBackend } from "./housekeeping/node-disks.ts";
+import { createImageHost } from "./image-host.ts";
 import { imageSources } from "./image-sources.ts";
 import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
@@ -161,6 +162,7 @@ export async function startDaemon(
     repositories: nodeEngine.repositories,
     images: nodeEngine.images,
     client: registries,
+    users: { access: backend.access, audit: node.audit, host: node.imageHost },
     swarm,
     clock,
     log,
@@ -354,6 +356,7 @@ async function openNode(
   return {
     restoreHost: openSwarmBackups({ config, swarm, images, sources, clock, random, log }),
     alerts: openAlerts({ swarm, config, clock: corrected(clock), random, log }),
+    imageHost: createImageHost(config, images),
     builtInRoutes,
     builds,
     forwarder,
@@ -425,7 +428,7 @@ async function createBackend(
     shownTasks: logs.shownTasks,
     localNetworks: openLocalNetworks(nodeEngine, worker, engineId, startedAtMs),
   };
-  openFollowedTags(clusterOptions, sources, log);
+  openFollowedTags(clusterOptions, sources, node.imageHost, log);
   const backend: Backend = {
     dashboard,
     forwarder: node.forwarder,
@@ -454,6 +457,7 @@ async function createBackend(
     access: new AccessControl({
       swarm,
       clock: corrected(clock),
+      imageHost: node.imageHost,
       createBackend: (hooks) => ({
         ...backend,
         ...createClusterBackend({ ...clusterOptions, hooks }),

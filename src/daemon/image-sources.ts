@@ -21,6 +21,7 @@ import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import { hostedManifestId } from "../model/hosted-manifest.ts";
 import type { ImageStore } from "../specs/image/image-store.ts";
 import { parseReference } from "../specs/image/reference.ts";
 import type { TaskImages } from "../specs/image/task-images.ts";
@@ -87,7 +88,16 @@ export function imageSources(
       logins: (request) => fetchRegistryLogins(swarm(), request),
       relay: (request, error) => findRelay(swarm(), { ...request, platform }, error),
       peers: (digest, signal) => findPeers(peers, digest, signal),
-      nearPeers: (image) => (digest, signal) => findNearPeers(peers, image, digest, signal),
+      nearPeers: (image) =>
+        async function* (digest, signal) {
+          // Like the other nodes, a manager needs no login for a pinned image of the built-in registry.
+          const id = hostedManifestId(parseReference(image).path, digest);
+          const row = swarm().managerOrNull()?.store.view().table("hostedManifests").get(id);
+          const isHere = row?.nodes.includes(swarm().state()?.nodeId ?? "") === true;
+          const local = isHere ? await blobs.openLocally(digest) : null;
+          if (local !== null) yield local;
+          yield* findNearPeers(peers, image, digest, signal);
+        },
       async holders(image) {
         const holders = await holdersAsPeers(swarm, image);
         return holders && ((digest, signal) => findPeers(holders, digest, signal));

@@ -5,6 +5,10 @@
 
 import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
+import {
+  createRegistryUsers,
+  type RegistryUserOptions,
+} from "../features/access/node/registry-users.ts";
 import { managersAsPeers } from "../image/distribution/peers.ts";
 import type { RegistryClient } from "../image/registry-client/client.ts";
 import { hubDomain } from "../image/registry-client/endpoints.ts";
@@ -38,6 +42,7 @@ export interface NodeRegistryOptions {
   readonly images: ImageStore;
   readonly client: RegistryClient;
   readonly swarm: SwarmNode;
+  readonly users: Pick<RegistryUserOptions, "access" | "audit" | "host">;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -81,7 +86,16 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<Re
 }
 
 async function openServer(
-  { config: { dataRoot }, repositories, images, client, swarm, clock, log }: NodeRegistryOptions,
+  {
+    config: { dataRoot },
+    repositories,
+    images,
+    client,
+    swarm,
+    users,
+    clock,
+    log,
+  }: NodeRegistryOptions,
   { host, port, ...settings }: RegistryConfig,
   copies: SwarmCopies,
   signal: AbortSignal,
@@ -104,6 +118,7 @@ async function openServer(
     port,
     certificate,
     passwords,
+    users: createRegistryUsers({ ...users, repositories, clock }),
     registry,
     clock,
     log,

@@ -1,4 +1,6 @@
 /** Connects followed tags to the node's registry client, and runs them while this node is the leader. */
+
+import type { ImageHost } from "../features/access/backend/image-host.ts";
 import { followerName } from "../features/followed-tags/control/moves.ts";
 import type { Log } from "../lib/log.ts";
 import type { Manager } from "../manager/manager.ts";
@@ -10,6 +12,7 @@ import { whileLeader } from "./while-leader.ts";
 export function openFollowedTags(
   options: Pick<ClusterBackendOptions, "swarm" | "clock" | "random" | "localNetworks">,
   { lookUpTag }: Pick<ImageSources, "lookUpTag">,
+  { listRegistryHosts }: Pick<ImageHost, "listRegistryHosts">,
   log: Log,
 ): void {
   const { swarm, clock } = options;
@@ -17,7 +20,15 @@ export function openFollowedTags(
   const access = createStoreAccess(swarm, clock, { user: { name: followerName, ...rights } });
   const start = async ({ store }: Manager, _term: number, signal: AbortSignal) => {
     const { followTags } = await import("../features/followed-tags/leader/runner.ts");
-    await followTags({ ...options, store, access, lookUp: lookUpTag, log, signal });
+    await followTags({
+      ...options,
+      store,
+      access,
+      lookUp: lookUpTag,
+      listRegistryHosts,
+      log,
+      signal,
+    });
   };
   swarm.onManager(
     whileLeader({

@@ -170,6 +170,11 @@ function isDirectory({ type, attributes }: Output): boolean {
   return (type === "docker" || type === "oci") && attributes["tar"] === "false";
 }
 
+/** Returns the names that the outputs give the image on this node. */
+export function listStoredNames(outputs: readonly Output[]): readonly string[] {
+  return outputs.filter(({ type }) => type === "moby" || type === "image").flatMap(getTags);
+}
+
 function getTags({ attributes }: Output): readonly string[] {
   return (attributes["name"] ?? "").split(",").filter((name) => name !== "");
 }

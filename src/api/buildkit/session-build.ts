@@ -9,7 +9,13 @@ import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
 import type { ApiContext } from "../context.ts";
 import type { Query } from "../request.ts";
-import { checkOutputs, exportOutputs, type Output, requireSession } from "./exports.ts";
+import {
+  checkOutputs,
+  exportOutputs,
+  listStoredNames,
+  type Output,
+  requireSession,
+} from "./exports.ts";
 import { BuildProgress } from "./progress.ts";
 import type { Sessions } from "./session.ts";
 
@@ -107,7 +113,7 @@ export class SessionBuilds {
         client: createBuildClient(session, upload),
         remote: upload !== null ? uploadAddress : usesSessionContext ? "" : options.remote,
         sendsDockerfile: usesSessionContext,
-        tags: [],
+        tags: listStoredNames(outputs),
         signal: controller.signal,
         async take(image) {
           const exportContext = { image, session, backend, progress, signal: controller.signal };

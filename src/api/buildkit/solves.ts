@@ -19,6 +19,7 @@ import {
   checkOutputs,
   exportCache,
   exportOutputs,
+  listStoredNames,
   type Output,
 } from "./exports.ts";
 import { type Call, RpcError, toRpcError } from "./grpc.ts";
@@ -239,6 +240,7 @@ export class Solves {
       const context = emptyStream();
       const request = {
         ...buildOptions,
+        tags: listStoredNames(solve.outputs),
         cacheDirectories,
         embedsCache,
         context,

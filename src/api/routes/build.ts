@@ -13,7 +13,7 @@ import { parseTimestamp } from "../convert/time.ts";
 import { type Filters, parseFilters, pruneUntil } from "../filters.ts";
 import { clientSignal, type OpenStream, openStream, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, type Query } from "../request.ts";
-import { getBackend } from "../request-scope.ts";
+import { getBackend, getScope, type RequestScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { http2Route } from "../stream-routes.ts";
 
@@ -27,13 +27,16 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.post(
     "/build",
-    { action: "create", resource: "build", role: "admin" },
+    { action: "create", resource: "build", role: "deployer", grant: "build" },
     async (request, reply) => {
       const backend = getBackend(request);
       const signal = clientSignal(request, reply, closing);
       const query = getQuery(request);
       const usesBuildkit = query.get("version") === "2";
-      if (usesBuildkit && (await getBuildkit().builds.upload(query, bodyStream(request))))
+      if (
+        usesBuildkit &&
+        (await getBuildkit(getScope(request)).builds.upload(query, bodyStream(request)))
+      )
         return reply.send();
       const isQuiet = query.flag("q");
       const { cpus, cgroupVersion } = await backend.system.info();
@@ -64,8 +67,8 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
       };
       try {
         if (usesBuildkit) {
-          await getBuildkit().builds.build(
-            backend,
+          await getBuildkit(getScope(request)).builds.build(
+            withAuditedBuilds(getScope(request)),
             query,
             { ...buildOptions, context: bodyStream(request) },
             signal,
@@ -102,24 +105,28 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
     );
   }
 
-  let buildkit: BuildkitConnections | null = null;
-  const getBuildkit = () => {
-    buildkit ??= openBuildkit(context);
+  /** Clients choose the IDs of their sessions and builds, so each user has its own, and admins share theirs. */
+  const buildkits = new Map<string, BuildkitConnections>();
+  const getBuildkit = ({ principal }: RequestScope) => {
+    const key = principal === null || principal.user.spec.role === "admin" ? "" : principal.user.id;
+    const buildkit = buildkits.get(key) ?? openBuildkit(context);
+    buildkits.set(key, buildkit);
     return buildkit;
   };
-  const operation = { action: "create", resource: "build", role: "admin" } as const;
-  http2Route(routes, "/grpc", operation, (connection, _headers, backend) =>
-    getBuildkit().serve(connection, backend),
+  // Clients do not print why a connection was refused, so the build itself checks the grant.
+  const operation = { action: "create", resource: "build", role: "deployer" } as const;
+  http2Route(routes, "/grpc", operation, (connection, _headers, scope) =>
+    getBuildkit(scope).serve(connection, withAuditedBuilds(scope)),
   );
-  http2Route(routes, "/session", operation, (connection, headers) =>
-    getBuildkit().addSession(connection, headers),
+  http2Route(routes, "/session", operation, (connection, headers, scope) =>
+    getBuildkit(scope).addSession(connection, headers),
   );
 
   routes.post(
     "/build/cancel",
-    { action: "control", resource: "build", role: "admin" },
+    { action: "control", resource: "build", role: "deployer", grant: "build" },
     async (request, reply) => {
-      getBuildkit().builds.cancel(getQuery(request).get("id"));
+      getBuildkit(getScope(request)).builds.cancel(getQuery(request).get("id"));
       return reply.send();
     },
   );
@@ -157,6 +164,28 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
       return sendJson(reply, { CachesDeleted: removed, SpaceReclaimed: reclaimedBytes });
     },
   );
+}
+
+/** A BuildKit connection carries any number of builds, so each build of a user gets its own audit entry. */
+function withAuditedBuilds({ backend, principal, audit }: RequestScope): Backend {
+  if (principal === null) return backend;
+  const { builds } = backend;
+  const build: Backend["builds"]["build"] = async (request, report) => {
+    const record = audit.forOperation();
+    record.noteImages(request.tags);
+    try {
+      const outcome = await builds.build(request, report);
+      if ("message" in outcome) record.noteFailure();
+      return outcome;
+    } catch (error) {
+      record.noteError(error);
+      record.noteFailure();
+      throw error;
+    } finally {
+      record.finish("stream");
+    }
+  };
+  return { ...backend, builds: { ...builds, build } };
 }
 
 /** Converts the filters on cache record fields to BuildKit's filter syntax. */

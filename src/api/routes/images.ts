@@ -14,96 +14,90 @@ import { imageForVersion, imageSummaryForVersion } from "../convert/versioned.ts
 import { matchingImages, pruneOptions } from "../image-filters.ts";
 import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, pathParameter, type Query } from "../request.ts";
-import { getBackend } from "../request-scope.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 import { pushRoute } from "./push.ts";
 import { pullRoute } from "./registry.ts";
 
+/** The backend of a deployer has only the images of its stacks. */
+const forBuilders = { resource: "image", role: "deployer", grant: "build" } as const;
+
 export function imageRoutes(routes: RouteTable, context: ApiContext): void {
-  routes.get(
-    "/images/json",
-    { action: "list", resource: "image", role: "admin" },
-    async (request, reply) => {
-      const query = getQuery(request);
-      const backend = getBackend(request);
-      const images = await matchingImages(
-        { ...context, backend },
-        query.get("filters"),
-        query.flag("all"),
-      );
-      const version = clientVersion(request.originalUrl);
-      const usages = await backend.images.usage();
-      const summaries = images.map((image) => {
-        const { containers = 0, sharedBytes = 0 } = usages.get(image.id) ?? {};
-        const summary = writeImageSummary(image, {
-          ...(version.supports("1.51") && { containers }),
-          ...(query.flag("shared-size") && { sharedBytes }),
-        });
-        return imageSummaryForVersion(summary, version);
+  routes.get("/images/json", { action: "list", ...forBuilders }, async (request, reply) => {
+    const query = getQuery(request);
+    const backend = getBackend(request);
+    const images = await matchingImages(
+      { ...context, backend },
+      query.get("filters"),
+      query.flag("all"),
+    );
+    const version = clientVersion(request.originalUrl);
+    const usages = await backend.images.usage();
+    const summaries = images.map((image) => {
+      const { containers = 0, sharedBytes = 0 } = usages.get(image.id) ?? {};
+      const summary = writeImageSummary(image, {
+        ...(version.supports("1.51") && { containers }),
+        ...(query.flag("shared-size") && { sharedBytes }),
       });
-      return sendJson(reply, summaries);
-    },
-  );
+      return imageSummaryForVersion(summary, version);
+    });
+    return sendJson(reply, summaries);
+  });
 
-  routes.post(
-    "/images/load",
-    { action: "import", resource: "image", role: "admin" },
-    async (request, reply) => {
-      const signal = clientSignal(request, reply, context.closing);
-      const platform = getPlatforms(request);
-      const loaded = getBackend(request)
-        .images.load(bodyStream(request), platform)
-        [Symbol.asyncIterator]();
-      const first = loaded.next();
-      // Wait for the first result before responding, because a client may stop uploading once it
-      // receives a response.
-      await first.catch(() => {});
-      // As in Docker, all errors are reported in the stream, which is the only place where clients
-      // look for them.
-      const stream = openStream(reply, "application/json", signal);
-      try {
-        for (let next = await first; next.done !== true; next = await loaded.next()) {
-          await stream.write(`${JSON.stringify({ stream: `${next.value}\n` })}\n`);
-        }
-      } catch (error) {
-        const message = clientMessage(error);
-        await stream.write(`${JSON.stringify({ errorDetail: { message }, error: message })}\n`);
-      } finally {
-        stream.end();
+  routes.post("/images/load", { action: "import", ...forBuilders }, async (request, reply) => {
+    const signal = clientSignal(request, reply, context.closing);
+    const platform = getPlatforms(request);
+    const { audit, backend } = getScope(request);
+    const noteNames = (names: readonly string[]) => audit.noteImages(names);
+    const loaded = backend.images
+      .load(bodyStream(request), platform, { noteNames })
+      [Symbol.asyncIterator]();
+    const first = loaded.next();
+    // Wait for the first result before responding, because a client may stop uploading once it
+    // receives a response.
+    await first.catch((error: unknown) => {
+      audit.noteError(error);
+      audit.noteFailure();
+    });
+    // As in Docker, all errors are reported in the stream, which is the only place where clients
+    // look for them.
+    const stream = openStream(reply, "application/json", signal);
+    try {
+      for (let next = await first; next.done !== true; next = await loaded.next()) {
+        await stream.write(`${JSON.stringify({ stream: `${next.value}\n` })}\n`);
       }
-      return reply;
-    },
-  );
-
-  routes.post(
-    "/images/create",
-    { action: "create", resource: "image", role: "admin" },
-    async (request, reply) => {
-      const backend = getBackend(request);
-      const query = getQuery(request);
-      if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
-      const signal = clientSignal(request, reply, context.closing);
-      const source = query.get("fromSrc");
-      // As in dockerd, a URL without a scheme uses HTTP.
-      const url = source.includes("://") ? source : `http://${source}`;
-      const archive =
-        source === "-" ? bodyStream(request) : await backend.registry.download(url, signal);
-      const id = await backend.images.importRoot(archive, importOptions(query));
-      const stream = openStream(reply, "application/json", signal);
-      await stream.write(`${JSON.stringify({ status: id })}\n`);
+    } catch (error) {
+      const message = clientMessage(error);
+      await stream.write(`${JSON.stringify({ errorDetail: { message }, error: message })}\n`);
+    } finally {
       stream.end();
-      return reply;
-    },
-  );
+    }
+    return reply;
+  });
 
-  routes.get(
-    "/images/get",
-    { action: "export", resource: "image", role: "admin" },
-    async (request, reply) => {
-      return sendImageArchive(getQuery(request).all("names"), request, reply, context);
-    },
-  );
+  routes.post("/images/create", { action: "create", ...forBuilders }, async (request, reply) => {
+    const backend = getBackend(request);
+    const query = getQuery(request);
+    if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
+    const signal = clientSignal(request, reply, context.closing);
+    const source = query.get("fromSrc");
+    const options = importOptions(query);
+    getScope(request).audit.noteImages([options.reference ?? ""]);
+    // As in dockerd, a URL without a scheme uses HTTP.
+    const url = source.includes("://") ? source : `http://${source}`;
+    const archive =
+      source === "-" ? bodyStream(request) : await backend.registry.download(url, signal);
+    const id = await backend.images.importRoot(archive, options);
+    const stream = openStream(reply, "application/json", signal);
+    await stream.write(`${JSON.stringify({ status: id })}\n`);
+    stream.end();
+    return reply;
+  });
+
+  routes.get("/images/get", { action: "export", ...forBuilders }, async (request, reply) => {
+    return sendImageArchive(getQuery(request).all("names"), request, reply, context);
+  });
 
   routes.post(
     "/images/prune",
@@ -122,64 +116,57 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
 
   // An image name may contain slashes, so match a wildcard and take the operation from its last
   // segment.
-  routes.get(
-    "/images/*",
-    { action: "export", resource: "image", role: "admin" },
-    async (request, reply) => {
-      const backend = getBackend(request);
-      const { name, verb } = splitNameAndVerb(request);
-      const platform = getPlatform(getQuery(request));
-      if (verb === "json") {
-        const image = await backend.images.get(name, platform);
-        const inspected = writeImage(image, storageDriver);
-        return sendJson(reply, imageForVersion(inspected, clientVersion(request.originalUrl)));
-      }
-      if (verb === "history") {
-        return sendJson(reply, writeHistory(await backend.images.history(name, platform)));
-      }
-      if (verb === "get") return sendImageArchive([name], request, reply, context);
-      return reply.callNotFound();
-    },
-  );
+  routes.get("/images/*", { action: "export", ...forBuilders }, async (request, reply) => {
+    const backend = getBackend(request);
+    const { name, verb } = splitNameAndVerb(request);
+    const platform = getPlatform(getQuery(request));
+    if (verb === "json") {
+      const image = await backend.images.get(name, platform);
+      const inspected = writeImage(image, storageDriver);
+      return sendJson(reply, imageForVersion(inspected, clientVersion(request.originalUrl)));
+    }
+    if (verb === "history") {
+      return sendJson(reply, writeHistory(await backend.images.history(name, platform)));
+    }
+    if (verb === "get") return sendImageArchive([name], request, reply, context);
+    return reply.callNotFound();
+  });
 
-  routes.post(
-    "/images/*",
-    { action: "update", resource: "image", role: "admin" },
-    async (request, reply) => {
-      const { name, verb } = splitNameAndVerb(request);
-      const backend = getBackend(request);
-      if (verb === "push") {
-        await requirePlatform(name, getQuery(request), backend);
-        return await pushRoute(name, request, reply, context);
-      }
-      if (verb !== "tag") return reply.callNotFound();
-      const query = getQuery(request);
-      const tag = query.get("tag");
-      const repository = query.get("repo");
-      await backend.images.tag(name, tag === "" ? repository : `${repository}:${tag}`);
-      return sendEmpty(reply, 201);
-    },
-  );
+  routes.post("/images/*", { action: "update", ...forBuilders }, async (request, reply) => {
+    const { name, verb } = splitNameAndVerb(request);
+    const backend = getBackend(request);
+    const { audit } = getScope(request);
+    if (verb === "push") {
+      const tag = getQuery(request).get("tag");
+      audit.noteImages([tag === "" ? name : `${name}:${tag}`]);
+      await requirePlatform(name, getQuery(request), backend);
+      return await pushRoute(name, request, reply, context);
+    }
+    if (verb !== "tag") return reply.callNotFound();
+    const query = getQuery(request);
+    const tag = query.get("tag");
+    const repository = query.get("repo");
+    const target = tag === "" ? repository : `${repository}:${tag}`;
+    audit.noteImages([target]);
+    await backend.images.tag(name, target);
+    return sendEmpty(reply, 201);
+  });
 
-  routes.delete(
-    "/images/*",
-    { action: "delete", resource: "image", role: "admin" },
-    async (request, reply) => {
-      const backend = getBackend(request);
-      const query = getQuery(request);
-      const reference = pathParameter(request, "*");
-      const platform = getPlatform(query);
-      const prune = !query.flag("noprune");
-      const mayRemoveParents = prune && (await hasUntaggedParent(backend.images, reference));
-      const removed = await backend.images.remove(reference, {
-        force: query.flag("force"),
-        prune,
-        platform,
-        ...(mayRemoveParents && { retained: await backend.listRetainedImages() }),
-      });
-      return sendJson(reply, removed.map(writeRemoved));
-    },
-  );
+  routes.delete("/images/*", { action: "delete", ...forBuilders }, async (request, reply) => {
+    const backend = getBackend(request);
+    const query = getQuery(request);
+    const reference = pathParameter(request, "*");
+    const platform = getPlatform(query);
+    const prune = !query.flag("noprune");
+    const mayRemoveParents = prune && (await hasUntaggedParent(backend.images, reference));
+    const removed = await backend.images.remove(reference, {
+      force: query.flag("force"),
+      prune,
+      platform,
+      ...(mayRemoveParents && { retained: await backend.listRetainedImages() }),
+    });
+    return sendJson(reply, removed.map(writeRemoved));
+  });
 }
 
 async function hasUntaggedParent(images: ImageBackend, reference: string): Promise<boolean> {

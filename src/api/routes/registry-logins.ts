@@ -19,6 +19,28 @@ const verifyTimeoutMs = 5_000;
 export function registryLoginRoutes(routes: RouteTable): void {
   const resource = "registry";
 
+  routes.post(
+    "/shoal/v1/registry-token",
+    { action: "login", resource, role: "deployer" },
+    async (request, reply) => {
+      const { principal, audit, issueRegistryToken } = getScope(request);
+      const issued = issueRegistryToken?.();
+      if (!principal || !issued) {
+        throw failure(
+          "failed-precondition",
+          "cannot create a token for the built-in registry: a token stands for a user's certificate, and this connection has none; use a context from `shoal user context NAME`",
+        );
+      }
+      const Username = principal.user.spec.name;
+      audit.noteTarget({ name: Username });
+      return sendJson(reply, {
+        Username,
+        Token: issued.token,
+        ExpiresAt: formatTime(issued.expiresAt),
+      });
+    },
+  );
+
   routes.get(loginsPath, { action: "list", resource, role: "deployer" }, async (request, reply) =>
     sendJsonList(reply, await getBackend(request).registryLogins.list(), (login) => ({
       Host: login.host,

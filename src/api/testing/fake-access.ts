@@ -47,6 +47,8 @@ export function fakeAccessControl(): Pick<
     },
     access: {
       authenticate: refuse,
+      authenticateRegistryToken: refuse,
+      issueRegistryToken: () => null,
       watch: () => () => {},
       scope: () => ({}),
       scopeLocalDiscovery: () => ({}),

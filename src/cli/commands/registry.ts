@@ -1,4 +1,4 @@
-/** `shoal registry` manages the registry logins that the swarm stores. */
+/** `shoal registry` manages the registry logins that the swarm stores, and the tokens for its own registry. */
 import { text } from "node:stream/consumers";
 import { failure } from "../../lib/errors.ts";
 import { describeLoginScope } from "../../model/registry-login.ts";
@@ -78,7 +78,21 @@ const ls: CommandSpec = {
   },
 };
 
-export const registryCommands: GroupSpec["commands"] = [login, logout, ls];
+const token: CommandSpec = {
+  name: "token",
+  usage: "",
+  summary: "Print a password with which this user can log in to the built-in registry for an hour",
+  arguments: [0, 0],
+  run: async ({ cli }) => {
+    const { Token } = await cli
+      .engine()
+      .json<{ Token: string }>("POST", "/shoal/v1/registry-token");
+    printLine(cli, Token);
+    return 0;
+  },
+};
+
+export const registryCommands: GroupSpec["commands"] = [login, logout, ls, token];
 
 /** An empty value, as from an unset shell variable, must not select the whole swarm. */
 function readStack(flags: Flags): string {

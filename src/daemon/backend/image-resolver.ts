@@ -16,7 +16,7 @@ import type { Image } from "../../model/image.ts";
 import type { Distribution, RegistryCredentials } from "../../model/registry.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
-import { getPin, isFromRegistry } from "../../specs/image/origin.ts";
+import { getPin, isFromRegistry, isSwarmOnlyName } from "../../specs/image/origin.ts";
 import { familiarReference, type Reference } from "../../specs/image/reference.ts";
 import type { NamedImage } from "../../wire/session.ts";
 
@@ -88,6 +88,7 @@ export async function lookUpTag(
   logins: Omit<LoginOptions, "openRepository">,
 ): Promise<string> {
   const own = await findLocalImage(options, reference, "own", logins.signal);
+  if (own !== null && isSwarmOnlyName(reference)) return own.descriptor.digest;
   try {
     return (await askRegistry(options, reference, logins, own !== null)).descriptor.digest;
   } catch (error) {

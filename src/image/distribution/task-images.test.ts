@@ -72,6 +72,7 @@ beforeEach(async () => {
     find(name) {
       const image: Partial<Image> = {
         id: name,
+        tags: name === "db" ? ["db:latest"] : [],
         createdAt: 2 as InstantMs,
         digests: pulled.has(name) ? [`${name.replace(/:\w+$/, "")}@${digest}`] : [],
       };
@@ -126,6 +127,14 @@ test("does not pull a pinned image or ID that exists locally, and fails for a mi
   await fetch(id);
   expect(pulls).toEqual([]);
   await expect(fetch("c".repeat(64))).rejects.toThrow(`No such image: ${"c".repeat(64)}`);
+});
+
+test("a task cannot select an image by a short prefix of its ID", async () => {
+  for (const name of ["3f", "sha256:3f", "db"]) here.add(name);
+  refusal = 404;
+  for (const name of ["3f", "sha256:3f"])
+    await expect(fetch(name)).rejects.toThrow("No such image");
+  await fetch("db");
 });
 
 test("uses the local image when the registry does not have it", async () => {

@@ -21,6 +21,7 @@ import {
   withDefaultTag,
 } from "../../specs/image/reference.ts";
 import type { BlobSource } from "../../specs/image/registry.ts";
+import { isShortImageId } from "../../specs/image/retention.ts";
 import type { PullOwner, TaskImages } from "../../specs/image/task-images.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
 import type { NamedImage } from "../../wire/session.ts";
@@ -74,6 +75,12 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
    */
   const pullsInFlight = new Map<string, Promise<unknown>>();
   const checkedAt = new Map<string, InstantMs>();
+  /** A name such as `db` is also the prefix of IDs, with which a task could guess another stack's image. */
+  const find = (reference: string) => {
+    const image = images.find(reference);
+    const isGuess = isShortImageId(reference) && !image?.tags.includes(`${reference}:latest`);
+    return isGuess ? null : image;
+  };
 
   /**
    * Returns "stale" if the task will run a local copy that could not be checked against its
@@ -87,13 +94,13 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
   ): Promise<"current" | "stale"> {
     const reference = withDefaultTag(parseReference(container.image));
     const name = familiarReference({ ...reference, digest: null, tag: reference.tag });
-    const existedLocally = images.find(container.image) !== null;
+    const existedLocally = find(container.image) !== null;
     if (!existedLocally) report(`pulling ${name}`);
     const peers = options.nearPeers?.(container.image) ?? options.peers;
     const peerError = existedLocally
       ? ""
       : await fetchFromNodes({ ...options, peers }, reference, null, report, signal);
-    const localImage = images.find(container.image);
+    const localImage = find(container.image);
     const isLocalOnly = localImage !== null && !isFromRegistry(localImage, reference);
     // A manager's copy of a registry tag may be outdated, so in that case the registry is queried
     // as well.
@@ -168,7 +175,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     async fetch(container, report, signal, owner) {
       const { image, registryAuth } = container;
       const isPinned = /^[0-9a-f]{64}$|sha256:/.test(image);
-      if (isPinned && images.find(image) !== null) return;
+      if (isPinned && find(image) !== null) return;
       if (/^(?:sha256:)?[0-9a-f]{64}$/.test(image)) {
         throw failure("not-found", `No such image: ${image}`);
       }
@@ -176,7 +183,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       for (;;) {
         const isRecentlyChecked =
           clock.now() < after(checkedAt.get(key) ?? (0 as InstantMs), checkValidityMs);
-        if (isRecentlyChecked && images.find(image) !== null) return;
+        if (isRecentlyChecked && find(image) !== null) return;
         const otherPull = pullsInFlight.get(key);
         if (otherPull === undefined) break;
         const pullError = await abortable(
@@ -188,7 +195,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
         );
         // If the other pull was aborted because its task was stopped, this task takes over.
         if (pullError instanceof ShoalError) throw pullError;
-        if (pullError === null && images.find(image) !== null) return;
+        if (pullError === null && find(image) !== null) return;
       }
       const ownPull = pull(container, report, signal, owner);
       pullsInFlight.set(key, ownPull);

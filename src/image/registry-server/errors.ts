@@ -48,7 +48,7 @@ export function toErrorResponse(error: unknown): {
     : error instanceof ShoalError
       ? httpStatusForCode(error.code)
       : 500;
-  const code = isRegistryError ? error.code : "UNKNOWN";
+  const code = isRegistryError ? error.code : status === statuses.DENIED ? "DENIED" : "UNKNOWN";
   const body = JSON.stringify({ errors: [{ code, message: errorMessage(error), detail: null }] });
   return { status, headers: isRegistryError ? error.headers : {}, body };
 }

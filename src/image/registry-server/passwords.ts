@@ -9,6 +9,7 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { RegistryError } from "./errors.ts";
 import { passwordsBytesMax, pendingPasswordsMax, verifiedPasswordsMax } from "./limits.ts";
+import { readBasicAuthorization } from "./users.ts";
 
 /**
  * The hash checked for unknown users, so that rejecting them takes as long as rejecting a wrong
@@ -55,9 +56,7 @@ export class Passwords {
   /** Returns true if a Basic Authorization header has a valid user name and password. */
   async authenticate(authorization: string | undefined): Promise<boolean> {
     await this.open();
-    const [, encoded = ""] = /^basic +(\S+)$/i.exec(authorization ?? "") ?? [];
-    const [, user = "", password = ""] =
-      /^([^:]*):(.*)$/s.exec(Buffer.from(encoded, "base64").toString("utf8")) ?? [];
+    const [user, password] = readBasicAuthorization(authorization);
     if (user === "") return false;
     const hash = this.#hashes.get(user);
     const key = createHash("sha256")

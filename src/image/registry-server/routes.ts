@@ -9,6 +9,7 @@ import { manifestBytesMax, pageSizeMax } from "./limits.ts";
 import { parseRange } from "./range.ts";
 import type { HostedRegistry } from "./registry.ts";
 import type { Uploads } from "./uploads.ts";
+import type { RegistryUser } from "./users.ts";
 
 const ociIndex = "application/vnd.oci.image.index.v1+json";
 
@@ -16,6 +17,8 @@ interface RouteContext {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly query: URLSearchParams;
+  /** Null if the client may use every repository. */
+  readonly user: RegistryUser | null;
   /** The repository name. */
   readonly name: string;
   /** The last path segment: a tag, a digest or an upload ID. */
@@ -76,7 +79,11 @@ export class RegistryRoutes {
     ];
   }
 
-  async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async handle(
+    request: IncomingMessage,
+    response: ServerResponse,
+    user: RegistryUser | null,
+  ): Promise<void> {
     const url = new URL(request.url ?? "/", "http://registry");
     const method = request.method ?? "GET";
     for (const { path, methods } of this.#routes) {
@@ -91,14 +98,23 @@ export class RegistryRoutes {
       if (name !== "" && !isRepositoryPath(name)) {
         throw new RegistryError("NAME_INVALID", `"${name}" is not a valid repository name`);
       }
+      if (name !== "") await user?.admit(name);
       const query = url.searchParams;
-      return await handle({ request, response, query, name, reference: decodeSegment(reference) });
+      return await handle({
+        request,
+        response,
+        query,
+        user,
+        name,
+        reference: decodeSegment(reference),
+      });
     }
     throw new RegistryError("NAME_UNKNOWN", `no such route: ${url.pathname}`);
   }
 
-  #listRepositories({ response, query }: RouteContext): void {
-    const { names, link } = selectPage(this.#registry.names(), query, "/v2/_catalog");
+  #listRepositories({ response, query, user }: RouteContext): void {
+    const readable = this.#registry.names().filter((name) => user?.mayRead(name) ?? true);
+    const { names, link } = selectPage(readable, query, "/v2/_catalog");
     sendJson(response, { repositories: names }, link);
   }
 
@@ -179,12 +195,16 @@ export class RegistryRoutes {
    * Handles POST, which mounts a blob, uploads one in a single request, or starts a chunked upload.
    */
   async #startUpload(context: RouteContext): Promise<void> {
-    const { response, query, name } = context;
+    const { response, query, name, user } = context;
     const mountDigest = query.get("mount");
     const digest = query.get("digest");
     if (mountDigest !== null) {
       requireDigest(mountDigest);
-      if (await this.#registry.mount(name, mountDigest, query.get("from"))) {
+      const from = query.get("from");
+      // A client uploads a blob that it cannot mount, which proves that it has the content.
+      const mayMount =
+        user === null || (from !== null && isRepositoryPath(from) && user.mayRead(from));
+      if (mayMount && (await this.#registry.mount(name, mountDigest, from))) {
         sendCreated(response, `/v2/${name}/blobs/${mountDigest}`, mountDigest);
         return;
       }
@@ -222,7 +242,7 @@ export class RegistryRoutes {
     response.writeHead(status, { ...headers, "content-length": 0 }).end();
   }
 
-  async #writeChunk({ request, name, reference }: RouteContext): Promise<void> {
+  async #writeChunk({ request, name, reference, user }: RouteContext): Promise<void> {
     const range = /^(?:bytes[ =])?(\d+)-(\d+)(?:\/.*)?$/.exec(
       request.headers["content-range"] ?? "",
     );
@@ -235,7 +255,8 @@ export class RegistryRoutes {
       );
     }
     const stop = () => void request.destroy();
-    const chunk = { bytes: request, stop, offset: range === null ? null : first };
+    const bytes = user?.limitUpload(request) ?? request;
+    const chunk = { bytes, stop, offset: range === null ? null : first };
     try {
       await this.#uploads.write(reference, chunk);
     } catch (error) {

@@ -21,6 +21,7 @@ import { cleanupIntervalMs } from "./limits.ts";
 import type { Passwords } from "./passwords.ts";
 import type { HostedRegistry } from "./registry.ts";
 import type { RegistryRoutes } from "./routes.ts";
+import type { RegistryUser, RegistryUsers } from "./users.ts";
 
 const disconnectCodes: ReadonlySet<string> = new Set([
   "ABORT_ERR",
@@ -46,6 +47,8 @@ export interface RegistryServerOptions {
   readonly certificate: (() => ServerCertificate | null) | null;
   /** The password file. If null, any client that can reach the port may push and pull. */
   readonly passwords: Passwords | null;
+  /** The swarm's users, who may log in beside those of the password file. */
+  readonly users?: RegistryUsers;
   readonly registry: HostedRegistry;
   readonly routes: RegistryRoutes;
   readonly clock: Clock;
@@ -99,18 +102,34 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
 }
 
 async function handleRequest(
-  { passwords, routes }: RegistryServerOptions,
+  options: RegistryServerOptions,
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
   response.setHeader("docker-distribution-api-version", "registry/2.0");
   response.setHeader("x-content-type-options", "nosniff");
-  if (passwords !== null && !(await passwords.authenticate(request.headers.authorization))) {
-    throw new RegistryError("UNAUTHORIZED", "this registry requires a user name and password", {
+  await options.routes.handle(request, response, await authenticate(options, request, response));
+}
+
+/** Returns null for a client that may use every repository. */
+async function authenticate(
+  { passwords, users }: RegistryServerOptions,
+  request: IncomingMessage,
+  response: ServerResponse,
+): Promise<RegistryUser | null> {
+  if (passwords === null) return null;
+  const refuse = (message: string) =>
+    new RegistryError("UNAUTHORIZED", message, {
       "www-authenticate": 'Basic realm="Shoal registry"',
     });
-  }
-  await routes.handle(request, response);
+  const user = await users?.authenticate(request, response).catch((error: unknown) => {
+    throw error instanceof ShoalError && error.code === "unauthorized"
+      ? refuse(error.message)
+      : error;
+  });
+  if (user) return user;
+  if (await passwords.authenticate(request.headers.authorization)) return null;
+  throw refuse("this registry requires a user name and password");
 }
 
 function sendError(response: ServerResponse, error: unknown, log: Log): void {

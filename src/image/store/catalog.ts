@@ -219,9 +219,9 @@ export class ImageCatalog {
   }
 
   /** Returns the total unpacked size of all layers, counting each layer once. */
-  totalLayerBytes(): number {
+  totalLayerBytes(imageIds?: ReadonlySet<string>): number {
     let sum = 0;
-    for (const { bytes } of this.#layerUses().values()) sum += bytes;
+    for (const { bytes } of this.#layerUses(imageIds).values()) sum += bytes;
     return sum;
   }
 
@@ -371,9 +371,12 @@ export class ImageCatalog {
   }
 
   /** Returns the size of each layer and the number of images that use it. */
-  #layerUses(): ReadonlyMap<Digest, { readonly bytes: number; readonly images: number }> {
+  #layerUses(
+    imageIds?: ReadonlySet<string>,
+  ): ReadonlyMap<Digest, { readonly bytes: number; readonly images: number }> {
     const uses = new Map<Digest, { bytes: number; images: number }>();
     for (const { record } of this.#images.values()) {
+      if (imageIds?.has(record.id) === false) continue;
       for (const [diffId, bytes] of new Map(
         record.layers.map((layer) => [layer.diffId, displayBytes(layer)]),
       )) {

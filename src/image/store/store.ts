@@ -2,6 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
+import type { ArchiveGuard, LoadOptions } from "../../backend/images.ts";
 import { isDiskFull, toDiskFullError } from "../../io/files/disk-full.ts";
 import { makeDirectories } from "../../io/files/make-directories.ts";
 import { unmountAllBelow } from "../../io/files/mount.ts";
@@ -46,17 +47,13 @@ import {
 } from "../../specs/image/reference.ts";
 import type { BlobSource, ImageTarget, PullProgress } from "../../specs/image/registry.ts";
 import { planRemoval, prunedReferences } from "../../specs/image/removal.ts";
-import {
-  type ArchivedCandidate,
-  type ArchivedLayer,
-  readArchive,
-  readArchiveFor,
-} from "./archive.ts";
+import { readArchive, readArchiveFor } from "./archive.ts";
 import { type CatalogOptions, type ImageCatalog, openImageCatalog } from "./catalog.ts";
 import { CatalogCollection } from "./collectable-images.ts";
 import { spoolArchive } from "./content/archive-spool.ts";
 import { computeDigest } from "./content/content-store.ts";
 import { loadImageContents } from "./contents.ts";
+import { checkCandidates, decompress, withRoomChecks } from "./guarded-archive.ts";
 import type { Hold } from "./holds.ts";
 import { CatalogWorkspace } from "./image-workspace.ts";
 import { ensureLayerBlobs, type Pack } from "./layers/layer-blobs.ts";
@@ -66,6 +63,7 @@ import { createImage, type NewImage } from "./new-image.ts";
 import { displayBytes } from "./records.ts";
 import { type SavedImage, saveImages } from "./save.ts";
 import { sharedBlobs } from "./shared-blobs.ts";
+import { storeCandidates } from "./store-archive.ts";
 import { pullImage } from "./transfer/pull.ts";
 import { pushImage, tagsToPush } from "./transfer/push.ts";
 
@@ -75,13 +73,6 @@ import { pushImage, tagsToPush } from "./transfer/push.ts";
  */
 const cachedFilesMax = 128;
 const cachedFileBytesMax = 16 * 1024;
-
-interface LoadedImage {
-  readonly id: Digest;
-  readonly tags: readonly string[];
-  /** The tags that named another image before, each with the ID of that image. */
-  readonly replaced: readonly (readonly [string, Digest])[];
-}
 
 export interface ImageStoreOptions extends CatalogOptions {
   /**
@@ -175,8 +166,8 @@ class DiskImageStore implements ImageStore {
     }
   }
 
-  totalLayerBytes(): number {
-    return this.#catalog.totalLayerBytes();
+  totalLayerBytes(imageIds?: ReadonlySet<string>): number {
+    return this.#catalog.totalLayerBytes(imageIds);
   }
 
   async usage(): Promise<ReadonlyMap<string, ImageUsage>> {
@@ -341,17 +332,24 @@ class DiskImageStore implements ImageStore {
   async *load(
     archive: AsyncIterable<Uint8Array>,
     platform: string | null = null,
+    { guard, noteNames }: LoadOptions = {},
   ): AsyncGenerator<string> {
     const platforms = parsePlatforms(platform, this.#platform);
     const directory = await this.#temporaryDirectory();
     try {
-      const spooled = await spoolArchive(archive, directory, async (file, destination) => {
+      const bytes = guard ? withRoomChecks(decompress(archive), guard.requireRoom) : archive;
+      const spooled = await spoolArchive(bytes, directory, async (file, destination) => {
         await this.#options.unpack(file, null, destination, null);
       });
       const candidates = await (platforms.length === 0
         ? readArchive(spooled, this.#platform)
         : readArchiveFor(spooled, platforms));
-      const loaded = await this.#catalog.runExclusive(() => this.#storeCandidates(candidates));
+      noteNames?.(candidates.flatMap(({ tags }) => tags));
+      const hasLayer = (diffId: Digest) => this.#catalog.layers.size(diffId) !== null;
+      if (guard) await checkCandidates(candidates, guard, hasLayer);
+      const loaded = await this.#catalog.runExclusive(() =>
+        storeCandidates(this.#catalog, candidates, guard !== undefined),
+      );
       for (const { id, tags, replaced } of loaded) {
         for (const [tag, oldId] of replaced) {
           yield `The image ${tag} already exists, renaming the old one with ID ${oldId} to empty string`;
@@ -424,8 +422,13 @@ class DiskImageStore implements ImageStore {
     );
   }
 
-  async importRoot(archive: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<string> {
+  async importRoot(
+    archive: AsyncIterable<Uint8Array>,
+    options: ImportOptions,
+    guard?: ArchiveGuard,
+  ): Promise<string> {
     const reference = parseOptionalName(options.reference);
+    guard?.checkNames(reference === null ? [] : [familiarReference(reference)]);
     if (reference?.digest) throw failure("invalid", "cannot import digest reference");
     const platform = parsePlatform(options.platform ?? "", this.#platform);
     if (platform.os !== "linux") {
@@ -435,7 +438,7 @@ class DiskImageStore implements ImageStore {
       );
     }
     const id = await this.#createImage("importing the image", {
-      layer: archive,
+      layer: guard ? withRoomChecks(decompress(archive), guard.requireRoom, true) : archive,
       parent: null,
       platform,
       run: applyChanges(emptyImageConfig, options.changes),
@@ -576,59 +579,6 @@ class DiskImageStore implements ImageStore {
       throw toDiskFullError(error, operation);
     } finally {
       await removeRecursively(directory);
-    }
-  }
-
-  /**
-   * Unpacks new layers, then stores every image and its names. An image exists only once its record
-   * has been written.
-   */
-  async #storeCandidates(
-    candidates: readonly ArchivedCandidate[],
-  ): Promise<readonly LoadedImage[]> {
-    const { content, layers, names, holds } = this.#catalog;
-    const loaded: LoadedImage[] = [];
-    const hold = holds.begin();
-    try {
-      const archives = new Map<Digest, ArchivedLayer>();
-      for (const candidate of candidates) {
-        for (const [index, diffId] of candidate.config.diffIds.entries()) {
-          hold.add(diffId);
-          const layer = candidate.layers[index];
-          if (layer !== undefined) archives.set(diffId, layer);
-        }
-      }
-      await layers.ensureAll(archives);
-      for (const candidate of candidates) {
-        const { configBytes, config, tags } = candidate;
-        const blobs = candidate.layers.map(({ blob }) => blob);
-        for (const { path, blob } of candidate.layers) {
-          if (blob === null) continue;
-          hold.add(blob.digest);
-          await content.adopt(path, blob.digest);
-        }
-        const manifests: Digest[] = [];
-        for (const manifest of candidate.manifests) manifests.push(await content.put(manifest));
-        for (const digest of manifests) hold.add(digest);
-        const id = await this.#catalog.storeImage(configBytes, config, {
-          blobs,
-          manifests,
-          parent: null,
-        });
-        const replaced = tags
-          .map((tag) => [tag, names.lookUp(parseReference(tag)) ?? id] as const)
-          .filter(([, oldId]) => oldId !== id);
-        for (const tag of tags) names.set(parseReference(tag), id, manifests[0] ?? null, true);
-        names.origins.giveToUser(id, tags.length > 0);
-        loaded.push({ id, tags, replaced });
-      }
-      await names.save();
-      return loaded;
-    } catch (error) {
-      throw toDiskFullError(error, "loading the image");
-    } finally {
-      hold.release();
-      await this.#catalog.removeUnused(hold.digests());
     }
   }
 }

@@ -1,5 +1,6 @@
 /** The interface of a node's image store, used by the engine and the Engine API. */
 
+import type { ArchiveGuard, LoadOptions } from "../../backend/images.ts";
 import type { Image, ImageConfig, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import type { CollectableImages } from "./collectable-images.ts";
@@ -175,7 +176,11 @@ export interface ImageStore {
    * Loads an archive and yields one line per image. The load is atomic: a corrupt archive leaves
    * nothing behind.
    */
-  load(archive: AsyncIterable<Uint8Array>, platform?: string | null): AsyncIterable<string>;
+  load(
+    archive: AsyncIterable<Uint8Array>,
+    platform?: string | null,
+    options?: LoadOptions,
+  ): AsyncIterable<string>;
   /** Writes an archive that any Docker version can load. A name without a tag means `latest`. */
   save(
     references: readonly string[],
@@ -200,7 +205,11 @@ export interface ImageStore {
   ): AsyncIterable<PullProgress | PushedTag>;
   createWorkspace(): Promise<ImageWorkspace>;
   /** Imports a root filesystem archive and returns the image ID. */
-  importRoot(archive: AsyncIterable<Uint8Array>, options: ImportOptions): Promise<string>;
+  importRoot(
+    archive: AsyncIterable<Uint8Array>,
+    options: ImportOptions,
+    guard?: ArchiveGuard,
+  ): Promise<string>;
   /**
    * Creates an image and returns its ID. `layer` is a tar archive with whiteouts, or null if no
    * files changed.
@@ -240,8 +249,8 @@ export interface ImageStore {
    * resolve inside the image. Files larger than 1 MiB are rejected.
    */
   readFile(image: Image, path: string): Promise<Uint8Array | null>;
-  /** Returns the total unpacked size of all layers, counting each layer once. */
-  totalLayerBytes(): number;
+  /** Returns the total unpacked size of the layers of all or some images, counting each layer once. */
+  totalLayerBytes(imageIds?: ReadonlySet<string>): number;
   /**
    * Sets the function that lists the containers using an image ID. It is called before an image is
    * removed.

@@ -30,3 +30,8 @@ export function getPin(
     platform: { os: os || "linux", architecture, variant },
   };
 }
+
+/** Returns true for a name like `shop_web`. No official image on Docker Hub has an underscore. */
+export function isSwarmOnlyName(reference: Reference): boolean {
+  return reference.domain === "docker.io" && /^[^/]*_[^/]*$/.test(familiarName(reference));
+}

@@ -56,3 +56,8 @@ function toKey(reference: string): string | null {
     return null;
   }
 }
+
+/** Returns whether the text could select an image by a prefix of its ID that is short enough to guess. */
+export function isShortImageId(reference: string): boolean {
+  return /^(?:sha256:)?[0-9a-f]{1,11}$/.test(reference);
+}

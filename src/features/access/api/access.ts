@@ -5,7 +5,15 @@ import type { Backend } from "../../../backend/backend.ts";
 import type { Action, Caller, Principal, Resource } from "../../../backend/requests.ts";
 import { assert } from "../../../lib/assert.ts";
 import { failure } from "../../../lib/errors.ts";
-import { AccessDenied, discoveryUser, hasRole, requireRole, type UserSpec } from "../model/user.ts";
+import {
+  AccessDenied,
+  denyGrant,
+  discoveryUser,
+  hasGrant,
+  hasRole,
+  requireRole,
+  type UserSpec,
+} from "../model/user.ts";
 import { describeOperation } from "./describe-operation.ts";
 
 export interface AccessRequest {
@@ -72,6 +80,9 @@ export async function authorize(
     const attempt =
       operation === null ? `send the unknown request ${description}` : describeOperation(operation);
     requireRole(principal.user.spec, operation?.role ?? "admin", attempt);
+    if (operation?.grant && !hasGrant(principal.user.spec, operation.grant)) {
+      throw denyGrant(principal.user.spec, operation.grant, attempt);
+    }
   }
   switch (caller.kind) {
     case "unix-socket":
@@ -95,8 +106,13 @@ export async function authorize(
  */
 function hideLookup(user: UserSpec, { operation, description }: AccessRequest): void {
   const name = /^GET \/(?:containers|images|plugins)\/(.+)\/json$/.exec(description)?.[1];
-  if (name === undefined || operation === null || hasRole(user, operation.role)) return;
-  const { resource, role } = operation;
+  if (name === undefined || operation === null) return;
+  const { resource, role, grant } = operation;
+  if (hasRole(user, role)) {
+    if (grant === undefined || hasGrant(user, grant)) return;
+    const reason = `inspecting ${resource}s requires the grant ${grant}`;
+    throw failure("not-found", `No such ${resource}: ${name} for user ${user.name}: ${reason}`);
+  }
   throw failure(
     "not-found",
     `No such ${resource}: ${name} for user ${user.name}: inspecting ${resource}s requires the role ${role}, and the user's role is ${user.role}`,

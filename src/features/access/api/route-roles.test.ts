@@ -7,14 +7,15 @@ import { silentLog } from "../../../lib/log.ts";
 
 /** The routes that must stay reserved for admins, whatever a change to their declaration says. */
 const adminRoutes: readonly RegExp[] = [
-  /^\w+ \/(swarm|images|build|plugins)(\/|$)/,
+  /^\w+ \/(swarm|plugins)(\/|$)/,
+  /^\w+ \/(images|build)\/(prune|search)$/,
   /^\w+ \/shoal\/v1\/(swarm|nodes|placement\/rebalance|users|user-ca|backups?)(\/|$)/,
   /^\w+ \/shoal\/v1\/volumes\/:name\/(?!backup|snapshots|restore|verify|cancel|adopt)./,
   /^(POST|DELETE) \/(nodes|shoal\/v1\/quotas)\//,
   /^POST \/(containers|networks|volumes)\/prune$/,
   /^POST \/containers\/(create|:id\/(start|stop|restart|kill|pause|unpause|rename|update))$/,
   /^POST \/networks\/:id\/(connect|disconnect)$/,
-  /^POST \/(commit|grpc|session)$/,
+  /^POST \/commit$/,
   /^GET \/containers\/:id\/(attach\/ws|:alias\/json)$/,
   /^DELETE \/containers\/:id(\/:alias)?$/,
   /^GET \/(system\/df|shoal\/v1\/(audit|networks\/doctor))$/,
@@ -56,4 +57,11 @@ test("every route that gives a user one container is checked by the entry", () =
       route.forwarded !== true,
   );
   expect(unchecked).toEqual([]);
+});
+
+test("a deployer needs the grant build for every route of images and builds", () => {
+  const open = routes.filter(
+    ({ path, role, grant }) => /^\/(images|build)(\/|$)/.test(path) && role !== "admin" && !grant,
+  );
+  expect(open).toEqual([]);
 });

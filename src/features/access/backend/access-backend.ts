@@ -1,12 +1,17 @@
 /** Authenticates users, and creates the backend that serves one caller's request. */
 
-import type { AccessBackend, OnCommit, TaskContainer } from "../../../backend/access.ts";
+import type {
+  AccessBackend,
+  OnCommit,
+  RegistryToken,
+  TaskContainer,
+} from "../../../backend/access.ts";
 import type { Backend } from "../../../backend/backend.ts";
 import type { Principal, UserCredential } from "../../../backend/requests.ts";
 import type { RequestHooks } from "../../../daemon/common/store-access.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
-import { getTaskLabels, lookUp } from "../../../manager/common/lookup.ts";
+import { getTaskLabels, lookUp, requireCluster } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { adviseOnServiceName } from "../../../manager/control/container-advice.ts";
 import { findTaskByContainer } from "../../../manager/control/task-containers.ts";
@@ -17,15 +22,27 @@ import type { View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { authenticate } from "../control/authenticate.ts";
 import { checkActions, checkTaskAccess } from "../control/check.ts";
+import { getImageStack } from "../control/image-names.ts";
 import { restrictView } from "../control/visibility.ts";
-import { discoveryUser, getStack, notFoundError, type User, type UserSpec } from "../model/user.ts";
+import {
+  AccessDenied,
+  discoveryUser,
+  getStack,
+  notFoundError,
+  type User,
+  type UserSpec,
+} from "../model/user.ts";
 import { createNodeDiscovery, createSwarmDiscovery } from "./discovery-backend.ts";
+import type { ImageHost } from "./image-host.ts";
 import { PrincipalWatcher } from "./principal-watcher.ts";
+import { createRegistryToken, readRegistryToken } from "./registry-tokens.ts";
 import { restrictBackend } from "./restricted-backend.ts";
 
 export interface AccessOptions {
   readonly swarm: Pick<SwarmNode, "manager" | "managerOrNull" | "onManager">;
   readonly clock: Clock;
+  /** It is absent on a node without an image store, on which only admins have images. */
+  readonly imageHost?: ImageHost;
   /** Returns the backend whose reads and writes of rows pass through `hooks`. */
   readonly createBackend: (hooks: RequestHooks) => Backend;
 }
@@ -34,7 +51,7 @@ export class AccessControl implements AccessBackend<Backend> {
   readonly #options: AccessOptions;
   readonly #watcher: PrincipalWatcher;
   /** A change to a user replaces the row, so a cached backend never has outdated rights. */
-  readonly #readOnlyBackends = new WeakMap<User, Backend>();
+  readonly #readOnlyBackends = new WeakMap<User, Map<string, Backend>>();
   #swarmDiscovery: Backend | null = null;
   #nodeDiscovery: Backend | null = null;
 
@@ -49,6 +66,22 @@ export class AccessControl implements AccessBackend<Backend> {
     return authenticate(this.#view(), credential, this.#options.clock.now());
   }
 
+  async authenticateRegistryToken(name: string, token: string): Promise<Principal> {
+    const { swarm, clock } = this.#options;
+    const [cluster] = swarm.managerOrNull()?.store.view().table("clusters").all() ?? [];
+    const fingerprint = readRegistryToken(cluster?.userAuthority, token, clock.now());
+    const principal = await this.authenticate({ kind: "sign-in", fingerprint });
+    if (principal.user.spec.name === name) return principal;
+    const message = `authentication failed: the token belongs to user ${principal.user.spec.name}`;
+    throw new AccessDenied("unauthorized", "valid token", message);
+  }
+
+  issueRegistryToken({ certificate }: Principal): RegistryToken | null {
+    const { userAuthority } = requireCluster(this.#view());
+    if (certificate === null || userAuthority === undefined) return null;
+    return createRegistryToken(userAuthority, certificate, this.#options.clock.now());
+  }
+
   watch(principal: Principal, onChange: () => void): () => void {
     return this.#watcher.watch(principal, onChange);
   }
@@ -60,9 +93,11 @@ export class AccessControl implements AccessBackend<Backend> {
       return this.#swarmDiscovery;
     }
     if (onCommit !== null) return this.#createUserBackend(principal, onCommit);
-    const backend =
-      this.#readOnlyBackends.get(principal.user) ?? this.#createUserBackend(principal, null);
-    this.#readOnlyBackends.set(principal.user, backend);
+    // A backend issues tokens for its certificate.
+    const backends = this.#readOnlyBackends.get(principal.user) ?? new Map<string, Backend>();
+    const key = principal.certificate?.fingerprint ?? "";
+    const backend = backends.get(key) ?? this.#createUserBackend(principal, null);
+    this.#readOnlyBackends.set(principal.user, backends.set(key, backend));
     return backend;
   }
 
@@ -98,6 +133,10 @@ export class AccessControl implements AccessBackend<Backend> {
       return volume ? { name: volume.name, stack: getVolumeStack(view, volume) ?? "" } : null;
     }
     try {
+      if (kind === "image" || kind === "build") {
+        const hosts = this.#options.imageHost?.listRegistryHosts(view);
+        return { name: reference, stack: getImageStack(reference, hosts) ?? "" };
+      }
       if (kind === "service" || kind === "network" || kind === "secret" || kind === "config") {
         const { name, labels } = lookUp(view, `${kind}s`, reference).spec;
         return { name, stack: getStack(labels) ?? "" };
@@ -121,8 +160,9 @@ export class AccessControl implements AccessBackend<Backend> {
     });
   }
 
-  #createUserBackend({ user, credential }: Principal, onCommit: OnCommit | null): Backend {
-    const { clock, createBackend } = this.#options;
+  #createUserBackend(principal: Principal, onCommit: OnCommit | null): Backend {
+    const { user, credential } = principal;
+    const { clock, createBackend, imageHost: host } = this.#options;
     const isAdmin = user.spec.role === "admin";
     const backend = createBackend({
       user: user.spec,
@@ -137,7 +177,9 @@ export class AccessControl implements AccessBackend<Backend> {
         return [checkRow("users", current)];
       },
     });
-    return isAdmin ? backend : restrictBackend(backend, user.spec, () => this.#view());
+    if (isAdmin) return backend;
+    const issueToken = () => this.issueRegistryToken(principal)?.token ?? null;
+    return restrictBackend(backend, user.spec, () => this.#view(), host && { host, issueToken });
   }
 
   #view(): View {

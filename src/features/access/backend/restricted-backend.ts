@@ -52,6 +52,13 @@ import {
 } from "../model/user.ts";
 import { reserveForAdmins } from "./admin-only.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
+import { restrictBuilds } from "./restricted-builds.ts";
+import {
+  type ImageAccess,
+  restrictImages,
+  restrictRegistry,
+  UserImages,
+} from "./restricted-images.ts";
 import { hideCauses, restrictNodeObjects } from "./restricted-node.ts";
 
 /** A user, and the unfiltered rows that the user's requests are checked against. */
@@ -61,8 +68,14 @@ interface Scope {
   readonly isViewer: boolean;
 }
 
-export function restrictBackend(backend: Backend, user: UserSpec, view: () => View): Backend {
+export function restrictBackend(
+  backend: Backend,
+  user: UserSpec,
+  view: () => View,
+  imageAccess?: ImageAccess,
+): Backend {
   const scope = { user, view, isViewer: !hasRole(user, "operator") };
+  const nodeObjects = restrictNodeObjects(backend, user, view);
   // Each part is named, so that the compiler demands a decision about a new one.
   return {
     swarm: reserveForAdmins(user, "the swarm", backend.swarm),
@@ -76,21 +89,13 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
       restrictPlacement(backend.placement, scope),
       ["tryService"],
     ),
-    builds: reserveForAdmins(user, "builds", backend.builds),
     // This backend applies the user's rights itself.
     sourceImages: reserveForAdmins(user, "builds", backend.sourceImages, ["find", "accept"]),
     plugins: reserveForAdmins(user, "plugins", backend.plugins),
     users: reserveForAdmins(user, "users", backend.users),
     audit: reserveForAdmins(user, "the audit log", backend.audit),
-    // `docker info` counts the images, and `docker ps` resolves those of the user's containers.
-    images: reserveForAdmins(user, "images", backend.images, ["list", "get"]),
+    ...restrictImageParts(backend, scope, imageAccess, nodeObjects.containers),
     listRetainedImages: async () => new Set(),
-    registry: reserveForAdmins(user, "images", backend.registry, [
-      "distribution",
-      "findLocal",
-      "login",
-      "verifyLogin",
-    ]),
     dashboard: reserveForAdmins(user, "the dashboard", backend.dashboard, ["createSignInLink"]),
     quotas: reserveForAdmins(user, "quotas", backend.quotas, ["list"]),
     alerts: reserveForAdmins(user, "the receivers of alerts", backend.alerts, [
@@ -130,7 +135,31 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
       "managers",
       "loads",
     ]),
-    ...restrictNodeObjects(backend, user, view),
+    ...nodeObjects,
+  };
+}
+
+function restrictImageParts(
+  backend: Backend,
+  { user, view }: Scope,
+  access: ImageAccess | undefined,
+  containers: Backend["containers"],
+): Pick<Backend, "images" | "builds" | "registry"> {
+  if (access === undefined) {
+    const allowed = ["distribution", "findLocal", "login", "verifyLogin"] as const;
+    return {
+      // `docker info` counts the images, and `docker ps` resolves those of the user's containers.
+      images: reserveForAdmins(user, "images", backend.images, ["list", "get"]),
+      builds: reserveForAdmins(user, "builds", backend.builds),
+      registry: reserveForAdmins(user, "images", backend.registry, allowed),
+    };
+  }
+  const own = new UserImages(backend, user, view, access);
+  const listUsedIds = async () => (await containers.list()).map(({ imageId }) => imageId);
+  return {
+    images: restrictImages(backend, own, listUsedIds),
+    builds: restrictBuilds(backend, own),
+    registry: restrictRegistry(backend, own),
   };
 }
 

@@ -130,7 +130,8 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       fixture.audit.length = 0;
       const { status, text } = await fixture.call(role, route.method, url, body);
       const results = fixture.audit.map(({ User, Result }) => `${User} ${Result}`);
-      const hasRequiredRole = hasRole({ role }, route.role);
+      // The users of the fixture have no grants.
+      const hasRequiredRole = hasRole({ role }, route.role) && route.grant === undefined;
       if (!hasRequiredRole && lookups.test(name)) {
         expect([status, results, fixture.state.calls.length], name).toEqual([404, [], calls]);
       } else if (!hasRequiredRole || (stack === "blog" && hasTarget(route))) {
@@ -138,11 +139,16 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
           hasRequiredRole && !/\/(create|trial)$|\/registry-logins/.test(route.path) ? 404 : 403;
         expect([status, results], `${name}: ${text}`).toEqual([expected, [`${role} denied`]]);
         expect([fixture.store.digest(), fixture.state.calls.length], name).toEqual([rows, calls]);
-        if (route.method !== "HEAD") expect(text, name).toMatch(/the role \w+|stacks/);
+        if (route.method !== "HEAD") expect(text, name).toMatch(/the (role|grant) \w+|stacks/);
         expect(text, name).not.toMatch(/GET|POST|PUT|DELETE/);
       } else if (needsUpdate.test(name)) {
         expect(text, name).toMatch(/cannot \w+ the (update of service shop_a|deployment)/);
         expect(results, name).toEqual([`${role} failed`]);
+      } else if (/\/(grpc|session)$/.test(name)) {
+        expect(text, name).toContain("it must be h2c");
+      } else if (name.endsWith("/registry-token")) {
+        // The fixture has no certificate authority that could sign a token.
+        expect(text, name).toContain("stands for a user's certificate");
       } else if (name.endsWith("/wake")) {
         expect(text, name).toContain("it never sleeps");
         expect(results, name).toEqual([`${role} failed`]);

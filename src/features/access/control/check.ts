@@ -38,6 +38,7 @@ import {
   omitSameRouting,
   qualifyHttpNames,
 } from "./http-rules.ts";
+import { checkServiceImages } from "./image-rights.ts";
 import { qualifyCheckJob } from "./label-rules.ts";
 import {
   checkPlacement,
@@ -166,6 +167,8 @@ export function checkService(
   const labels = isRollback ? omitSameRouting(spec.labels, before.spec.labels) : spec.labels;
   checkFields(serviceRules, { ...spec, labels }, context);
   checkPlacement(spec, context);
+  const earlier = [before?.spec, before?.previousSpec].flatMap((one) => one ?? []);
+  checkServiceImages(spec, earlier, context);
 }
 
 function isPreviousSpec(view: View, { previousSpec }: Service, spec: ServiceSpec): boolean {

@@ -1,6 +1,13 @@
 /** Decides which stack an image name belongs to, and who may write it. */
 import { familiarName, parseReference } from "../../../specs/image/reference.ts";
-import { deny, formatStacks, hasRole, ownsStack, type UserSpec } from "../model/user.ts";
+import {
+  deny,
+  denyGrant,
+  formatStacks,
+  hasGrant,
+  ownsStack,
+  type UserSpec,
+} from "../model/user.ts";
 
 /**
  * Returns the stack of `STACK_NAME` or `STACK/NAME`, with any tag or digest, or undefined for every
@@ -31,12 +38,7 @@ export function ownsImageName(
 
 /** Throws AccessDenied unless the user may build, load and push images. */
 export function requireBuildGrant(user: UserSpec, attempt: string): void {
-  if (hasRole(user, "admin") || user.grants.includes("build")) return;
-  throw deny(
-    user,
-    "grant build",
-    `${attempt}: this requires the grant build, which an admin can add with \`shoal user update ${user.name} --grant-add build\``,
-  );
+  if (!hasGrant(user, "build")) throw denyGrant(user, "build", attempt);
 }
 
 /** Returns the stack of the name. Throws AccessDenied unless it is one of the user's. */

@@ -1,7 +1,7 @@
 /** The building blocks of the allow lists for specs and labels. */
 
 import type { View } from "../../../store/types.ts";
-import { deny, type Grant, type UserSpec } from "../model/user.ts";
+import { deny, denyGrant, type Grant, type UserSpec } from "../model/user.ts";
 
 export interface RuleContext {
   readonly user: UserSpec;
@@ -46,11 +46,5 @@ export function requireAdmin({ user, name }: RuleContext, attempt: string): neve
 
 export function requireGrant({ user, name }: RuleContext, grant: Grant, attempt: string): void {
   if (user.grants.includes(grant)) return;
-  // A shell would expand the wildcard of a domain.
-  const argument = grant.includes("*") ? `'${grant}'` : grant;
-  throw deny(
-    user,
-    `grant ${grant.split(":")[0]}`,
-    `${attempt} in ${name}: this requires the grant ${grant}, which an admin can add with \`shoal user update ${user.name} --grant-add ${argument}\``,
-  );
+  throw denyGrant(user, grant, `${attempt} in ${name}`);
 }

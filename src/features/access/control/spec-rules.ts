@@ -82,7 +82,8 @@ const mountRules: FieldRules<Mount> = {
   volume: (options, context) => checkFields(volumeOptionRules, options, context),
 };
 
-const containerRules: FieldRules<ContainerSpec> = {
+export const containerRules: FieldRules<ContainerSpec> = {
+  // image-rights.ts checks all images of a service together.
   image: "free",
   labels: checkLabels,
   command: "free",

@@ -109,6 +109,22 @@ export function deny({ name }: UserSpec, missing: string, attempt: string): Acce
   );
 }
 
+/** Creates the error for a request that needs a grant, with the command that adds it. */
+export function denyGrant(user: UserSpec, grant: Grant, attempt: string): AccessDenied {
+  // A shell would expand the wildcard of a domain.
+  const argument = grant.includes("*") ? `'${grant}'` : grant;
+  return deny(
+    user,
+    `grant ${grant.split(":")[0]}`,
+    `${attempt}: this requires the grant ${grant}, which an admin can add with \`shoal user update ${user.name} --grant-add ${argument}\``,
+  );
+}
+
+/** An admin has every grant. */
+export function hasGrant(user: UserSpec, grant: Grant): boolean {
+  return user.role === "admin" || user.grants.includes(grant);
+}
+
 /**
  * Creates the error for an object that the user cannot see. The client receives the same response
  * whether or not it exists, but only the request for an existing object is audited as a refusal.

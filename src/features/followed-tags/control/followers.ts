@@ -10,6 +10,7 @@ import {
   withDefaultTag,
 } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
+import { getImageStack } from "../../access/control/image-names.ts";
 import { getStack } from "../../access/model/user.ts";
 import { judgeCurrentSpec } from "../../stacks/control/service-outcome.ts";
 import { listStackRevisions } from "../../stacks/control/stack-revisions.ts";
@@ -89,4 +90,17 @@ export function isDeploying(view: View, { stack, services }: Followers, now: Ins
       isOnTrial(service) ||
       judgeCurrentSpec(view, service, now) === "updating",
   );
+}
+
+/** Returns the digest of a stack's own tag in the built-in registry, for which it needs no login. */
+export function findHostedDigest(
+  view: View,
+  { stack, tag }: Followers,
+  registryHosts: readonly string[],
+): string | null {
+  const reference = parseReference(tag);
+  if (!registryHosts.includes(reference.domain)) return null;
+  if (getImageStack(tag, registryHosts) !== stack) return null;
+  const [row] = view.table("hostedManifests").by("tag", `${reference.path}:${reference.tag}`);
+  return row?.digest ?? null;
 }

@@ -8,6 +8,7 @@ import { swarmLabelWarnings } from "../../../manager/label-warnings.ts";
 import type { Manager } from "../../../manager/manager.ts";
 import { createTestRandom } from "../../../manager/testing/random.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
+import { insertRow } from "../../../store/actions.ts";
 import { ReleaseFixture } from "../../stacks/backend/testing/release-fixture.ts";
 import { defineStack, noOptions } from "../../stacks/backend/testing/stack-fixture.ts";
 import { followerName } from "../control/moves.ts";
@@ -60,6 +61,7 @@ class Swarm extends ReleaseFixture {
         if (this.tag === null) throw failure("unavailable", "the registry is down");
         return digest(this.tag);
       },
+      listRegistryHosts: () => ["registry.test"],
       localNetworks: { all: () => [] } as unknown as LocalNetworks,
       clock,
       random: createTestRandom(7),
@@ -263,6 +265,22 @@ test("uses the logins of the stack and the swarm, and of no other stack", async 
   await swarm.pass(10);
   expect(swarm.lookups[0]?.logins.map(({ stack }) => stack)).toEqual(["st", ""]);
 });
+
+test.each([
+  ["st/app", "c"],
+  ["other/app", "a"],
+])(
+  "only a stack's own tag in the built-in registry needs no login: %s",
+  async (repository, found) => {
+    const swarm = new Swarm();
+    const name = `registry.test/${repository}:1`;
+    await swarm.deployAtomically(file().replaceAll("app:1", name));
+    const row = { id: "1", repository, digest: digest("c"), tags: ["1"], nodes: [] };
+    swarm.cluster.proposer.commit([insertRow("hostedManifests", row)]);
+    await swarm.pass(15);
+    expect(swarm.images("st_web")).toEqual([`${name}@${digest(found)}`]);
+  },
+);
 
 test("sets no timer without a follower", async () => {
   const { cluster } = new Swarm();

@@ -15,7 +15,13 @@ import type { Store, View } from "../../../store/types.ts";
 import { StackDeployer } from "../../stacks/backend/stack-deployer.ts";
 import { decideStep, findStackService } from "../../stacks/control/deployment-steps.ts";
 import { hasDrifted, listStackRevisions } from "../../stacks/control/stack-revisions.ts";
-import { type Followers, findDueTime, isDeploying, listFollowers } from "../control/followers.ts";
+import {
+  type Followers,
+  findDueTime,
+  findHostedDigest,
+  isDeploying,
+  listFollowers,
+} from "../control/followers.ts";
 import { type LookupResult, planMoves, recordLookup } from "../control/moves.ts";
 
 /** How long followers wait before they check again whether a deployment has ended. */
@@ -36,6 +42,7 @@ export interface FollowerOptions {
   /** Writes with the rights of an admin, under the name `followerName`. */
   readonly access: StoreAccess;
   readonly lookUp: (request: TagRequest, signal: AbortSignal) => Promise<string>;
+  readonly listRegistryHosts: (view: View) => readonly string[];
   readonly localNetworks: LocalNetworks;
   readonly clock: Clock;
   readonly random: Random;
@@ -103,7 +110,10 @@ async function check(options: FollowerOptions, followers: Followers): Promise<vo
   const moved: Service[] = [];
   let result: LookupResult = { digest: null, moved, error: null };
   try {
-    const digest = await options.lookUp(toRequest(store.view(), followers), signal);
+    const view = store.view();
+    const digest =
+      findHostedDigest(view, followers, options.listRegistryHosts(view)) ??
+      (await options.lookUp(toRequest(view, followers), signal));
     signal.throwIfAborted();
     result = { ...result, digest };
     await deploy(options, followers, digest, moved);

@@ -1,0 +1,121 @@
+/** Decides which of the swarm's images a user may read, and which its services may run. */
+import { ShoalError } from "../../../lib/errors.ts";
+import type { Image } from "../../../model/image.ts";
+import type { ServiceSpec } from "../../../model/service.ts";
+import { listServiceImages } from "../../../model/service-images.ts";
+import { isFromRegistry } from "../../../specs/image/origin.ts";
+import {
+  familiarName,
+  familiarReference,
+  parseReference,
+  type Reference,
+  withDefaultTag,
+} from "../../../specs/image/reference.ts";
+import type { View } from "../../../store/types.ts";
+import { deny, ownsStack, type UserSpec } from "../model/user.ts";
+import { getImageStack, ownsImageName } from "./image-names.ts";
+import type { RuleContext } from "./rule.ts";
+
+/** The repository in which the managers index the images that they have made from source. */
+const sourceIndex = "shoal-source";
+
+export interface ImageViewer {
+  readonly user: UserSpec;
+  readonly view: View;
+  /** The names under which this node reaches the built-in registry. */
+  readonly registryHosts: readonly string[];
+}
+
+/** Returns the image with only the names of the user's stacks, or null if it has none. */
+export function toOwnImage({ user, registryHosts }: ImageViewer, image: Image): Image | null {
+  const isOwn = (name: string) => ownsImageName(user, name, registryHosts);
+  const [tags, digests] = [image.tags.filter(isOwn), image.digests.filter(isOwn)];
+  if (tags.length + digests.length === 0) return null;
+  const { parentId: _parent, localDigests = [], ...rest } = image;
+  return { ...rest, tags, digests, localDigests: localDigests.filter(isOwn) };
+}
+
+/**
+ * Returns the stored name by which `reference` has selected the image, or null if it has selected it
+ * by its ID. `NAME@ID` does the latter, whatever the name.
+ */
+export function findSelectedName({ tags, digests }: Image, reference: string): string | null {
+  const parsed = parseName(reference);
+  if (parsed === null) return null;
+  const name = familiarReference(withDefaultTag(parsed.digest ? { ...parsed, tag: null } : parsed));
+  return tags.includes(name) || digests.includes(name) ? name : null;
+}
+
+/**
+ * Returns whether the user may read the image that `reference` has selected: one of its stacks, or,
+ * by name, one that belongs to no stack, such as a base image.
+ */
+export function mayReadImage(viewer: ImageViewer, reference: string, image: Image): boolean {
+  const { user, view, registryHosts } = viewer;
+  const name = findSelectedName(image, reference);
+  if (name === null) return toOwnImage(viewer, image) !== null;
+  const parsed = parseReference(name);
+  const stack = getImageStack(name, registryHosts);
+  if (stack === undefined) {
+    return familiarName(parsed) !== sourceIndex && !registryHosts.includes(parsed.domain);
+  }
+  if (ownsStack(user, stack)) return true;
+  // `grafana/grafana` has the form of a stack's name too.
+  if (!isHubRepository(parsed)) return false;
+  const hasServices = view.table("services").count("stack", stack) > 0;
+  return isFromRegistry(image, parsed) || !(hasServices || hasBuilder(view, stack));
+}
+
+/**
+ * Returns whether the name is reserved for another stack. That requires a user of that stack with the
+ * grant build, because deployers have always been allowed to run the images that admins supply.
+ */
+export function isReservedImageName(user: UserSpec, view: View, name: string): boolean {
+  const parsed = parseName(name);
+  if (parsed === null || isHubRepository(parsed)) return false;
+  const isHosted = view.table("hostedManifests").count("repository", parsed.path) > 0;
+  const stack = getImageStack(name, isHosted ? [parsed.domain] : []);
+  return stack !== undefined && !ownsStack(user, stack) && hasBuilder(view, stack);
+}
+
+/** A service keeps the repositories that it already uses, which an admin may have chosen. */
+export function checkServiceImages(
+  spec: ServiceSpec,
+  earlier: readonly ServiceSpec[],
+  { user, view, name }: RuleContext,
+): void {
+  const toRepository = (image: string) => {
+    const parsed = parseName(image);
+    return parsed && familiarName(parsed);
+  };
+  const used = new Set(earlier.flatMap(listServiceImages).map(toRepository));
+  for (const image of listServiceImages(spec)) {
+    if (used.has(toRepository(image)) || !isReservedImageName(user, view, image)) continue;
+    throw deny(
+      user,
+      "stack",
+      `use the image ${image} in ${name}: its name belongs to another stack; an admin can share it by tagging it with a name of this stack`,
+    );
+  }
+}
+
+function hasBuilder(view: View, stack: string): boolean {
+  for (const { spec } of view.table("users").all()) {
+    if (spec.grants.includes("build") && ownsStack(spec, stack)) return true;
+  }
+  return false;
+}
+
+function isHubRepository(reference: Reference): boolean {
+  return reference.domain === "docker.io" && familiarName(reference).includes("/");
+}
+
+/** Returns null for an image ID, and for a text that is no reference. */
+function parseName(text: string): Reference | null {
+  try {
+    return text.startsWith("sha256:") ? null : parseReference(text);
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    return null;
+  }
+}
