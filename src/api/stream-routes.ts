@@ -72,6 +72,9 @@ export function webSocketRoute(
   });
 }
 
+const switchingResponse =
+  "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n";
+
 /** Adds a route whose connection switches to cleartext HTTP/2, as BuildKit clients request. */
 export function http2Route(
   routes: RouteTable,
@@ -82,18 +85,18 @@ export function http2Route(
   const upgrade: UpgradeHandler = (request, socket) => {
     const { headers } = request;
     if (headers.upgrade?.toLowerCase() !== "h2c") return false;
-    socket.write("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n");
     const scope = getScope({ raw: request });
-    if (describeBody(request) === "none") serve(socket, headers, scope);
-    else {
-      const deadline = setTimeout(() => socket.destroy(), headersTimeoutMs);
-      void readBody(request, socket)
-        .then(() => skipEmptyBody(request, socket))
-        .then(() => {
-          clearTimeout(deadline);
-          if (!socket.destroyed) serve(socket, headers, scope);
-        });
-    }
+    const deadline = setTimeout(() => socket.destroy(), headersTimeoutMs);
+    // Node aborts the process if HTTP/2 takes over a TLS socket that is still writing.
+    const responded = new Promise((resolve) => socket.write(switchingResponse, resolve));
+    const received =
+      describeBody(request) === "none"
+        ? null
+        : readBody(request, socket).then(() => skipEmptyBody(request, socket));
+    void Promise.all([responded, received]).then(() => {
+      clearTimeout(deadline);
+      if (!socket.destroyed) serve(socket, headers, scope);
+    });
     return true;
   };
   routes.add({ method: "POST", path, upgrade, ...declaration }, async ({ headers }) => {
