@@ -11,13 +11,11 @@ import {
   type Reference,
   withDefaultTag,
 } from "../../../specs/image/reference.ts";
+import { sourceRepository } from "../../../specs/image/retention.ts";
 import type { View } from "../../../store/types.ts";
 import { deny, ownsStack, type UserSpec } from "../model/user.ts";
 import { getImageStack, ownsImageName } from "./image-names.ts";
 import type { RuleContext } from "./rule.ts";
-
-/** The repository in which the managers index the images that they have made from source. */
-const sourceIndex = "shoal-source";
 
 export interface ImageViewer {
   readonly user: UserSpec;
@@ -51,19 +49,23 @@ export function findSelectedName({ tags, digests }: Image, reference: string): s
  * by name, one that belongs to no stack, such as a base image.
  */
 export function mayReadImage(viewer: ImageViewer, reference: string, image: Image): boolean {
-  const { user, view, registryHosts } = viewer;
   const name = findSelectedName(image, reference);
   if (name === null) return toOwnImage(viewer, image) !== null;
   const parsed = parseReference(name);
+  return mayUseOwnImage(viewer, name) || (isHubRepository(parsed) && isFromRegistry(image, parsed));
+}
+
+/** Returns false if an image that was built or loaded under this name belongs to another stack. */
+export function mayUseOwnImage({ user, view, registryHosts }: ImageViewer, name: string): boolean {
+  const parsed = parseReference(name);
   const stack = getImageStack(name, registryHosts);
   if (stack === undefined) {
-    return familiarName(parsed) !== sourceIndex && !registryHosts.includes(parsed.domain);
+    return familiarName(parsed) !== sourceRepository && !registryHosts.includes(parsed.domain);
   }
   if (ownsStack(user, stack)) return true;
-  // `grafana/grafana` has the form of a stack's name too.
-  if (!isHubRepository(parsed)) return false;
-  const hasServices = view.table("services").count("stack", stack) > 0;
-  return isFromRegistry(image, parsed) || !(hasServices || hasBuilder(view, stack));
+  // A name such as `example/base` is an admin's, unless `example` is a stack.
+  if (!isHubRepository(parsed) || view.table("services").count("stack", stack) > 0) return false;
+  return ![...view.table("users").all()].some(({ spec }) => ownsStack(spec, stack));
 }
 
 /**

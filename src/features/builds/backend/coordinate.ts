@@ -6,10 +6,11 @@ import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
 import { isDigest } from "../../../specs/image/content-store.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import type { NamedImage } from "../../../wire/session.ts";
+import { mayUseOwnImage } from "../../access/control/image-rights.ts";
 import type { UserSpec } from "../../access/model/user.ts";
 import { type Channel, ChannelClosed, fromFailed, RetryableFailure } from "../channel.ts";
 import { chooseBuilder, findArchitecture, nameNode, planHolders } from "../control/nodes.ts";
-import { checkJob, mayUseHostNetwork, mayUseOwnImage } from "../control/rights.ts";
+import { checkJob, mayUseHostNetwork } from "../control/rights.ts";
 import { computeImageKey, digestDefinition } from "../digests.ts";
 import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
 import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
@@ -119,7 +120,8 @@ async function describeBaseImage(
   signal: AbortSignal,
 ): Promise<BaseImageReply> {
   const { name, platform, isRelayed } = query;
-  const mayUseOwn = mayUseOwnImage(nodes.view(), user, name);
+  const mayUseOwn =
+    user === null || mayUseOwnImage({ user, view: nodes.view(), registryHosts: [] }, name);
   const logins = listLogins(nodes.view(), [stack], parseReference(name).domain.toLowerCase());
   const reply = { type: "base-image", mayUseOwn, logins: [] } as const;
   if (isRelayed) {

@@ -1,12 +1,11 @@
 /** Decides what a user's builds may do. `user` is null for an admin. */
 import { failure } from "../../../lib/errors.ts";
-import { familiarName, parseReference } from "../../../specs/image/reference.ts";
-import { sourceRepository } from "../../../specs/image/retention.ts";
+import { parseReference } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
-import { getImageStack, requireBuildGrant } from "../../access/control/image-names.ts";
+import { requireBuildGrant } from "../../access/control/image-names.ts";
 import { requireGrant } from "../../access/control/rule.ts";
 import { checkUlimits } from "../../access/control/spec-rules.ts";
-import { deny, formatStacks, getStack, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import { deny, formatStacks, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { BuildJob, ImageDefinition } from "../model/messages.ts";
 
 export function checkStack(user: UserSpec | null, stack: string): void {
@@ -35,19 +34,6 @@ export function checkJob(view: View, user: UserSpec | null, stack: string, job: 
 
 export function mayUseHostNetwork(user: UserSpec | null): boolean {
   return user === null || user.grants.includes("host-network");
-}
-
-/** Returns false if an image that was built or loaded under this name belongs to another stack. */
-export function mayUseOwnImage(view: View, user: UserSpec | null, name: string): boolean {
-  if (user === null) return true;
-  if (familiarName(parseReference(name)) === sourceRepository) return false;
-  const stack = getImageStack(name);
-  if (stack === undefined || ownsStack(user, stack)) return true;
-  // A name such as `example/base` is an admin's, unless `example` is a stack.
-  const isStack =
-    [...view.table("users").all()].some(({ spec }) => ownsStack(spec, stack)) ||
-    [...view.table("services").all()].some(({ spec }) => getStack(spec.labels) === stack);
-  return !isStack;
 }
 
 export function requireRepositoryName(name: string): void {
