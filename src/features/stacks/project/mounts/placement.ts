@@ -11,8 +11,8 @@ import {
   type Translation,
 } from "./translation.ts";
 
-/** A directory of the container's /dev, where a mount point touches no file of the image or the node. */
-const anchorDirectory = "/dev/.shoal";
+/** No other mount contains this directory, so its mount points touch no data. */
+const anchorDirectory = "/.shoal";
 
 /**
  * Returns the mounts of empty volumes that keep the users of a written host path on one node.

@@ -1,0 +1,211 @@
+/** The files and the data of Compose projects on real nodes. */
+
+import { mkdir, rm, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { afterEach, expect, test } from "vitest";
+import { isLong, until } from "../lib/command.ts";
+import { ManagedVolumes } from "../lib/managed-volumes.ts";
+import { Services } from "../lib/services.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
+
+const swarm = testSwarm("files", 1, 2);
+const services = new Services(swarm);
+const volumes = new ManagedVolumes(swarm);
+const options = { timeout: 240_000 };
+const onWorkers = { placement: { constraints: ["node.role==worker"] } };
+const base = {
+  image: "busybox",
+  command: ["sleep", "1d"],
+  restart: "always",
+  stop_grace_period: "0s",
+  deploy: onWorkers,
+};
+
+afterEach(async () => {
+  for (const machine of swarm.machines.slice(1)) {
+    await services.docker("node", "update", "--availability", "active", machine);
+  }
+});
+
+const locate = (name: string, path = "compose.yaml") => join(swarm.storage, "projects", name, path);
+
+/** A value that is no string is written as JSON, and null removes the file. */
+async function write(name: string, files: Record<string, unknown>): Promise<void> {
+  for (const [path, content] of Object.entries(files)) {
+    await mkdir(dirname(locate(name, path)), { recursive: true });
+    const text = typeof content === "string" ? content : JSON.stringify(content);
+    await (content === null ? rm(locate(name, path)) : writeFile(locate(name, path), text));
+  }
+}
+
+async function deploy(name: string, files: Record<string, unknown>, code = 0): Promise<string> {
+  await write(name, files);
+  const result = await volumes.run("stack", "deploy", "-f", locate(name), name);
+  expect(result.code, result.out + result.err).toBe(code);
+  return result.out + result.err;
+}
+
+async function findTask(service: string) {
+  const [task] = await services.settled(service, 1);
+  const [machine = ""] = await services.runsOn(service);
+  return { id: task?.ID, machine, container: task?.Status.ContainerStatus?.ContainerID ?? "" };
+}
+
+async function shell(service: string, script: string): Promise<string> {
+  const { machine, container } = await findTask(service);
+  return (await swarm.docker(machine, "exec", container, "sh", "-ec", script)).trim();
+}
+
+const listIds = (...names: string[]) =>
+  Promise.all(names.map(async (name) => (await findTask(name)).id));
+
+test("files follow the revision, and what the application wrote stays", options, async () => {
+  const user = "33:33";
+  const file = {
+    services: {
+      web: { ...base, user, volumes: ["./group:/etc/group", "./site:/site:ro", "/site/cache"] },
+      app: { ...base, user, volumes: ["./app:/tmp", "./data:/etc", "./state.db:/state.db"] },
+    },
+  };
+  await deploy("shop", {
+    "compose.yaml": file,
+    ".gitignore": "data\n",
+    group: "one:x:33:",
+    "site/index": "one",
+    "app/code": "one",
+    "app/settings": "one",
+    "app/old": "one",
+    "data/local": "laptop",
+    "state.db": "laptop\0",
+  });
+  expect(await shell("shop_web", "cat /etc/group /site/index")).toBe("one:x:33:one");
+  expect(await shell("shop_app", "cat /state.db; ls /etc")).not.toMatch(/laptop|local|passwd/);
+  await shell("shop_app", "echo -n mine | tee /tmp/settings /tmp/upload /etc/rows /state.db");
+  const [web, app] = await listIds("shop_web", "shop_app");
+
+  await deploy("shop", { "data/more": "laptop" });
+  expect(await listIds("shop_web", "shop_app")).toEqual([web, app]);
+  const output = await deploy("shop", {
+    "app/code": "two",
+    "app/settings": "two",
+    "app/old": null,
+  });
+  expect(output).toContain("service shop_app: the application has written /tmp/settings,");
+  const read = "cat /tmp/* /etc/rows /state.db";
+  expect(await shell("shop_app", read)).toBe("twominemineminemine");
+  expect(await listIds("shop_web")).toEqual([web]);
+
+  await volumes.shoal("stack", "rollback", "--wait", "shop");
+  expect(await shell("shop_app", read)).toBe("oneoneminemineminemine");
+  await volumes.shoal("stack", "rm", "shop");
+});
+
+test.runIf(isLong)("services that share data move together, with the record", options, async () => {
+  const job = { ...base, restart: "no", command: ["sh", "-c", "echo -n job >> /c/job"] };
+  const file = {
+    services: {
+      a: { ...base, volumes: ["./app:/app", "first:/a"] },
+      b: { ...base, volumes: ["first:/a", "second:/b", "/anonymous"] },
+      c: {
+        ...base,
+        volumes: ["second:/b", "third:/c"],
+        depends_on: { job: { condition: "service_completed_successfully" } },
+      },
+      job: { ...job, volumes: ["third:/c"] },
+      web: { ...base, volumes: ["./page:/page:ro"] },
+    },
+    volumes: { first: null, second: null, third: null },
+  };
+  await deploy("team", {
+    "compose.yaml": file,
+    "app/code": "one",
+    "app/edited": "one",
+    page: "one",
+  });
+  const names = ["team_a", "team_b", "team_c"];
+  const { machine } = await findTask("team_a");
+  await Promise.all(names.map((name) => services.placedOn(name, [machine])));
+  await shell("team_a", "echo -n mine | tee /app/edited /a/file");
+  await shell("team_b", "echo -n mine | tee /b/file /anonymous/file");
+
+  await volumes.shoal("node", "drain", "--wait", machine);
+  const others = swarm.machines.slice(1).filter((other) => other !== machine);
+  await Promise.all([...names, "team_web"].map((name) => services.placedOn(name, others)));
+  expect(await shell("team_b", "cat /a/file /b/file /anonymous/file")).toBe("mineminemine");
+  expect(await shell("team_c", "cat /c/job")).toBe("job");
+  const kept = await listIds("team_b", "team_c");
+  await deploy("team", { "app/code": "two", "app/edited": "two", page: "two" });
+  expect(await shell("team_a", "cat /app/*")).toBe("twomine");
+  expect(await shell("team_web", "cat /page")).toBe("two");
+  expect(await listIds("team_b", "team_c")).toEqual(kept);
+
+  await shell("team_a", "rm /app/edited");
+  await services.docker("service", "update", "--force", "team_a");
+  expect(await shell("team_a", "cat /app/*")).toBe("twotwo");
+  const exported = await volumes.shoal("stack", "export", "team");
+  expect(exported).toMatch(/shoal\.volume\.files: \S*team_files\.app\S*@sha256:/);
+  await volumes.shoal("stack", "rm", "team");
+});
+
+test.runIf(isLong)(
+  "after a failed release step, the running task has its files",
+  options,
+  async () => {
+    const app = { ...base, volumes: ["./app:/app"], pre_start: [{ command: ["sh", "/app/step"] }] };
+    await deploy("step", { "compose.yaml": { services: { app } }, "app/step": "true" });
+    const before = await listIds("step_app");
+    await deploy("step", { "app/step": "false", "app/new": "two" }, 1);
+    await until("the files to return", async () =>
+      (await shell("step_app", "cat /app/*")) === "true" ? true : null,
+    );
+    expect(await listIds("step_app")).toEqual(before);
+    await volumes.shoal("stack", "rm", "step");
+  },
+);
+
+test.runIf(isLong)("tasks stay with a host path, also with volumes", options, async () => {
+  const path = join(swarm.storage, "shared", "films");
+  const free = { ...base, deploy: {} };
+  const file = {
+    services: {
+      a: { ...base, volumes: [`${path}:/films`, "./data:/data"] },
+      b: { ...free, volumes: [`${path}:/films:ro`], depends_on: ["a"] },
+    },
+  };
+  await deploy("host", { "compose.yaml": file });
+  const { machine } = await findTask("host_a");
+  await services.placedOn("host_b", [machine]);
+  await shell("host_a", "echo -n mine | tee /films/file /data/file");
+  await services.docker("node", "update", "--availability", "drain", machine);
+  const drain = await volumes.run("node", "drain", "--wait", "--timeout", "3s", machine);
+  expect([drain.code, drain.out]).toEqual([1, expect.stringContaining("is pinned to")]);
+  await services.docker("node", "update", "--availability", "active", machine);
+  await services.docker("service", "update", "--force", "host_a");
+  await Promise.all(["host_a", "host_b"].map((name) => services.placedOn(name, [machine])));
+  expect(await shell("host_a", "cat /films/file /data/file")).toBe("minemine");
+  await volumes.shoal("stack", "rm", "host");
+});
+
+test.runIf(isLong)("a stack of -c keeps its data when it becomes a project", options, async () => {
+  const { restart: _restart, ...service } = base;
+  const db = { ...service, volumes: ["./data:/data", "named:/named"] };
+  await write("old", {
+    "compose.yaml": { services: { db }, volumes: { named: null } },
+    "data/.gitkeep": "",
+  });
+  await volumes.shoal("stack", "deploy", "--wait", "-c", locate("old"), "old");
+  await shell("old_db", "echo -n mine | tee /data/rows.db /named/file");
+  const { machine } = await findTask("old_db");
+  const refusal = await deploy("old", { ".gitignore": "data" }, 1);
+  expect(refusal).toContain(`its data is in ${locate("old", "data")} on node ${machine}`);
+
+  const [, advice = ""] = /run "docker ([^"]+)"/.exec(refusal) ?? [];
+  await swarm.docker(machine, ...advice.split(" "));
+  await services.docker("service", "scale", "old_db=0");
+  const mounts = ["-v", `${locate("old", "data")}:/from:ro`, "-v", "old_files.data:/to"];
+  await swarm.docker(machine, "run", "--rm", ...mounts, "busybox", "cp", "-a", "/from/.", "/to");
+  await volumes.until("old_files.data", ({ State }) => State === "ready");
+  await deploy("old", {});
+  expect(await shell("old_db", "cat /data/rows.db /named/file")).toBe("minemine");
+  await volumes.shoal("stack", "rm", "old");
+});
