@@ -1,11 +1,13 @@
 /** Sends each task to the node that has its managed volumes, or explains why it must wait. */
 
+import { meetsConstraints } from "../../../manager/common/constraints.ts";
 import { hasLease } from "../../../manager/common/exclusive.ts";
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume, isOnNode, taskVolumes } from "../../../manager/common/task-volumes.ts";
 import type { PlacementPass } from "../../../manager/hooks.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
+import type { Node } from "../../../model/node.ts";
 import type { Task, VolumeBinding } from "../../../model/task.ts";
 import { type TaskError, volumeNodeError } from "../../../model/task-reason.ts";
 import { hasManagedLabel, mountedVolumes } from "../../../model/volume-declarations.ts";
@@ -13,7 +15,9 @@ import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { managedVolumesMax } from "./limits.ts";
+import { createLinkLookup } from "./linked-volumes.ts";
 import { describeActivation, unavailableReason } from "./status.ts";
+import { nodeProblem } from "./targets.ts";
 
 export type VolumePlacement =
   | { readonly kind: "wait"; readonly reason: string }
@@ -23,18 +27,23 @@ export type VolumePlacement =
 export function createVolumePass(view: View): PlacementPass {
   const volumesByTask = new Map<string, readonly ManagedVolume[]>();
   const beingPlaced = new Set<ManagedVolume>();
+  const findLinked = createLinkLookup(view);
   return {
     prepare(task) {
       const plan = planVolumePlacement(task, view);
       if (plan?.kind !== "bind") return plan?.reason ?? task;
       volumesByTask.set(task.id, plan.volumes);
-      return plan.task;
+      if (plan.task.nodeId !== null) return plan.task;
+      return { ...plan.task, nodeId: findLinkedNode(task, findLinked(plan.volumes), view) };
     },
     assign({ id }, nodeId) {
       const volumes = volumesByTask.get(id) ?? [];
       // Only the first task places a new volume. The others follow it in the next pass.
       if (volumes.some((volume) => beingPlaced.has(volume))) return null;
-      for (const volume of volumes) if (volume.nodeId === null) beingPlaced.add(volume);
+      if (volumes.some((volume) => volume.nodeId === null)) {
+        for (const volume of findLinked(volumes))
+          if (volume.nodeId === null) beingPlaced.add(volume);
+      }
       const fields = volumes.length === 0 ? {} : { volumes: toBindings(volumes) };
       return { fields, actions: bindVolumes(volumes, nodeId, view) };
     },
@@ -42,9 +51,18 @@ export function createVolumePass(view: View): PlacementPass {
   };
 }
 
+/** Returns the node for a task's new volumes at which other services can mount them with their own. */
+function findLinkedNode(task: Task, linked: readonly ManagedVolume[], view: View): string | null {
+  const nodes = linked.flatMap(({ nodeId }) => view.table("nodes").get(nodeId ?? "") ?? []);
+  const isSuitable = (node: Node) =>
+    nodeProblem(node) === null && meetsConstraints(task.spec.placement, node);
+  return nodes.find(isSuitable)?.id ?? null;
+}
+
 /** Returns null if the task has no managed volume. */
 export function planVolumePlacement(task: Task, view: View): VolumePlacement | null {
-  if (task.spec.container.mounts.length === 0) return null;
+  // A pull mounts only images, and must not wait for the volumes of its service.
+  if (task.spec.container.mounts.length === 0 || task.oneOff?.kind === "pull") return null;
   const unregistered = findUnregisteredVolume(task, view);
   if (unregistered !== undefined) {
     return { kind: "wait", reason: unregisteredReason(unregistered, view) };
