@@ -43,6 +43,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   commander: "cli",
   fastify: "api features/*/api",
   "find-my-way": "api",
+  ignore: "features/stacks/project/mounts",
   level: "worker/adapters",
   "modern-tar": "features/maintenance/cli",
   msgpackr: "wire",

@@ -40,7 +40,7 @@ async function write(name: string, files: Record<string, unknown>): Promise<void
 
 async function deploy(name: string, files: Record<string, unknown>, code = 0): Promise<string> {
   await write(name, files);
-  const result = await volumes.run("stack", "deploy", "-f", locate(name), name);
+  const result = await volumes.run("stack", "deploy", "--timeout", "40s", "-f", locate(name), name);
   expect(result.code, result.out + result.err).toBe(code);
   return result.out + result.err;
 }
@@ -95,7 +95,7 @@ test("files follow the revision, and what the application wrote stays", options,
   expect(await shell("shop_app", read)).toBe("twominemineminemine");
   expect(await listIds("shop_web")).toEqual([web]);
 
-  await volumes.shoal("stack", "rollback", "--wait", "shop");
+  await volumes.shoal("stack", "rollback", "--wait", "--timeout", "40s", "shop");
   expect(await shell("shop_app", read)).toBe("oneoneminemineminemine");
   await volumes.shoal("stack", "rm", "shop");
 });

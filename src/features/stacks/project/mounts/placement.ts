@@ -147,3 +147,32 @@ function findTiedServices(
   }
   return tied;
 }
+
+/**
+ * Returns the constraints of the services that managed volumes link to a service, including its own.
+ * Without them, the first task could take the volumes to a node on which the others cannot run.
+ */
+export function listSharedConstraints(
+  service: string,
+  mounts: readonly TranslatedMount[],
+  translation: Translation,
+): readonly string[] {
+  const links = mounts.flatMap((mount) => {
+    const key = getVolumeKey(mount);
+    const labels = new YamlNode(translation.volumes.get(key ?? ""), "").child("labels").map();
+    return labelText(shoalLabels.volume, labels) === undefined ? [] : { key, user: mount.service };
+  });
+  const linked = new Set([service]);
+  for (const member of linked) {
+    const keys = new Set(links.flatMap(({ key, user }) => (user === member ? key : [])));
+    for (const { key, user } of links) if (keys.has(key)) linked.add(user);
+  }
+  const constraints = [...linked].flatMap((member) =>
+    getService(translation, member)
+      .child("deploy")
+      .child("placement")
+      .child("constraints")
+      .stringList(),
+  );
+  return [...new Set(constraints)];
+}

@@ -304,6 +304,18 @@ describe("volumes", () => {
     expect(result.warnings).toContain("each node has its own, because a global service mounts it");
   });
 
+  test("services that volumes link get each other's constraints", () => {
+    const deploy = { placement: { constraints: ["node.role==worker"] } };
+    const { file } = translate({
+      a: { volumes: ["./x:/x"], deploy },
+      b: ["./x:/x", "./y:/y"],
+      c: ["./y:/y"],
+      d: ["./z:/z"],
+    });
+    expect(file.services).toMatchObject({ a: { deploy }, b: { deploy }, c: { deploy } });
+    expect(file.services["d"]).not.toHaveProperty("deploy");
+  });
+
   test("an anonymous volume keeps its data, unless it masks dependencies", () => {
     expect(
       translate({ web: [".:/app", "/app/node_modules", "/app/state"] }).summary("web"),

@@ -7,7 +7,12 @@ import { type Dict, YamlNode } from "../../files/yaml-node.ts";
 import type { ProjectNote } from "../note.ts";
 import { type DeclaredMount, type MountedProject, readMounts, restate } from "./declared-mounts.ts";
 import { translateHostPath } from "./host-paths.ts";
-import { anchorSharedPaths, getVolumeKey, settleVolumes } from "./placement.ts";
+import {
+  anchorSharedPaths,
+  getVolumeKey,
+  listSharedConstraints,
+  settleVolumes,
+} from "./placement.ts";
 import { ProjectPaths } from "./project-paths.ts";
 import { describeUnusedOptions, type TranslatedMount, type Translation } from "./translation.ts";
 import { translateAnonymousVolume, translateNamedVolume } from "./volumes.ts";
@@ -59,6 +64,7 @@ export function translateMounts(project: MountedProject): TranslatedMounts {
       rewriteService(
         service,
         mounts.filter((mount) => mount.service === key),
+        listSharedConstraints(key, mounts, translation),
       ),
     ]);
   return {
@@ -99,7 +105,11 @@ function translateMount(
   }
 }
 
-function rewriteService(service: YamlNode, mounts: readonly TranslatedMount[]): Dict {
+function rewriteService(
+  service: YamlNode,
+  mounts: readonly TranslatedMount[],
+  constraints: readonly string[],
+): Dict {
   const { volumes_from: _inherited, ...settings } = service.value as Dict;
   // An inner volume can be reached through several outer mounts. Its own mount comes first.
   const byTarget = new Map<unknown, Dict>();
@@ -115,11 +125,18 @@ function rewriteService(service: YamlNode, mounts: readonly TranslatedMount[]): 
       : {},
     ...mounts.map(({ labels }) => labels),
   );
+  const placement = deploy.child("placement");
+  const changes = {
+    ...(Object.keys(added).length > 0 && { labels: { ...added, ...own } }),
+    ...(constraints.length > placement.child("constraints").list().length && {
+      placement: { ...(placement.value as Dict | null), constraints },
+    }),
+  };
   return {
     ...settings,
     volumes: [...byTarget.values()],
-    ...(Object.keys(added).length > 0 && {
-      deploy: { ...(deploy.value as Dict | null), labels: { ...added, ...own } },
+    ...(Object.keys(changes).length > 0 && {
+      deploy: { ...(deploy.value as Dict | null), ...changes },
     }),
   };
 }
