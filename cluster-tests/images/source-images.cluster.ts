@@ -1,7 +1,7 @@
 /** Images from a project's source, on two managers and a worker that builds. */
 import { chmodSync, symlinkSync, utimesSync } from "node:fs";
 import { beforeAll, expect, test } from "vitest";
-import type { ImageSource } from "../../src/features/builds/model/source.ts";
+import type { BuildSource, ImageSource } from "../../src/features/builds/model/source.ts";
 import { TestProject } from "../../src/features/builds/testing/project.ts";
 import { must, programs } from "../lib/command.ts";
 import { type Client, provide } from "../lib/source-images.ts";
@@ -138,4 +138,44 @@ test("a step that reaches the limit of processes says so", async () => {
   await expect(
     get(project, [project.build("shop_forks", { dockerfile: { text } })]),
   ).rejects.toThrow("the build ran out of processes");
+});
+
+test("a deployer builds through the users' listener, on a worker and within its rights", async () => {
+  await shoal("swarm", "update", "--build-constraint-rm", "node.role==worker");
+  await shoal("user", "create", "ci", "--role=deployer", "--stack=team");
+  await shoal("user", "create", "other", "--role=deployer", "--stack=shop", "--grant=build");
+  const env = { DOCKER_CONFIG: `${swarm.storage}/user`, DOCKER_HOST: "", DOCKER_CONTEXT: "ci" };
+  const script = '"$0" user context ci > "$1" && DOCKER_CONFIG="$2" "$0" context import ci "$1"';
+  const files = [`${swarm.storage}/ci.tar`, env.DOCKER_CONFIG];
+  await must("sh", ["-c", script, `${programs}/shoal`, ...files], {
+    env: swarm.dockerEnvironment(m1),
+  });
+  const project = new TestProject({ Dockerfile: "FROM busybox", file: "text" });
+  const [foreign] = (await get(project, [project.build("shop_plain")])).references;
+  await swarm.docker(m1, "tag", foreign ?? "", "shop_loaded");
+  const client = { env, stack: "team" };
+  const build = (text: string, settings: Partial<BuildSource> = {}) =>
+    get(project, [project.build("team_web", { dockerfile: { text }, ...settings })], client);
+
+  expect((await get(project, [project.files("team_files", ["file"])], client)).areNew).toEqual([
+    true,
+  ]);
+  await expect(build("FROM busybox")).rejects.toThrow("user update ci --grant-add build");
+  await shoal("user", "update", "ci", "--grant-add", "build");
+  expect((await build("FROM busybox\nRUN true")).output).toContain(`on node ${w1}`);
+  await expect(get(project, [project.build("shop_plain")], { env })).rejects.toThrow(
+    "not one of the user's stacks",
+  );
+  await expect(build("FROM busybox", { network: "host" })).rejects.toThrow("grant host-network");
+  await expect(build("FROM busybox\nRUN --network=host true")).rejects.toThrow(
+    "grant host-network",
+  );
+  await expect(build(`FROM ${foreign?.replace("shop", "team")}`)).rejects.toThrow(
+    "not built for stack team",
+  );
+  await expect(build("FROM shop_loaded")).rejects.toThrow("belongs to another stack");
+  const entries = (await shoal("audit", "--format=json"))
+    .split("\n")
+    .map((line) => JSON.parse(line));
+  expect(entries).toContainEqual(expect.objectContaining({ User: "ci", Verb: "build", Stack: "team" }));
 });

@@ -255,7 +255,13 @@ async function openNode(
     log,
   });
   const builds = await openBuilds({
-    ...{ config, host, nodeEngine, sources, registries, clock, log },
+    config,
+    host,
+    nodeEngine,
+    sources,
+    registries,
+    clock,
+    log,
     cacheMounts: housekeeping.cacheMounts,
     count: (builder) => metrics?.countedBuilds(builder) ?? builder,
     swarm: () => swarm,

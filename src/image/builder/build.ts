@@ -564,6 +564,7 @@ export class Build {
         parentId: null,
         isTemporary: false,
         isCache: true,
+        expires: this.#request.confinement !== undefined,
       });
     }
     return state;

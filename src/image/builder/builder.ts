@@ -25,7 +25,12 @@ export async function openBuilder(
   await cache.open(options.log);
   await removeLeftoverContainers(options);
   const { cacheMounts } = options;
+  const getDownloader = ({ confinement }: BuildRequest) =>
+    confinement?.allowsHostNetwork === false
+      ? options.downloader.withoutHostAccess()
+      : options.downloader;
   const withSourceDependencies = async <T>(
+    request: BuildRequest,
     emit: (line: BuildLine) => Promise<void>,
     read: (dependencies: SourceDependencies) => Promise<T>,
   ): Promise<T> => {
@@ -33,7 +38,7 @@ export async function openBuilder(
     try {
       return await read({
         native: options.native,
-        downloader: options.downloader,
+        downloader: getDownloader(request),
         newDirectory: () => join(workspace.directory, "files"),
         report: new BuildReport(emit, () => options.clock.now()),
       });
@@ -48,7 +53,11 @@ export async function openBuilder(
     emit: (line: BuildLine) => Promise<void>,
     guard?: StepGuard,
   ): ReturnType<BuildBackend["build"]> => {
-    const guarded = { ...buildOptions, ...(guard && { guard }) };
+    const guarded = {
+      ...buildOptions,
+      downloader: getDownloader(request),
+      ...(guard && { guard }),
+    };
     const workspace = await options.images.createWorkspace();
     try {
       return await new Build(guarded, request, emit, workspace, cache, cacheMounts).run();
@@ -70,11 +79,11 @@ export async function openBuilder(
       ),
     check: (request, emit) =>
       runIsolated(request, log, (scopedRequest) =>
-        withSourceDependencies(emit, (source) => checkDockerfile(scopedRequest, source)),
+        withSourceDependencies(request, emit, (source) => checkDockerfile(scopedRequest, source)),
       ),
     describe: (request, emit) =>
       runIsolated(request, log, (scopedRequest) =>
-        withSourceDependencies(emit, (source) =>
+        withSourceDependencies(request, emit, (source) =>
           describeDockerfile(scopedRequest, source, platform),
         ),
       ),

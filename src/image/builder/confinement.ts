@@ -2,6 +2,7 @@
 
 import type { BuildConfinement, BuildLine, BuildRequest } from "../../backend/builds.ts";
 import type { CreateRequest } from "../../backend/containers.ts";
+import { abortable } from "../../lib/abortable.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -11,7 +12,7 @@ import { BuildQueue } from "./queue.ts";
 
 const mebibyte = 1024 * 1024;
 /** @limit Builds: Duration of a build on the swarm, in milliseconds. */
-export const buildMsMax = 3_600_000;
+const buildMsMax = 3_600_000;
 /** @limit Builds: Processes and threads of a build on the swarm. */
 const processesMax = 4_096;
 /** @limit Builds: Output of a build on the swarm, in characters. The rest is dropped. */
@@ -77,7 +78,9 @@ export class Confinement {
     try {
       const { keptContainers: _, ...rest } = request;
       const signal = AbortSignal.any([request.signal, watch.signal]);
-      return await build({ ...rest, signal }, limitOutput(emit), watch);
+      // A client that has stopped reading must not keep the build beyond its limits.
+      const emitInTime: Emit = (line) => abortable(emit(line), watch.signal);
+      return await build({ ...rest, signal }, limitOutput(emitInTime), watch);
     } catch (error) {
       throw watch.signal.aborted ? watch.signal.reason : error;
     } finally {

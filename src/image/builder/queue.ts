@@ -8,7 +8,7 @@ import { failure } from "../../lib/errors.ts";
 /** @limit Builds: Builds that run or wait on one node. */
 const queuedBuildsMax = 32;
 /** @limit Builds: Wait of a build for its turn, in milliseconds. */
-export const queueMsMax = 7_200_000;
+const queueMsMax = 7_200_000;
 
 export class BuildQueue {
   readonly #clock: Clock;

@@ -159,7 +159,9 @@ export class CatalogCollection implements CollectableImages {
     const shortId = digestHex(id).slice(0, 12);
     return {
       id,
-      name: tags[0] ?? (repository === undefined ? shortId : `${repository} (${shortId})`),
+      name:
+        tags.find((tag) => !isSourceTag(tag)) ??
+        (repository === undefined ? shortId : `${repository} (${shortId})`),
       keys: [...new Set([id, ...tags, ...digests.map(getDigest), ...manifests])],
       origin: record?.origin ?? (isBuildCache(image) ? "cache" : null),
       hasTag: tags.length > 0,

@@ -59,7 +59,12 @@ export class CatalogWorkspace implements ImageWorkspace {
 
   async createImage(
     config: ConfigFile,
-    { parentId, isTemporary, isCache = false }: Parameters<ImageWorkspace["createImage"]>[1],
+    {
+      parentId,
+      isTemporary,
+      isCache = false,
+      expires = false,
+    }: Parameters<ImageWorkspace["createImage"]>[1],
   ): Promise<Digest> {
     if (config.diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
     const catalog = this.#catalog;
@@ -71,8 +76,9 @@ export class CatalogWorkspace implements ImageWorkspace {
       const id = await catalog.storeImage(writeNewConfig(config), config, origin);
       const isNew = !existingIds.has(id) || catalog.temporaryImages.has(id);
       const { origins } = catalog.names;
-      if (isCache && (isNew || origins.get(id)?.origin === "cache")) {
-        origins.set(id, "cache", this.#clock.now());
+      const cacheOrigin = expires ? "fetched" : "cache";
+      if (isCache && (isNew || origins.get(id)?.origin === cacheOrigin)) {
+        origins.set(id, cacheOrigin, this.#clock.now());
       }
       if (!isTemporary) this.retainImage(id);
       if (!isTemporary && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);

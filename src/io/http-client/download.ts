@@ -9,7 +9,7 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import { downloadIdleTimeoutMs, downloadRedirectsMax } from "./limits.ts";
 import type { Environment } from "./proxy.ts";
-import type { HttpResponse, Transport } from "./transport.ts";
+import { type HttpResponse, Transport } from "./transport.ts";
 import { systemTls } from "./trust.ts";
 
 export interface Download {
@@ -20,10 +20,18 @@ export interface Download {
 export class Downloader {
   readonly #transport: Transport;
   readonly #environment: Environment;
+  #restricted: Downloader | null = null;
 
   constructor(transport: Transport, environment: Environment) {
     this.#transport = transport;
     this.#environment = environment;
+  }
+
+  /** Returns a downloader for users who may not reach what only the host itself can. */
+  withoutHostAccess(): Downloader {
+    const environment = this.#environment;
+    this.#restricted ??= new RestrictedDownloader(new Transport(environment, true), environment);
+    return this.#restricted;
   }
 
   /**
@@ -80,6 +88,16 @@ export class Downloader {
       no_proxy: noProxy === "*" ? noProxy : `localhost,127.0.0.1,::1,${noProxy}`,
       GIT_SSL_CAINFO: this.#environment["SSL_CERT_FILE"] || undefined,
     };
+  }
+}
+
+class RestrictedDownloader extends Downloader {
+  /** Nothing restricts the addresses to which `git` connects. */
+  override gitEnvironment(): never {
+    throw failure(
+      "forbidden",
+      "the node fetches a Git repository on its own network: this requires the role admin or the grant host-network; clone the repository in a RUN step instead",
+    );
   }
 }
 

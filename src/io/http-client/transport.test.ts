@@ -65,6 +65,19 @@ async function download(url: string, environment: Environment = {}): Promise<str
   return await readText(body, 100, url);
 }
 
+test("a downloader without access to the host sends nothing to loopback, and runs no git", async () => {
+  let requests = 0;
+  const host = await serve((_request, response) => response.end(String(++requests)));
+  const restricted = new Downloader(transportOf({}), {}).withoutHostAccess();
+  for (const address of [host, host.replace("127.0.0.1", "localhost")]) {
+    await expect(restricted.open(`http://${address}/`, signal)).rejects.toThrow(
+      "requires the grant host-network",
+    );
+  }
+  expect(await download(`http://${host}/`)).toBe("1");
+  expect(() => restricted.gitEnvironment()).toThrow("the grant host-network");
+});
+
 test.each([
   ["root", true],
   ["intermediate", true],

@@ -59,12 +59,17 @@ export interface HttpResponse {
  */
 const socketOptions = { timeout: connectMs, autoSelectFamilyAttemptTimeout: addressAttemptMs };
 
+const localAddress = /^((::ffff:)?(127|169\.254)\.|::1$|fe[89ab]\w:)/i;
+
 export class Transport {
   readonly #agents = new Map<string, Dispatcher>();
   readonly #environment: Environment;
   readonly #trust: TrustStore;
+  readonly #refusesLocal: boolean;
 
-  constructor(environment: Environment) {
+  /** With `refusesLocal`, it sends nothing to a loopback or link-local address. */
+  constructor(environment: Environment, refusesLocal = false) {
+    this.#refusesLocal = refusesLocal;
     this.#environment = environment;
     this.#trust = new TrustStore(environment);
   }
@@ -176,7 +181,8 @@ export class Transport {
    * without internet access therefore never loads them.
    */
   #connectorFor(tls: EndpointTls): buildConnector.connector {
-    const connectTcp = buildConnector(socketOptions);
+    const connectAnywhere = buildConnector(socketOptions);
+    const connectTcp = this.#refusesLocal ? refuseLocal(connectAnywhere) : connectAnywhere;
     let connectTls: buildConnector.connector | null = null;
     return (options, callback) => {
       if (options.protocol !== "https:") return connectTcp(options, callback);
@@ -193,6 +199,19 @@ export class Transport {
       });
     };
   }
+}
+
+/** It checks the connected socket, because a name can resolve differently each time. */
+function refuseLocal(connect: buildConnector.connector): buildConnector.connector {
+  return (options, callback) =>
+    connect(options, (...outcome) => {
+      const [error, socket] = outcome;
+      if (error !== null) return callback(error, null);
+      if (!localAddress.test(socket.remoteAddress ?? "::1")) return callback(null, socket);
+      socket.destroy();
+      const reason = "a loopback or link-local address requires the grant host-network";
+      callback(new Error(reason), null);
+    });
 }
 
 /**

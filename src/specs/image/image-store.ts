@@ -119,6 +119,8 @@ export interface ImageWorkspace {
       readonly parentId: Digest | null;
       readonly isTemporary: boolean;
       readonly isCache?: boolean;
+      /** True if the cache is also removed once it has been unused for as long as a fetched image. */
+      readonly expires?: boolean;
     },
   ): Promise<Digest>;
   /** Keeps an existing image unchanged, also if it is the temporary image of another build. */

@@ -1,7 +1,6 @@
 /** Runs one build on a node for a client, and stores its image on the managers. */
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { listLogins } from "../../../manager/control/registry-logins.ts";
-import type { Node } from "../../../model/node.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
 import { isDigest } from "../../../specs/image/content-store.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
@@ -53,22 +52,6 @@ export async function coordinateBuild(
   if (node === undefined) throw failure("unavailable", 'no manager is ready; see "shoal node ls"');
   if (kind === "build")
     await client.send({ type: "notice", text: `Building ${name} on node ${nameNode(node)}` });
-  const built = await buildOn(build, node, architecture);
-
-  // If the steps had the same inputs as those of an earlier image, its tasks need not be replaced.
-  const resultKey = computeImageKey(stack, `${kind} result`, architecture, built.contentKey);
-  const [earlier = null] = job.usesCache ? await findImages(nodes, [resultKey], client.signal) : [];
-  const image = earlier ?? { imageId: built.imageId, holders: [node.id] };
-  const keys = [
-    computeImageKey(stack, kind, architecture, digestDefinition(definition)),
-    resultKey,
-  ];
-  await holdImage(nodes, { ...image, name, keys }, [], client.signal);
-  return { imageId: image.imageId, isNew: earlier === null };
-}
-
-async function buildOn(build: Coordination, node: Node, architecture: string | null) {
-  const { stack, user, job, client, nodes } = build;
   const lost = (message: string) =>
     new RetryableFailure(message, { with: "other-node", nodeId: node.id });
   const builder = await nodes.connect(node).catch((error: unknown) => {
@@ -76,20 +59,34 @@ async function buildOn(build: Coordination, node: Node, architecture: string | n
     throw lost(`node ${nameNode(node)} is unreachable: ${errorMessage(error)}`);
   });
   try {
-    const platform = architecture && `linux/${architecture}`;
-    const allowsHostNetwork = mayUseHostNetwork(user);
-    await builder.send({ type: "build", stack, job, platform, allowsHostNetwork });
-    // The node receives only data from the client, which therefore cannot speak for the manager.
-    const passData = async () => {
-      for (;;) await builder.sendData(await client.receiveData());
-    };
-    passData().catch(() => builder.close());
-    return await followBuild(build, builder);
+    const built = await buildOn(build, builder, architecture);
+    const signal = AbortSignal.any([client.signal, builder.signal]);
+    // If the steps had the same inputs as those of an earlier image, its tasks need not be replaced.
+    const resultKey = computeImageKey(stack, `${kind} result`, architecture, built.contentKey);
+    const [earlier = null] = job.usesCache ? await findImages(nodes, [resultKey], signal) : [];
+    const image = earlier ?? { imageId: built.imageId, holders: [node.id] };
+    const sourceKey = computeImageKey(stack, kind, architecture, digestDefinition(definition));
+    await holdImage(nodes, { ...image, name, keys: [sourceKey, resultKey] }, [], signal);
+    return { imageId: image.imageId, isNew: earlier === null };
   } catch (error) {
     throw error instanceof ChannelClosed ? lost(error.message) : error;
   } finally {
     builder.close();
   }
+}
+
+async function buildOn(build: Coordination, builder: NodeChannel, architecture: string | null) {
+  const { stack, user, job, client } = build;
+  const platform = architecture && `linux/${architecture}`;
+  const rights = { isAdmin: user === null, allowsHostNetwork: mayUseHostNetwork(user) };
+  await builder.send({ type: "build", stack, job, platform, ...rights });
+  // The node receives only data from the client, which therefore cannot speak for the manager.
+  const passData = async () => {
+    for (;;) await builder.sendData(await client.receiveData());
+  };
+  passData().catch(() => builder.close());
+  client.signal.addEventListener("abort", () => builder.close());
+  return await followBuild(build, builder);
 }
 
 async function followBuild(build: Coordination, builder: NodeChannel) {
@@ -130,8 +127,9 @@ async function describeBaseImage(
   }
   const found = await host.findImage(name, platform, signal);
   const isOwn = found?.isOwn === true;
-  if (found !== null && (isOwn ? mayUseOwn : !job.alwaysPull))
-    return { ...reply, imageId: found.id };
+  if (isOwn && !mayUseOwn)
+    throw failure("forbidden", `base image ${name}: it belongs to another stack`);
+  if (found !== null && (isOwn || !job.alwaysPull)) return { ...reply, imageId: found.id };
   const specs = logins.map(({ host, stack, source }) => ({ host, stack, source }));
   return { ...reply, imageId: null, logins: specs };
 }

@@ -2,7 +2,7 @@
 import type { Duplex } from "node:stream";
 import type { SourceImageBackend } from "../../../backend/source-images.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
-import type { Clock } from "../../../lib/clock.ts";
+import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import type { Node } from "../../../model/node.ts";
@@ -14,6 +14,9 @@ import type { ClientMessage, ImageLookup } from "../model/messages.ts";
 import { readJob } from "../model/read-messages.ts";
 import { type BaseImageHost, coordinateBuild } from "./coordinate.ts";
 import { findImages, holdImage, type Nodes } from "./holders.ts";
+
+/** The time in which a client must describe its build. */
+const jobMsMax = 300_000;
 
 /** What the daemon provides. */
 export interface BuildHost extends BaseImageHost {
@@ -75,8 +78,10 @@ export function createSourceImageBackend(
       const { host, nodes } = await open(stack);
       return async (input, output) => {
         const client = new Channel<unknown, ClientMessage>(input, output, "the client", host.clock);
+        const clock = monotonic(host.clock);
+        const cancelDeadline = clock.wakeAt(after(clock.now(), jobMsMax), () => client.destroy());
         try {
-          const job = readJob(await client.receiveMessage());
+          const job = readJob(await client.receiveMessage().finally(cancelDeadline));
           const result = await coordinateBuild({ stack, user, job, client, nodes, host });
           await client.send({ type: "done", ...result });
         } catch (error) {

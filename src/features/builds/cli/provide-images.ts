@@ -3,6 +3,7 @@ import { type Cli, warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import { RetryableFailure } from "../channel.ts";
 import { digestDefinition } from "../digests.ts";
@@ -208,7 +209,8 @@ async function naming<T>({ kind, name }: ImageSource, work: () => Promise<T>): P
     return await work();
   } catch (error) {
     const isSystemError = typeof (error as NodeJS.ErrnoException).syscall === "string";
-    if (!(error instanceof ShoalError) && !isSystemError) throw error;
+    const isExpected = error instanceof ShoalError || error instanceof InstructionError;
+    if (!isExpected && !isSystemError) throw error;
     const code = error instanceof ShoalError ? error.code : "invalid";
     const action = kind === "build" ? "building" : "uploading the files of";
     throw failure(code, `${action} ${name}: ${errorMessage(error)}`, error);

@@ -107,6 +107,7 @@ export type NodeRequest =
       readonly job: BuildJob;
       /** Null for the node's own platform. */
       readonly platform: string | null;
+      readonly isAdmin: boolean;
       readonly allowsHostNetwork: boolean;
     };
 

@@ -7,7 +7,7 @@ import { RetryableFailure } from "../channel.ts";
 import { type BuildJob, type FileEntry, mainContext } from "../model/messages.ts";
 
 /** Compose sets this label too. It also keeps two stacks from sharing an image. */
-const projectLabel = "com.docker.compose.project";
+export const projectLabel = "com.docker.compose.project";
 const dockerfileName = "Dockerfile";
 const namedPrefix = "named-";
 /** Owners and the other permission bits differ between two clones of a repository. */

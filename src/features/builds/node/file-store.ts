@@ -6,6 +6,8 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { eachInSteps } from "../../../lib/steps.ts";
+import { runInSlices } from "../../../lib/time-slices.ts";
 import { RetryableFailure } from "../channel.ts";
 import { storedBytesMax, storedFilesMax } from "../model/limits.ts";
 import type { FileEntry } from "../model/messages.ts";
@@ -29,20 +31,34 @@ export class FileStore {
     return new FileStore(directory, await readdir(directory));
   }
 
-  /** Returns the files that are not stored, each content once. */
-  listMissing(entries: readonly FileEntry[]): readonly FileEntry[] {
-    const missing = entries.filter((entry) => entry[2] > 0 && !this.#names.has(getName(entry)));
-    return [...new Map(missing.map((entry) => [getName(entry), entry])).values()];
-  }
-
-  /** Removes the files that `entries` do not need, if the store would otherwise exceed its limits. */
-  async makeRoom(entries: readonly FileEntry[]): Promise<void> {
-    const needed = new Set(entries.filter((entry) => entry[2] > 0).map(getName));
-    const others = [...this.#names].filter((name) => !needed.has(name));
-    const all = [...needed, ...others];
-    const bytes = all.reduce((sum, name) => sum + (Number(name.split("-")[1]) || 0), 0);
-    if (bytes <= storedBytesMax && all.length <= storedFilesMax) return;
-    await this.#remove(others);
+  /**
+   * Returns the files that are not stored, each content once. If the store would exceed its limits,
+   * it first removes the files that `entries` do not need.
+   */
+  async prepare(entries: readonly FileEntry[]): Promise<readonly FileEntry[]> {
+    const needed = new Set<string>();
+    const missing: FileEntry[] = [];
+    const others: string[] = [];
+    let bytes = 0;
+    await runInSlices(
+      eachInSteps(entries, (entry) => {
+        const name = getName(entry);
+        if (entry[2] === 0 || needed.has(name)) return;
+        needed.add(name);
+        bytes += entry[2];
+        if (!this.#names.has(name)) missing.push(entry);
+      }),
+    );
+    await runInSlices(
+      eachInSteps(this.#names, (name) => {
+        if (needed.has(name)) return;
+        others.push(name);
+        bytes += Number(name.split("-")[1]) || 0;
+      }),
+    );
+    if (bytes > storedBytesMax || needed.size + others.length > storedFilesMax)
+      await this.#remove(others);
+    return missing;
   }
 
   /** `read` returns at least one and at most `bytesMax` of the next bytes of the file. */

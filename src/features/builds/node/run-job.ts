@@ -8,11 +8,14 @@ import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
 import { type Channel, RetryableFailure } from "../channel.ts";
 import type { BaseImageReply, FileEntry, NodeReply, NodeRequest } from "../model/messages.ts";
-import { describeBuild, type SourceFiles } from "./build-request.ts";
+import { describeBuild, projectLabel, type SourceFiles } from "./build-request.ts";
 import { FileStore } from "./file-store.ts";
 import { type BaseImageContext, type ImageSupply, resolveBaseImage } from "./images.ts";
 import { findPrivateFiles } from "./private-files.ts";
 import { receiveSource } from "./upload.ts";
+
+/** @limit Builds: Upload of the source of one image, in milliseconds. */
+const uploadMsMax = 1_800_000;
 
 export interface JobOptions extends ImageSupply {
   readonly builder: Pick<BuildBackend, "build">;
@@ -31,7 +34,7 @@ export async function runJob(
   channel: ManagerChannel,
   request: JobRequest,
 ): Promise<NodeReply> {
-  const { stack, job, platform, allowsHostNetwork } = request;
+  const { stack, job, platform, isAdmin, allowsHostNetwork } = request;
   const { images } = options;
   const source = new ReceivedSource(options, channel, request);
   const print = (text: string) => channel.send({ type: "output", text });
@@ -74,7 +77,12 @@ export async function runJob(
         async resolveImage(name, wanted, signal) {
           const context = { job, ask, print, signal };
           const id = await abortable(resolveBaseImage(options, context, name, wanted), signal);
-          for (const diffId of images.find(id)?.diffIds ?? []) baseLayers.add(diffId);
+          const { diffIds, config } = await images.get(id);
+          // A reference that has an ID selects the image whatever its name.
+          if (!isAdmin && name.endsWith(id) && config.labels[projectLabel] !== stack) {
+            throw failure("forbidden", `base image ${name}: it was not built for stack ${stack}`);
+          }
+          for (const diffId of diffIds) baseLayers.add(diffId);
           return id;
         },
         signal: channel.signal,
@@ -92,7 +100,7 @@ export async function runJob(
     if (error instanceof RetryableFailure) throw error;
     throw failure(error.code, `${onlyCopies ? "" : location}${error.message}`, error);
   } finally {
-    await source.close();
+    source.close();
   }
 }
 
@@ -116,7 +124,15 @@ class ReceivedSource implements SourceFiles {
 
   async list(context: string): Promise<readonly FileEntry[]> {
     this.#received ??= this.#receive();
-    return (await this.#received).get(context) ?? [];
+    const timeout = AbortSignal.timeout(uploadMsMax);
+    const lists = await abortable(this.#received, timeout).catch((error: unknown) => {
+      if (!timeout.aborted) throw error;
+      throw failure(
+        "unavailable",
+        `the upload took more than ${uploadMsMax / 60_000} minutes; leave files out with .dockerignore`,
+      );
+    });
+    return lists.get(context) ?? [];
   }
 
   async *read(entry: FileEntry): AsyncGenerator<Uint8Array> {
@@ -129,7 +145,7 @@ class ReceivedSource implements SourceFiles {
   }
 
   /** The store stays locked until an upload that is still running has ended with its connection. */
-  async close(): Promise<void> {
+  close(): void {
     const release = () => this.#release();
     this.#received?.then(release, release);
   }

@@ -15,7 +15,10 @@ export async function serveManager(
 ): Promise<void> {
   const channel: ManagerChannel = new Channel(connection, connection, "the manager", options.clock);
   try {
-    await channel.send(await handle(options, channel));
+    const reply = await handle(options, channel);
+    await channel.send(reply);
+    // The heartbeats tell the manager that this node is alive while others fetch the image.
+    if (reply.type === "built") await channel.receive().catch(() => {});
   } catch (error) {
     if (!(error instanceof ShoalError) && !channel.signal.aborted)
       options.log.error({ error }, "a request for a built image failed unexpectedly");

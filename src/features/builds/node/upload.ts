@@ -27,8 +27,7 @@ export async function receiveSource(
   const { job, channel, store } = upload;
   const lists = await receiveLists(upload);
   const entries = [...lists.values()].flat();
-  await store.makeRoom(entries);
-  const missing = store.listMissing(entries);
+  const missing = await store.prepare(entries);
   const [missingBytes, totalBytes] = [sumBytes(missing), sumBytes(entries)];
   // The files are stored, unpacked as the context, and copied into a layer.
   const neededBytes = missingBytes + 2 * (totalBytes + entries.length * blockBytes);

@@ -1,0 +1,112 @@
+/** Builds that run away or lose their node, on three managers and a worker with 1 GiB each. */
+import { beforeAll, describe, expect, test } from "vitest";
+import { TestProject } from "../../src/features/builds/testing/project.ts";
+import { isLong, must, programs, run, until } from "../lib/command.ts";
+import { buildPostgres, hasPostgres } from "../lib/postgres-image.ts";
+import { Services } from "../lib/services.ts";
+import { type Client, provide } from "../lib/source-images.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
+
+describe.runIf(isLong)("builds and faults", () => {
+  const swarm = testSwarm("srcf", 3, 1, "--memory", "1g");
+  const services = new Services(swarm);
+  const [m1 = "", , , w1 = ""] = swarm.machines;
+  const env = swarm.dockerEnvironment(m1);
+  const shoal = (...args: string[]) => must(`${programs}/shoal`, args, { env });
+  const build = (text: string, client: Partial<Client> = {}) => {
+    const project = new TestProject({ Dockerfile: `FROM busybox\n${text}\n` });
+    return provide({ env, ...client }, project.directory, [project.build("shop_web")]);
+  };
+  let leader = "";
+
+  beforeAll(async () => {
+    leader = (await swarm.leader(m1)) ?? "";
+  });
+
+  test.skipIf(!hasPostgres)(
+    "a build that allocates or forks without end fails alone, on the leader beside PostgreSQL",
+    async () => {
+      const onLeader = `node.hostname==${leader}`;
+      await shoal("swarm", "update", "--build-constraint-add", onLeader);
+      await swarm.docker(leader, ...(await buildPostgres(swarm.storage)));
+      const password = "POSTGRES_PASSWORD_FILE=/etc/group";
+      const flags = ["--name=db", "--constraint", onLeader, "-e", password, "--no-resolve-image"];
+      await services.docker("service", "create", "-d", ...flags, "postgres:15");
+      const [task] = await services.settled("db", 1);
+      const container = task?.Status.ContainerStatus?.ContainerID ?? "";
+      const exec = (script: string) =>
+        run("docker", ["exec", container, "sh", "-c", script], {
+          env: swarm.dockerEnvironment(leader),
+          timeoutMs: 150_000,
+        });
+      await until("PostgreSQL", async () => (await exec("pgbench -iq")).code === 0 || null, 60_000);
+      const load = exec("while [ ! -e /tmp/stop ]; do pgbench -n -c 4 -T 3 || exit; done");
+
+      // These two end by themselves, so they are safe even if a limit is missing.
+      const allocate = "RUN head -c 1500000000 /dev/zero | tail";
+      await expect(build(allocate)).rejects.toThrow("the build ran out of memory");
+      const limits = "RUN cd /sys/fs/cgroup; cat pids/pids.max 2>&- || cat pids.max";
+      expect((await build(limits)).output).toMatch(/^\d{2,4}$/m);
+
+      await expect(build("RUN tail /dev/zero")).rejects.toThrow("the build ran out of memory");
+      await expect(build("RUN f() { f | f & }; f; sleep 600")).rejects.toThrow(
+        /the build ran out of (processes|memory)/,
+      );
+      await exec("touch /tmp/stop");
+      const { code, out } = await load;
+      expect(code).toBe(0);
+      expect(out).toContain("failed transactions: 0 ");
+      expect(out).not.toMatch(/failed transactions: [1-9]|tps = 0\./);
+      expect((await services.rows("db")).map(({ ID }) => ID)).toEqual([task?.ID]);
+      expect(await swarm.leader(m1)).toBe(leader);
+      expect(await swarm.docker(leader, "ps", "-aq", "--filter=label=shoal.build")).toBe("");
+      await services.remove("db");
+      await shoal("swarm", "update", "--build-constraint-rm", onLeader);
+    },
+    240_000,
+  );
+
+  test("after the node that built has lost power, a build, a scale and a rollback work", async () => {
+    const constraint = "node.role==worker";
+    await shoal("swarm", "update", "--build-constraint-add", constraint);
+    const version = (name: string) => `RUN echo ${name} $RANDOM > /version\nCMD exec sleep 1d`;
+    const [one, two] = [await build(version("one")), await build(version("two"))].map(
+      ({ references }) => references[0] ?? "",
+    );
+    const flags = ["-d", "--no-resolve-image", "--stop-signal=KILL"];
+    await services.docker("service", "create", ...flags, "--name=web", "--replicas=0", one ?? "");
+    await services.docker("service", "update", ...flags, "--image", two ?? "", "web");
+
+    let powerCut: Promise<unknown> | null = null;
+    const onOutput = (output: string) => {
+      if (!output.includes("\nstarted")) return;
+      powerCut ??= shoal("swarm", "update", "--build-constraint-rm", constraint).then(() =>
+        swarm.machine("kill", w1),
+      );
+    };
+    const { output } = await build("RUN echo started; sleep 8", { onOutput });
+    await powerCut;
+    expect(output).toMatch(
+      new RegExp(`node ${w1} was lost.*trying again\nBuilding .* node srcf-m`),
+    );
+
+    const again = await build(version("two"), {
+      env: swarm.dockerEnvironment(swarm.managers[2] ?? ""),
+    });
+    expect(again).toMatchObject({ references: [two], output: "" });
+    await swarm.nodeIs(m1, w1, "down");
+    const readVersions = async () => {
+      const containers = (await services.settled("web", 3)).map(
+        ({ Status }) => Status.ContainerStatus?.ContainerID ?? "",
+      );
+      const texts = containers.map((id) => services.docker("exec", id, "cat", "/version"));
+      return (await Promise.all(texts)).map((text) => text.split(" ")[0]);
+    };
+    await services.docker("service", "rollback", "-d", "web");
+    await services.docker("service", "scale", "-d", "web=3");
+    expect(await readVersions()).toEqual(["one", "one", "one"]);
+    await services.update("web", "--no-resolve-image", "--image", two ?? "");
+    await services.updated("web", "completed");
+    expect(await readVersions()).toEqual(["two", "two", "two"]);
+  }, 240_000);
+});
