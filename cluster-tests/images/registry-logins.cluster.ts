@@ -4,8 +4,10 @@ import type { ChildProcess } from "node:child_process";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { TestProject } from "../../src/features/builds/testing/project.ts";
 import { programs, run, until } from "../lib/command.ts";
 import { setRegistryPassword, startRegistry } from "../lib/registry.ts";
+import { provide } from "../lib/source-images.ts";
 import { busyboxTar, Swarm } from "../lib/swarm.ts";
 
 const swarm = new Swarm("logins", 1, 2);
@@ -112,4 +114,21 @@ test("a refused login of the stack is followed by the swarm's credential helper"
   expect((await shoal("", "registry", "logout", host)).code).toBe(0);
   expect((await shoal("", "registry", "logout", host)).err).toContain("the swarm has no login");
   expect((await shoal("", "registry", "ls", "--format", "{{.Stack}}")).out).toBe("shop\n");
+});
+
+test("a build on the swarm pulls its base image with the stack's login, and stores no secret", async () => {
+  const project = new TestProject({
+    Dockerfile: `FROM ${image}\nRUN --mount=type=secret,id=key,env=KEY test -n "$KEY"\n`,
+  });
+  const secrets = { key: Buffer.from("second-password") };
+  const build = (stack: string) =>
+    provide({ env: swarm.dockerEnvironment(manager), stack }, project.directory, [
+      project.build(`${stack}_web`, { secrets }),
+    ]);
+  await login("first-password", "--stack", "shop");
+  await expect(build("blog")).rejects.toThrow(`pulling the base image ${image}`);
+  const [reference] = (await build("shop")).references;
+  expect(await docker("run", "--rm", reference ?? "", "echo", "built")).toBe("built");
+  const found = await run("grep", ["-rlaE", "(first|second)-password", path("machines")]);
+  expect(found.out).toBe("");
 });

@@ -1,4 +1,5 @@
 /** Builds that run away or lose their node, on three managers and a worker with 1 GiB each. */
+import { existsSync } from "node:fs";
 import { beforeAll, describe, expect, test } from "vitest";
 import { TestProject } from "../../src/features/builds/testing/project.ts";
 import { isLong, must, programs, run, until } from "../lib/command.ts";
@@ -6,6 +7,8 @@ import { buildPostgres, hasPostgres } from "../lib/postgres-image.ts";
 import { Services } from "../lib/services.ts";
 import { type Client, provide } from "../lib/source-images.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
+
+const hasRestic = existsSync("/usr/bin/restic");
 
 describe.runIf(isLong)("builds and faults", () => {
   const swarm = testSwarm("srcf", 3, 1, "--memory", "1g");
@@ -69,13 +72,20 @@ describe.runIf(isLong)("builds and faults", () => {
   test("after the node that built has lost power, a build, a scale and a rollback work", async () => {
     const constraint = "node.role==worker";
     await shoal("swarm", "update", "--build-constraint-add", constraint);
-    const version = (name: string) => `RUN echo ${name} $RANDOM > /version\nCMD exec sleep 1d`;
-    const [one, two] = [await build(version("one")), await build(version("two"))].map(
-      ({ references }) => references[0] ?? "",
-    );
-    const flags = ["-d", "--no-resolve-image", "--stop-signal=KILL"];
-    await services.docker("service", "create", ...flags, "--name=web", "--replicas=0", one ?? "");
-    await services.docker("service", "update", ...flags, "--image", two ?? "", "web");
+    const project = new TestProject({
+      Dockerfile: "FROM busybox\nCOPY name /\nRUN echo $RANDOM > /random\nCMD exec sleep 1d\n",
+      "compose.yaml": "name: shop\nservices:\n  app: {build: ., stop_signal: KILL}\n",
+    });
+    const deploy = async (name: string, manager = m1) => {
+      project.write({ name });
+      const args = ["stack", "deploy", "-f", project.path("compose.yaml")];
+      const outcome = await run(`${programs}/shoal`, args, {
+        env: swarm.dockerEnvironment(manager),
+      });
+      expect(outcome).toMatchObject({ code: 0 });
+      return outcome.err;
+    };
+    for (const name of ["one", "two"]) expect(await deploy(name)).toContain(`on node ${w1}`);
 
     let powerCut: Promise<unknown> | null = null;
     const onOutput = (output: string) => {
@@ -90,23 +100,45 @@ describe.runIf(isLong)("builds and faults", () => {
       new RegExp(`node ${w1} was lost.*trying again\nBuilding .* node srcf-m`),
     );
 
-    const again = await build(version("two"), {
-      env: swarm.dockerEnvironment(swarm.managers[2] ?? ""),
-    });
-    expect(again).toMatchObject({ references: [two], output: "" });
     await swarm.nodeIs(m1, w1, "down");
-    const readVersions = async () => {
-      const containers = (await services.settled("web", 3)).map(
+    const readNames = async () => {
+      const containers = (await services.settled("shop_app", 3)).map(
         ({ Status }) => Status.ContainerStatus?.ContainerID ?? "",
       );
-      const texts = containers.map((id) => services.docker("exec", id, "cat", "/version"));
-      return (await Promise.all(texts)).map((text) => text.split(" ")[0]);
+      return await Promise.all(containers.map((id) => services.docker("exec", id, "cat", "/name")));
     };
-    await services.docker("service", "rollback", "-d", "web");
-    await services.docker("service", "scale", "-d", "web=3");
-    expect(await readVersions()).toEqual(["one", "one", "one"]);
-    await services.update("web", "--no-resolve-image", "--image", two ?? "");
-    await services.updated("web", "completed");
-    expect(await readVersions()).toEqual(["two", "two", "two"]);
+    await services.docker("service", "scale", "-d", "shop_app=3");
+    expect(await readNames()).toEqual(["two", "two", "two"]);
+    await shoal("stack", "rollback", "--wait", "--to=1", "shop");
+    await services.docker("service", "scale", "-d", "shop_app=3");
+    expect(await readNames()).toEqual(["one", "one", "one"]);
+    expect(await deploy("two", swarm.managers[2])).not.toContain("Building");
   }, 240_000);
+
+  test.runIf(hasRestic)(
+    "the images of the revisions are backed up, and the others are collected",
+    async () => {
+      const secret = `RESTIC_REPOSITORY=${swarm.storage}/backups\nRESTIC_PASSWORD=sesame\n`;
+      await swarm.dockerRun(m1, ["secret", "create", "offsite", "-"], secret);
+      expect
+        .soft(await shoal("swarm", "update", "--backup", "offsite"))
+        .toMatch(/state and 2 images\.$/);
+      const listIds = async () => {
+        const lists = swarm.managers.map((manager) =>
+          swarm.docker(manager, "images", "-q", "shoal-source"),
+        );
+        return new Set((await Promise.all(lists)).join("\n").split("\n").filter(Boolean));
+      };
+      expect((await listIds()).size).toBeGreaterThan(2);
+      // A new image is reserved for a minute.
+      const prune = async () => {
+        // It reports the node that is down as a failure.
+        await run(`${programs}/shoal`, ["system", "prune", "--all-nodes", "--force"], { env });
+        return (await listIds()).size <= 2 || null;
+      };
+      await until("the unneeded images to be removed", prune, 90_000);
+      expect((await listIds()).size).toBe(2);
+    },
+    180_000,
+  );
 });

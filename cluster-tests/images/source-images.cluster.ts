@@ -164,7 +164,7 @@ test("a deployer builds through the users' listener, on a worker and within its 
   await shoal("user", "update", "ci", "--grant-add", "build");
   expect((await build("FROM busybox\nRUN true")).output).toContain(`on node ${w1}`);
   await expect(get(project, [project.build("shop_plain")], { env })).rejects.toThrow(
-    "not one of the user's stacks",
+    "not found in the stacks of user ci",
   );
   await expect(build("FROM busybox", { network: "host" })).rejects.toThrow("grant host-network");
   await expect(build("FROM busybox\nRUN --network=host true")).rejects.toThrow(
@@ -177,5 +177,7 @@ test("a deployer builds through the users' listener, on a worker and within its 
   const entries = (await shoal("audit", "--format=json"))
     .split("\n")
     .map((line) => JSON.parse(line));
-  expect(entries).toContainEqual(expect.objectContaining({ User: "ci", Verb: "build", Stack: "team" }));
+  expect(entries).toContainEqual(
+    expect.objectContaining({ User: "ci", Verb: "build", Stack: "team" }),
+  );
 });

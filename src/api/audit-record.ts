@@ -259,6 +259,7 @@ function getVerb({ route, params }: RouteMatch, url: string): string {
     return params["*"]?.endsWith("/push") ? "push" : "tag";
   }
   if (route.path === "/commit") return "commit";
+  if (route.path.endsWith("/:name/build")) return "build";
   if (route.resource === "service" && parseQuery(url).get("rollback") === "previous") {
     return "rollback";
   }

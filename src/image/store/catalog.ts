@@ -339,6 +339,26 @@ export class ImageCatalog {
   }
 
   /**
+   * Keeps the recreated archives of an image that a build on the swarm has made, so that the next
+   * version archives only its new layers. Such an image is collected, and the archives with it.
+   */
+  async keepArchives(record: ImageRecord): Promise<void> {
+    const { id, layers } = record;
+    if (this.record(id) === record || this.names.origins.get(id)?.origin !== "fetched") return;
+    await this.runExclusive(async () => {
+      const entry = this.#images.get(id);
+      if (entry === undefined || entry.record.manifests.length > 0) return;
+      const withBlobs = entry.record.layers.map((layer, index) => ({
+        ...layer,
+        blob: layers[index]?.blob ?? null,
+      }));
+      const updated = { ...entry.record, layers: withBlobs };
+      await this.#records.write(updated);
+      this.#images.set(id, { ...entry, record: updated });
+    });
+  }
+
+  /**
    * Deletes an image. Returns the chain IDs of the layers that only this image used, topmost first.
    */
   async deleteImage(id: Digest): Promise<readonly Digest[]> {

@@ -189,6 +189,7 @@ class DiskImageStore implements ImageStore {
     const directory = this.#temporaryPath();
     try {
       const record = await ensureLayerBlobs(this.#catalog, this.#options.pack, id, hold, directory);
+      await this.#catalog.keepArchives(record);
       return await loadImageContents(content, record, () => this.#release(hold));
     } catch (error) {
       this.#release(hold);

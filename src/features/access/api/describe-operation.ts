@@ -77,6 +77,8 @@ const phrases: Partial<Record<`${Action} ${Resource}`, string>> = {
   "inspect http": "read the HTTP settings",
   "administer http": "renew certificates",
   "update quota": "set quotas",
+  "resolve stack": "look up the images of projects",
+  "import stack": "upload or build the images of projects",
   "update stack": "deploy stacks or control their updates",
 };
 

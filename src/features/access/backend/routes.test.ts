@@ -77,6 +77,8 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
   if (resource === "stack") {
     await fixture.call("root", "POST", `/shoal/v1/stacks/${stack}/deploy`, stackBody);
   }
+  if (path.endsWith("/:name/images"))
+    return { url: path.replace(":name", stack), body: { sources: [] } };
   const named = { Name, Labels: { [stackLabel]: stack } };
   const bodies: Record<string, object> = {
     service: {

@@ -13,7 +13,7 @@ export function sourceImageRoutes(routes: RouteTable, context: ApiContext): void
 
   routes.post(
     `${path}/images`,
-    { action: "simulate", resource: "stack", role },
+    { action: "resolve", resource: "stack", role },
     async (request, reply) => {
       const backend = getBackend(request);
       requireManager(backend);
@@ -28,7 +28,7 @@ export function sourceImageRoutes(routes: RouteTable, context: ApiContext): void
     routes,
     context,
     `${path}/build`,
-    { action: "update", resource: "stack", role },
+    { action: "import", resource: "stack", role },
     async (request) => {
       requireManager(request.backend);
       const serve = await request.backend.sourceImages.accept(request.pathParameter("name"));

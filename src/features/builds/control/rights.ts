@@ -5,13 +5,12 @@ import type { View } from "../../../store/types.ts";
 import { requireBuildGrant } from "../../access/control/image-names.ts";
 import { requireGrant } from "../../access/control/rule.ts";
 import { checkUlimits } from "../../access/control/spec-rules.ts";
-import { deny, formatStacks, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import { notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { BuildJob, ImageDefinition } from "../model/messages.ts";
 
 export function checkStack(user: UserSpec | null, stack: string): void {
   if (user === null || ownsStack(user, stack)) return;
-  const attempt = `make images for stack ${stack}: it is not one of the user's stacks (${formatStacks(user)})`;
-  throw deny(user, "stack", attempt);
+  throw notFoundError(user, `stack ${stack} not found`, true);
 }
 
 export function checkSource(

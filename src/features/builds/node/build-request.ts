@@ -9,6 +9,7 @@ import { type BuildJob, type FileEntry, mainContext } from "../model/messages.ts
 /** Compose sets this label too. It also keeps two stacks from sharing an image. */
 export const projectLabel = "com.docker.compose.project";
 const dockerfileName = "Dockerfile";
+const readAheadCount = 16;
 const namedPrefix = "named-";
 /** Owners and the other permission bits differ between two clones of a repository. */
 const modes = { directory: 0o040755, file: 0o100644, executable: 0o100755, link: 0o120777 };
@@ -102,7 +103,13 @@ function createClient({ definition, secrets }: BuildJob, files: SourceFiles): Bu
         const message = "the build reads files that the Dockerfile does not name";
         throw new RetryableFailure(message, { with: "whole-context" });
       }
-      for (const entry of await files.list(name)) yield toFile(entry, () => files.read(entry));
+      const entries = await files.list(name);
+      for (let start = 0; start < entries.length; start += readAheadCount) {
+        // Reading a small file begins at once, so the files of a batch are read side by side.
+        const batch = entries.slice(start, start + readAheadCount);
+        for (const [entry, content] of batch.map((one) => [one, files.read(one)] as const))
+          yield toFile(entry, () => content);
+      }
     },
     upload: unsupported,
     secret: async (id) =>

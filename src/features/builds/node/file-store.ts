@@ -94,16 +94,27 @@ export class FileStore {
     this.#names.add(getName(entry));
   }
 
-  /** The last chunk is yielded only after the whole file has been verified. */
-  async *read(entry: FileEntry): AsyncGenerator<Uint8Array> {
-    const [path, , sizeBytes, digest] = entry;
+  /** Returns the content. The last chunk is yielded only after the whole file has been verified. */
+  read(entry: FileEntry): AsyncIterable<Uint8Array> {
+    const [, , sizeBytes] = entry;
     const stored = join(this.#directory, getName(entry));
+    if (sizeBytes === 0) return (async function* () {})();
+    if (sizeBytes > smallBytesMax) return this.#verify(entry, async () => createReadStream(stored));
+    const reading = readFile(stored);
+    // The error is thrown when the content is consumed, which may be never.
+    reading.catch(() => {});
+    return this.#verify(entry, async () => [await reading]);
+  }
+
+  async *#verify(
+    [path, , , digest]: FileEntry,
+    open: () => Promise<AsyncIterable<Buffer> | Iterable<Buffer>>,
+  ): AsyncGenerator<Uint8Array> {
     const hash = createHash("sha256");
     let last: Buffer = Buffer.alloc(0);
-    const chunks = sizeBytes <= smallBytesMax ? [await readFile(stored)] : createReadStream(stored);
-    for await (const chunk of chunks) {
+    for await (const chunk of await open()) {
       if (last.byteLength > 0) yield last;
-      last = chunk as Buffer;
+      last = chunk;
       hash.update(last);
     }
     if (hash.digest("hex") !== digest) {

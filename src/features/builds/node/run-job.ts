@@ -3,6 +3,7 @@ import type { HostCapabilities } from "../../../api/convert/host-resources.ts";
 import type { BuildBackend, BuildLine, BuiltImage } from "../../../backend/builds.ts";
 import type { CacheMounts } from "../../../image/builder/steps/run-mounts.ts";
 import { abortable } from "../../../lib/abortable.ts";
+import { present } from "../../../lib/assert.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
@@ -135,9 +136,14 @@ class ReceivedSource implements SourceFiles {
     return lists.get(context) ?? [];
   }
 
-  async *read(entry: FileEntry): AsyncGenerator<Uint8Array> {
+  read(entry: FileEntry): AsyncIterable<Uint8Array> {
+    return this.#noteFailure(present(this.#store, "the source has been received").read(entry));
+  }
+
+  /** The builder may replace an error of its input with that of the program that reads it. */
+  async *#noteFailure(content: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     try {
-      yield* this.#store?.read(entry) ?? [];
+      yield* content;
     } catch (error) {
       this.failure = error;
       throw error;

@@ -32,6 +32,7 @@ import { aCluster, aNetwork, aNode, aStatus, aTask } from "../../../../model/tes
 import { insertRow } from "../../../../store/actions.ts";
 import { createStore } from "../../../../store/store.ts";
 import type { Store } from "../../../../store/types.ts";
+import { createUnreachableHost } from "../../../builds/testing/host.ts";
 import { controlFeatures } from "../../../control-features.ts";
 import { createVolumeEvents } from "../../../volumes/backend/volume-events.ts";
 import { newManagedVolume } from "../../../volumes/model/managed-volume.ts";
@@ -199,6 +200,7 @@ function createBackend(
   const readLogs = (_manager: unknown, id: string, query: Parameters<typeof fake.tasks.logs>[1]) =>
     fake.tasks.logs(id, query);
   const options: ClusterBackendOptions = {
+    buildHost: createUnreachableHost(clock),
     swarm,
     clock,
     random: createTestRandom(),

@@ -1,0 +1,69 @@
+import { duplexPair } from "node:stream";
+import { expect, test } from "vitest";
+import { failure } from "../../../lib/errors.ts";
+import { createClusterFixture } from "../../../manager/testing/cluster-fixture.ts";
+import { testNode } from "../../../manager/testing/rows.ts";
+import { insertRow } from "../../../store/actions.ts";
+import { Channel } from "../channel.ts";
+import type { NodeReply, NodeRequest } from "../model/messages.ts";
+import { findImages, holdImage, type Nodes } from "./holders.ts";
+
+const { signal } = new AbortController();
+const image = { name: "shop_web", imageId: "sha256:new", keys: ["key"], holders: ["w1"] };
+const held = { type: "held" } as const;
+const full = { type: "failed", code: "unavailable", message: "the disk is full" } as const;
+
+/** Each manager gives its reply to every request. One without a reply is unreachable. */
+function createManagers(replies: Readonly<Record<string, NodeReply | null>>) {
+  const { proposer, store, clock } = createClusterFixture([]);
+  for (const id of Object.keys(replies)) {
+    const manager = { raftId: id, address: id };
+    const row = testNode(id, { role: "manager", manager, description: null });
+    proposer.commit([insertRow("nodes", row)]);
+  }
+  const asked: string[] = [];
+  const nodes: Nodes = {
+    ownId: "m1",
+    view: () => store.view(),
+    async connect({ id }) {
+      asked.push(id);
+      const reply = replies[id];
+      if (!reply) throw failure("unavailable", "no answer");
+      const [near, far] = duplexPair();
+      await new Channel<NodeRequest, NodeReply>(far, far, "the manager", clock).send(reply);
+      return new Channel(near, near, id, clock);
+    },
+  };
+  return { nodes, asked };
+}
+
+test("a lookup takes the newest image, and does without an unreachable manager", async () => {
+  const found = (id: string, createdAt: number) =>
+    ({ type: "found", images: [{ id, createdAt }, null] }) as const;
+  const { nodes } = createManagers({ m1: found("old", 1), m2: null, m3: found("new", 2) });
+  expect(await findImages(nodes, ["a", "b"], signal)).toEqual([
+    { imageId: "new", holders: ["m3"] },
+    null,
+  ]);
+});
+
+test("another manager takes the place of one that cannot hold the image", async () => {
+  const { nodes, asked } = createManagers({ m1: full, m2: held, m3: held });
+  await holdImage(nodes, image, [], signal);
+  expect(asked.toSorted()).toEqual(["m1", "m2", "m3"]);
+});
+
+test("an image with one copy gets a second one, and one with two is left alone", async () => {
+  const { nodes, asked } = createManagers({ m1: held, m2: held, m3: held });
+  await holdImage(nodes, image, ["m2", "m3"], signal);
+  expect(asked).toEqual([]);
+  await holdImage(nodes, image, ["m3"], signal);
+  expect(asked).toEqual(["m1"]);
+});
+
+test("a single copy is a failure that names each manager's reason", async () => {
+  const { nodes } = createManagers({ m1: held, m2: full, m3: null });
+  await expect(holdImage(nodes, image, [], signal)).rejects.toThrow(
+    "could not be stored on 2 nodes: node m2: the disk is full; node m3: no answer",
+  );
+});

@@ -1,0 +1,17 @@
+/** A daemon's part of the build backend, for tests without nodes. */
+import type { Clock } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import { silentLog } from "../../../lib/log.ts";
+import type { BuildHost } from "../backend/source-images.ts";
+
+export function createUnreachableHost(clock: Clock): BuildHost {
+  const fail = () => Promise.reject(failure("unavailable", "no node is reachable"));
+  return {
+    ownId: () => "",
+    connect: fail,
+    findImage: fail,
+    pullImage: fail,
+    clock,
+    log: silentLog,
+  };
+}
