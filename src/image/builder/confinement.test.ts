@@ -37,8 +37,11 @@ function setUp() {
 }
 
 const forever = () => new Promise<void>(() => {});
-const createRequest = (HostConfig: object) =>
-  readCreateRequest({ Image: "scratch", HostConfig }, { cpus: 1, cgroupVersion: "2" }).request;
+const createRequest = (HostConfig: object) => ({
+  ...readCreateRequest({ Image: "scratch", HostConfig }, { cpus: 1, cgroupVersion: "2" }).request,
+  name: "",
+  platform: null,
+});
 
 test("a step gets the limits, whatever it asks for", async () => {
   const { run, node } = setUp();

@@ -2,7 +2,8 @@ import { duplexPair } from "node:stream";
 import { expect, test } from "vitest";
 import { failure } from "../../../lib/errors.ts";
 import { createClusterFixture } from "../../../manager/testing/cluster-fixture.ts";
-import { testNode } from "../../../manager/testing/rows.ts";
+import { testDescription, testNode } from "../../../manager/testing/rows.ts";
+import { currentLevel } from "../../../model/feature-level.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { Channel } from "../channel.ts";
 import type { NodeReply, NodeRequest } from "../model/messages.ts";
@@ -13,12 +14,15 @@ const image = { name: "shop_web", imageId: "sha256:new", keys: ["key"], holders:
 const held = { type: "held" } as const;
 const full = { type: "failed", code: "unavailable", message: "the disk is full" } as const;
 
-/** Each manager gives its reply to every request. One without a reply is unreachable. */
-function createManagers(replies: Readonly<Record<string, NodeReply | null>>) {
+/** Each node gives its reply to every request. One without a reply is unreachable. */
+function createNodes(replies: Readonly<Record<string, NodeReply | null>>) {
   const { proposer, store, clock } = createClusterFixture([]);
   for (const id of Object.keys(replies)) {
-    const manager = { raftId: id, address: id };
-    const row = testNode(id, { role: "manager", manager, description: null });
+    const manager = id.startsWith("m") ? { raftId: id, address: id } : null;
+    const row = testNode(id, {
+      manager,
+      description: testDescription({ hostname: id, featureLevel: currentLevel }),
+    });
     proposer.commit([insertRow("nodes", row)]);
   }
   const asked: string[] = [];
@@ -40,21 +44,34 @@ function createManagers(replies: Readonly<Record<string, NodeReply | null>>) {
 test("a lookup takes the newest image, and does without an unreachable manager", async () => {
   const found = (id: string, createdAt: number) =>
     ({ type: "found", images: [{ id, createdAt }, null] }) as const;
-  const { nodes } = createManagers({ m1: found("old", 1), m2: null, m3: found("new", 2) });
+  const { nodes } = createNodes({ m1: found("old", 1), m2: null, m3: found("new", 2) });
   expect(await findImages(nodes, ["a", "b"], signal)).toEqual([
     { imageId: "new", holders: ["m3"] },
     null,
   ]);
 });
 
+test("a worker's copy counts only if it is the image that the manager has", async () => {
+  const found = (id: string, createdAt: number) =>
+    ({ type: "found", images: [{ id, createdAt }] }) as const;
+  const { nodes } = createNodes({
+    m1: found("own", 1),
+    w1: found("other", 2),
+    w2: found("own", 1),
+  });
+  expect(await findImages(nodes, ["a"], signal)).toEqual([
+    { imageId: "own", holders: ["m1", "w2"] },
+  ]);
+});
+
 test("another manager takes the place of one that cannot hold the image", async () => {
-  const { nodes, asked } = createManagers({ m1: full, m2: held, m3: held });
+  const { nodes, asked } = createNodes({ m1: full, m2: held, m3: held });
   await holdImage(nodes, image, [], signal);
   expect(asked.toSorted()).toEqual(["m1", "m2", "m3"]);
 });
 
 test("an image with one copy gets a second one, and one with two is left alone", async () => {
-  const { nodes, asked } = createManagers({ m1: held, m2: held, m3: held });
+  const { nodes, asked } = createNodes({ m1: held, m2: held, m3: held });
   await holdImage(nodes, image, ["m2", "m3"], signal);
   expect(asked).toEqual([]);
   await holdImage(nodes, image, ["m3"], signal);
@@ -62,7 +79,7 @@ test("an image with one copy gets a second one, and one with two is left alone",
 });
 
 test("a single copy is a failure that names each manager's reason", async () => {
-  const { nodes } = createManagers({ m1: held, m2: full, m3: null });
+  const { nodes } = createNodes({ m1: held, m2: full, m3: null });
   await expect(holdImage(nodes, image, [], signal)).rejects.toThrow(
     "could not be stored on 2 nodes: node m2: the disk is full; node m3: no answer",
   );

@@ -4,7 +4,7 @@ import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import type { Node } from "../../../model/node.ts";
 import type { View } from "../../../store/types.ts";
 import { type Channel, fromFailed } from "../channel.ts";
-import { listLiveManagers, nameNode, planHolders } from "../control/nodes.ts";
+import { listHolders, nameNode, planHolders } from "../control/nodes.ts";
 import type { BaseImageReply, NodeReply, NodeRequest } from "../model/messages.ts";
 
 /** A manager that takes longer counts as not having the images. */
@@ -33,7 +33,7 @@ export async function findImages(
   signal: AbortSignal,
 ): Promise<readonly (HeldImage | null)[]> {
   const replies = await Promise.all(
-    listLiveManagers(nodes.view()).map(async (node) => ({
+    listHolders(nodes.view()).map(async (node) => ({
       node,
       images: await findOn(nodes, node, keys, signal),
     })),
@@ -41,11 +41,14 @@ export async function findImages(
   return keys.map((_, index) => {
     const copies = replies.flatMap(({ node, images }) => {
       const image = images[index];
-      return image ? [{ ...image, nodeId: node.id }] : [];
+      return image ? [{ ...image, node }] : [];
     });
-    const [newest] = copies.toSorted((a, b) => b.createdAt - a.createdAt || (a.id < b.id ? -1 : 1));
+    // A worker must not decide which image a source has.
+    const [newest] = copies
+      .filter(({ node }) => node.manager !== null)
+      .sort((a, b) => b.createdAt - a.createdAt || (a.id < b.id ? -1 : 1));
     if (newest === undefined) return null;
-    const holders = copies.filter(({ id }) => id === newest.id).map(({ nodeId }) => nodeId);
+    const holders = copies.filter(({ id }) => id === newest.id).map(({ node }) => node.id);
     return { imageId: newest.id, holders };
   });
 }

@@ -16,6 +16,8 @@ import type { ImageTarget } from "../model/messages.ts";
 
 /** The number of nodes that hold an image before it is deployed. */
 const copiesMin = 2;
+/** The number of workers that can have the second copy. Each lookup asks them. */
+const workersMax = 3;
 
 export function nameNode({ id, description }: Node): string {
   return description?.hostname || id;
@@ -106,9 +108,18 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
   return nodes.reduce((best, node) => (compare(node, best) < 0 ? node : best));
 }
 
-/** Returns the managers that can be asked for an image. */
-export function listLiveManagers(view: View): readonly Node[] {
-  return listManagers(view).filter(({ state }) => state === "ready" || state === "unknown");
+/** Returns the nodes that may hold an image: the managers, and a few workers if there is only one. */
+export function listHolders(view: View): readonly Node[] {
+  const managers = listManagers(view).filter(isReady);
+  if (managers.length >= copiesMin) return managers;
+  const workers = [...view.table("nodes").all()].filter(
+    (node) =>
+      node.manager === null &&
+      isReady(node) &&
+      !isBlocked(node) &&
+      hasLevel(node, featureLevels.projects),
+  );
+  return [...managers, ...workers.sort((a, b) => (a.id < b.id ? -1 : 1)).slice(0, workersMax)];
 }
 
 export interface HolderPlan {
@@ -121,17 +132,12 @@ export interface HolderPlan {
 export function planHolders(view: View, preferred: readonly string[]): HolderPlan {
   const place = ({ id }: Node) =>
     preferred.includes(id) ? preferred.indexOf(id) : preferred.length;
-  const sort = (nodes: readonly Node[]) =>
-    nodes.toSorted((a, b) => Number(isBlocked(a)) - Number(isBlocked(b)) || place(a) - place(b));
-  const managers = sort(listLiveManagers(view));
-  const workers =
-    managers.length >= copiesMin
-      ? []
-      : [...view.table("nodes").all()].filter(
-          (node) =>
-            node.manager === null && isReady(node) && hasLevel(node, featureLevels.projects),
-        );
-  const candidates = [...managers, ...sort(workers).slice(0, 3)];
+  const candidates = listHolders(view).toSorted(
+    (a, b) =>
+      Number(a.manager === null) - Number(b.manager === null) ||
+      Number(isBlocked(a)) - Number(isBlocked(b)) ||
+      place(a) - place(b),
+  );
   return { candidates, count: Math.min(copiesMin, candidates.length) };
 }
 
