@@ -27,7 +27,8 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   ["out-of-sequence", /out of sequence/],
   ["no-advertise-address", /could not (?:choose an IP address to advertise|find the system's IP)/],
   ["pull-denied", /access denied/],
-  ["unknown-route", /page not found/],
+  // A user who is no admin may not send a request that has no route.
+  ["unknown-route", /page not found|may not send the unknown request/],
   // The following errors are those of earlier releases, for requests that they do not know.
   ["unknown-cluster-route", /no such path/],
   ["unknown-depends-on-field", /ServicesWithDependsOn/],

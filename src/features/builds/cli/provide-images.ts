@@ -3,6 +3,7 @@ import { type Cli, warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
 import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import { RetryableFailure } from "../channel.ts";
@@ -143,7 +144,8 @@ class Provision {
       return (await engine.unversionedJson<{ images: ImageLookup[] }>("POST", path, options))
         .images;
     } catch (error) {
-      if (!(error instanceof DaemonError) || error.status !== 404) throw error;
+      if (!(error instanceof DaemonError) || classifyApiError(error) !== "unknown-route")
+        throw error;
       throw failure(
         "not-implemented",
         `making the image ${sources[0]?.name}: the daemon cannot make images from a project's files; upgrade the managers`,

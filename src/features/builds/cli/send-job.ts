@@ -1,5 +1,6 @@
 /** Sends one job to a manager, uploads the files that the swarm asks for, and shows the output. */
 import { join } from "node:path";
+import type { Duplex } from "node:stream";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { systemClock } from "../../../io/host/system-clock.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
@@ -15,6 +16,9 @@ const quietLengthMax: number = 256 * 1024;
 /** Small files are sent together, in frames of about this size. */
 const frameBytes: number = 128 * 1024;
 
+/** It may include an SSH login. */
+const connectMsMax = 90_000;
+
 type ManagerChannel = Channel<ClientMessage, BuildJob>;
 type Lists = ReadonlyMap<string, FileList>;
 
@@ -28,8 +32,7 @@ export async function sendJob(
     const limit = formatDiskSize(messageBytesMax);
     throw failure("invalid", `its Dockerfile, arguments and secrets exceed the limit of ${limit}`);
   }
-  const path = `/shoal/v1/stacks/${encodeURIComponent(stack)}/build`;
-  const connection = await cli.engine().upgrade(path, { signal: cli.signal });
+  const connection = await connect(cli, stack);
   const channel: ManagerChannel = new Channel(connection, connection, "the manager", systemClock);
   const cancel = () => channel.destroy();
   cli.signal.addEventListener("abort", cancel);
@@ -53,6 +56,24 @@ export async function sendJob(
   } finally {
     cli.signal.removeEventListener("abort", cancel);
     channel.destroy();
+  }
+}
+
+async function connect(cli: Cli, stack: string): Promise<Duplex> {
+  const path = `/shoal/v1/stacks/${encodeURIComponent(stack)}/build`;
+  const deadline = new AbortController();
+  const timer = setTimeout(() => deadline.abort(), connectMsMax);
+  const signal = AbortSignal.any([cli.signal, deadline.signal]);
+  try {
+    return await cli.engine().upgrade(path, { signal });
+  } catch (error) {
+    if (!deadline.signal.aborted) throw error;
+    throw failure(
+      "unavailable",
+      `the daemon did not accept the upload within ${connectMsMax / 1_000} seconds; if a proxy is in between, it must pass HTTP upgrades on`,
+    );
+  } finally {
+    clearTimeout(timer);
   }
 }
 
