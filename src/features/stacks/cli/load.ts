@@ -1,3 +1,4 @@
+/** Reads stack files, and reports their problems with the file and the line. */
 import { dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { type Cli, warn } from "../../../cli/cli.ts";

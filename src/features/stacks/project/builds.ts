@@ -1,4 +1,5 @@
 /** Translates `build`, `image`, `platform` and `pull_policy`: where each service gets its image. */
+import { placeholderService } from "../files/schema.ts";
 import { shoalLabels } from "../../../model/labels.ts";
 import { normalizeImageReference } from "../../../specs/service-values.ts";
 import type {
@@ -93,6 +94,8 @@ export function translateImages(file: StackFile, context: ProjectContext): Proje
     }
     const follows = image === undefined && schedulePattern.test(policy);
     return {
+      // A service with `provider` has no image, and is refused for that key.
+      ...(service.child("provider").isSet && placeholderService),
       ...(image !== undefined && { image }),
       ...(steps.length > 0 && { pre_start: steps }),
       ...(follows && {

@@ -112,7 +112,7 @@ test.each<[keys: string, rest: string, error: RegExp]>([
     "",
     /^compose.yaml:2: services.web.post_start is not supported: use pre_start/,
   ],
-  ["provider: {type: x}", "", /provider is not supported/],
+  ["", "  ai: {provider: {type: x}}", /^[^\n]*provider is not supported[^\n]*$/],
   ["", "models: {m: {model: x}}", /^compose.yaml:3: models is not supported/],
   [
     "secrets: [s]",
