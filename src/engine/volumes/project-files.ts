@@ -29,7 +29,12 @@ export class ProjectFiles {
   }
 
   /** Places the files for a container that is about to be created. The caller holds the volume's lock. */
-  async place(containerId: string, mount: MountPoint, volume: Volume, user: FileOwner) {
+  async place(
+    containerId: string,
+    mount: MountPoint,
+    volume: Volume,
+    user: FileOwner,
+  ): Promise<void> {
     if (!hasProjectFiles(mount)) return;
     const others = this.#listUsers(volume.name).filter(({ id }) => id !== containerId);
     const kept = await this.#apply(volume, mount, user, others);
