@@ -23,6 +23,7 @@ import { clusterPaths } from "../wire/session.ts";
 import { readScarcerSpace } from "./adapters/disk-usage/measure.ts";
 import { HostSupplies } from "./conditions/host-supplies.ts";
 import type { Config } from "./config/config.ts";
+import { listRegistryHosts } from "./image-host.ts";
 import type { ImageSources } from "./image-sources.ts";
 import type { NodeEngine } from "./open-engine.ts";
 
@@ -116,6 +117,7 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
         return near;
       },
       findImage: sources.findImage,
+      listRegistryHosts: (view) => listRegistryHosts(config, view),
       pullImage: (image, access, signal) =>
         pullImage({ images, client: registries }, image, access, { signal, setsTag: false }),
       clock,

@@ -1,9 +1,11 @@
 /** Runs one build on a node for a client, and stores its image on the managers. */
+
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { listLogins } from "../../../manager/control/registry-logins.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
 import { isDigest } from "../../../specs/image/content-store.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
+import type { View } from "../../../store/types.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { mayUseOwnImage } from "../../access/control/image-rights.ts";
 import type { UserSpec } from "../../access/model/user.ts";
@@ -15,6 +17,8 @@ import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "..
 import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
 
 export interface BaseImageHost {
+  /** Returns the names under which this node reaches the built-in registry. */
+  listRegistryHosts(view: View): readonly string[];
   /** Looks up a name on the managers. */
   findImage(name: string, platform: string, signal: AbortSignal): Promise<NamedImage | null>;
   /** Pulls an image into this node's store without tagging it, and returns its ID. */
@@ -111,15 +115,20 @@ async function followBuild(build: Coordination, builder: NodeChannel) {
   }
 }
 
-async function describeBaseImage(
-  { stack, user, job, nodes, host }: Coordination,
+export async function describeBaseImage(
+  { stack, user, job, nodes, host }: Omit<Coordination, "client">,
   query: BaseImageQuery,
   signal: AbortSignal,
 ): Promise<BaseImageReply> {
   const { name, platform, isRelayed } = query;
+  const { domain } = parseReference(name);
+  const registryHosts = host.listRegistryHosts(nodes.view());
   const mayUseOwn =
-    user === null || mayUseOwnImage({ user, view: nodes.view(), registryHosts: [] }, name);
-  const logins = listLogins(nodes.view(), [stack], parseReference(name).domain.toLowerCase());
+    user === null || mayUseOwnImage({ user, view: nodes.view(), registryHosts }, name);
+  const refusal = failure("forbidden", `base image ${name}: it belongs to another stack`);
+  // A node that has pulled the image would hand it out without asking the registry.
+  if (!mayUseOwn && registryHosts.includes(domain)) throw refusal;
+  const logins = listLogins(nodes.view(), [stack], domain.toLowerCase());
   const reply = { type: "base-image", mayUseOwn, logins: [] } as const;
   if (isRelayed) {
     const access = { credentials: job.credentials, logins };
@@ -127,8 +136,7 @@ async function describeBaseImage(
   }
   const found = await host.findImage(name, platform, signal);
   const isOwn = found?.isOwn === true;
-  if (isOwn && !mayUseOwn)
-    throw failure("forbidden", `base image ${name}: it belongs to another stack`);
+  if (isOwn && !mayUseOwn) throw refusal;
   if (found !== null && (isOwn || !job.alwaysPull)) return { ...reply, imageId: found.id };
   const specs = logins.map(({ host, stack, source }) => ({ host, stack, source }));
   return { ...reply, imageId: null, logins: specs };

@@ -9,6 +9,7 @@ export function createUnreachableHost(clock: Clock): BuildHost {
   return {
     ownId: () => "",
     connect: fail,
+    listRegistryHosts: () => [],
     findImage: fail,
     pullImage: fail,
     clock,
