@@ -5,7 +5,7 @@ import type { Flags } from "../../../cli/flag.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
 import { findSpecProblems } from "../backend/spec-problems.ts";
-import { warnAboutDatabasePorts } from "../project/database-ports.ts";
+import { warnAboutDatabasePorts, warnAboutDatabaseStorage } from "../project/databases.ts";
 import { toObjectName } from "../project/names.ts";
 import type { ProjectNote } from "../project/note.ts";
 import { planStack, type StackOptions } from "./deploy.ts";
@@ -58,6 +58,7 @@ export async function readInput(
           : `service ${toName(service)}: ${message}`,
     ),
     ...warnAboutDatabasePorts(project.stack.services, true),
+    ...warnAboutDatabaseStorage(project.stack.services),
   ];
   for (const warning of command === "deploy" ? warnings : [])
     warn(cli, `WARNING: ${escapeLine(warning)}`);

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { findSpecProblems } from "../backend/spec-problems.ts";
 import { loadFiles } from "../cli/testing/project-folder.ts";
-import { warnAboutDatabasePorts } from "./database-ports.ts";
+import { warnAboutDatabasePorts, warnAboutDatabaseStorage } from "./databases.ts";
 import { withDependencyHashes } from "./pins.ts";
 
 const env = { TOKEN: "t0ken", EMPTY: "" };
@@ -178,6 +178,15 @@ describe("ports", () => {
       ),
     ]);
   });
+});
+
+test.each([
+  ["image: 'postgres:17'", 1],
+  ["image: postgis/postgis, volumes: ['./raw:/docker-entrypoint-initdb.d/a.sql']", 1],
+  ["image: 'postgres:17', volumes: ['./data:/var/lib/postgresql/data']", 0],
+  ["image: mongo-express", 0],
+])("%s gets %d warnings about a database without a volume", async (keys, count) => {
+  expect(warnAboutDatabaseStorage((await load(keys)).stack.services)).toHaveLength(count);
 });
 
 describe("dependencies", () => {

@@ -1,4 +1,4 @@
-/** Finds published ports that belong to databases, which are meant for the laptop more often than not. */
+/** Finds the settings of databases that suit a laptop, but not a server. */
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 
 const databases: ReadonlyMap<number, string> = new Map([
@@ -38,4 +38,17 @@ export function warnAboutDatabasePorts(
       },
     ),
   );
+}
+
+/** These images declare a volume. Compose keeps its data when it recreates the container, and a swarm does not. */
+const databaseImage =
+  /(^|\/)(postgres|postgis|pgvector|timescaledb|mysql|mariadb|percona|mongo|couchdb|influxdb|neo4j|cassandra|rabbitmq|clickhouse-server|minio)(:[^/]*)?$/;
+
+export function warnAboutDatabaseStorage(specs: readonly ServiceSpecJson[]): string[] {
+  return specs.flatMap(({ Name, Mode, TaskTemplate: { ContainerSpec: container } }) => {
+    const isDatabase = databaseImage.test(container?.Image?.split("@")[0] ?? "");
+    const hasStorage = container?.Mounts?.some(({ ReadOnly }) => !ReadOnly);
+    if (!isDatabase || hasStorage || Mode.ReplicatedJob || Mode.GlobalJob) return [];
+    return `service ${Name}: the database has no volume, so each new task begins without its data; mount a named volume on its data directory`;
+  });
 }
