@@ -25,7 +25,7 @@ export interface BlockOptions {
 export interface ContainerOptions {
   readonly annotations?: Readonly<Record<string, string>>;
   readonly blkio_config?: BlockOptions;
-  readonly cgroup?: "host";
+  readonly cgroup?: "host" | "private";
   readonly cgroup_parent?: string;
   readonly cpu_period?: number;
   readonly cpu_quota?: number;
@@ -110,7 +110,7 @@ const shapes: Readonly<Record<keyof ContainerOptions, Shape>> = {
     }),
     "weights from 10 to 1000, and an absolute path with a weight or a rate for each device",
   ],
-  cgroup: oneOf("host"),
+  cgroup: oneOf("host", "private"),
   cgroup_parent: [
     isText((text) => /[^/]/.test(text) && !/(^|\/)\.\.?(\/|$)/.test(text)),
     'the path of a cgroup, without "." and ".."',

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { containerOptions } from "./container-options.ts";
-import { getHostConfig, withSpecOptions } from "./task-options.ts";
+import { type ContainerOptions, containerOptions } from "./container-options.ts";
+import { getHostConfig, withCgroupDefault, withSpecOptions } from "./task-options.ts";
 import { aMount, aServiceSpec, aTaskSpec } from "./testing/rows.ts";
 import { validateServiceSpec } from "./validate.ts";
 
@@ -51,4 +51,14 @@ test("the devices of the options add to those that the task has", () => {
     devices: [zero, { pathOnHost: "/dev/fuse", permissions: "r" }],
     deviceRequests: [{ driver: "cdi", deviceIds: ["vendor.com/gpu=0"] }],
   });
+});
+
+test.each([
+  [{ privileged: true }, true, "host"],
+  [{ privileged: true }, false, undefined],
+  [{ privileged: true, cgroup: "private" }, true, "private"],
+  [{ pid: "host" }, true, undefined],
+] as const)("with %o and cgroup v1 %s, the cgroup namespace is %s", (options, isV1, mode) => {
+  const task: { options: ContainerOptions } = { options };
+  expect(withCgroupDefault(task, isV1).options.cgroup).toBe(mode);
 });

@@ -77,6 +77,16 @@ export function withSpecOptions(spec: ContainerSpec, options: ContainerOptions):
   };
 }
 
+/** As in Docker, a privileged container on cgroup v1 is in the node's cgroup namespace by default. */
+export function withCgroupDefault<T extends Pick<Container, "options">>(
+  container: T,
+  isCgroupV1: boolean,
+): T {
+  const { options } = container;
+  if (!isCgroupV1 || !options?.privileged) return container;
+  return { ...container, options: { cgroup: "host", ...options } };
+}
+
 function toTmpfsMount(text: string): Mount {
   const { target, options } = splitTmpfs(text);
   return {

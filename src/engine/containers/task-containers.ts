@@ -11,6 +11,7 @@ import type { Container } from "../../model/container.ts";
 import { taskStartBytesMin } from "../../model/disk-level.ts";
 import { withDefaultLog, withTaskLogLimit } from "../../model/log-options.ts";
 import type { TaskSpec } from "../../model/task.ts";
+import { withCgroupDefault } from "../../model/task-options.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
@@ -97,7 +98,10 @@ export class TaskContainers {
     const { native, records, context, requestContext, table, logDriver } = this.#options;
     const { logDriver: driver } = withDefaultLog(originalRequest, logDriver);
     const limitedDriver = withTaskLogLimit(driver, await records.diskBytes());
-    const request = { ...originalRequest, logDriver: limitedDriver };
+    const request = withCgroupDefault(
+      { ...originalRequest, logDriver: limitedDriver },
+      native.identity?.cgroup !== "v2",
+    );
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;
     const { image, user } = await prepareContainer(requestContext, request, waitFor);

@@ -36,7 +36,9 @@ const optionRules: FieldRules<ContainerOptions> = {
     }
     if (Object.keys(devices).length > 0) requireGrant(context, "devices", "name a block device");
   },
-  cgroup: needs("unconfined", "use the node's cgroup namespace"),
+  cgroup: (mode, context) => {
+    if (mode === "host") requireGrant(context, "unconfined", "use the node's cgroup namespace");
+  },
   cgroup_parent: "admin",
   // The managers refuse these two beside a CPU limit, which a quota requires.
   cpu_period: "free",

@@ -38,7 +38,7 @@ function translate(keys: Dict) {
 test.each<Dict>([
   {},
   { privileged: false, oom_kill_disable: false, pid: null, uts: "", ipc: "shareable" },
-  { cgroup: "private", cpu_quota: -1n, cpu_shares: 0n, pids_limit: -1n, memswap_limit: -1n },
+  { cpu_quota: -1n, cpu_shares: 0n, pids_limit: -1n, memswap_limit: -1n },
   { devices: [], tmpfs: [], security_opt: ["seccomp=builtin"], annotations: {}, blkio_config: {} },
   { entrypoint: ["/run"], shm_size: "", cpus: "0", mem_limit: 0n },
 ])("defaults change nothing: %o", (keys) => {

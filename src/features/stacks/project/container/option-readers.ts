@@ -31,7 +31,7 @@ const namespace =
 export const optionReaders: { readonly [K in keyof ContainerOptions]?: Reader } = {
   annotations: (node) => unlessEmpty(node.map()),
   blkio_config: readBlockOptions,
-  cgroup: namespace("private"),
+  cgroup: text,
   cgroup_parent: text,
   cpu_period: microseconds,
   cpu_quota: (node) => (node.text() === "-1" ? undefined : microseconds(node)),
