@@ -246,7 +246,7 @@ async function withSocket(
   return { ...request, spec: { ...request.spec, mounts: [...request.spec.mounts, mount] } };
 }
 
-function toContainerRequest(
+export function toContainerRequest(
   task: AssignedTask,
   networking: Networking,
   files: () => readonly ContainerFile[],
