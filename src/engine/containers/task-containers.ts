@@ -30,6 +30,8 @@ import {
 import { SlowSteps, type WaitFor } from "./slow-steps.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
+const cgroupV2File = "/sys/fs/cgroup/cgroup.controllers";
+
 export interface TaskContainersOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
@@ -98,10 +100,9 @@ export class TaskContainers {
     const { native, records, context, requestContext, table, logDriver } = this.#options;
     const { logDriver: driver } = withDefaultLog(originalRequest, logDriver);
     const limitedDriver = withTaskLogLimit(driver, await records.diskBytes());
-    const request = withCgroupDefault(
-      { ...originalRequest, logDriver: limitedDriver },
-      native.identity?.cgroup !== "v2",
-    );
+    const isCgroupV1 =
+      originalRequest.options !== undefined && !(await context.host.exists(cgroupV2File));
+    const request = withCgroupDefault({ ...originalRequest, logDriver: limitedDriver }, isCgroupV1);
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;
     const { image, user } = await prepareContainer(requestContext, request, waitFor);
