@@ -2,7 +2,7 @@
 import { dirname, relative } from "node:path";
 import type { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { toObjectName } from "../../src/features/stacks/project/names.ts";
-import { createContainers, createExternalObjects, readProject } from "./compose.ts";
+import { createContainers, createExternalObjects, type Project, readProject } from "./compose.ts";
 import { type Difference, unset } from "./intended.ts";
 import { planProject } from "./plan.ts";
 import { clearSandbox } from "./sandbox.ts";
@@ -39,6 +39,7 @@ export async function judgeProject(
         readTaskSettings({ Name, ...spec }),
       ]),
     );
+    for (const settings of containers.values()) renameNetworks(settings, project);
     const names = new Set([...containers.keys(), ...tasks.keys()]);
     const differences = [...names].map(
       (name) => [name, compare(containers.get(name), tasks.get(name), dirname(file))] as const,
@@ -46,6 +47,18 @@ export async function judgeProject(
     return { kind: "compared", differences: new Map(differences) };
   } finally {
     await clearSandbox(node);
+  }
+}
+
+/** The name of a swarm's network is one DNS label, so it has no dot and at most 63 characters. */
+function renameNetworks(settings: Settings, { name: stack, networks = {} }: Project): void {
+  for (const [key, { name }] of Object.entries(networks)) {
+    if (name !== `${stack}_${key}`) continue;
+    for (const [setting, value] of [...settings]) {
+      if (!/^(network|name) /.test(setting) || !setting.endsWith(` ${name}`)) continue;
+      settings.delete(setting);
+      settings.set(setting.slice(0, -name.length) + toObjectName(stack, key), value);
+    }
   }
 }
 

@@ -38,7 +38,9 @@ export async function runProjects(
   const accepted = files.length - count("refused by Compose");
   const planned = count("not compared", "DIFFERENT", "same");
   say("\nIntended differences, with the number of files:");
-  for (const [reason, { length }] of Map.groupBy(reasons, String)) say(`  ${length}\t${reason}`);
+  for (const reason of new Set(reasons)) {
+    say(`  ${reasons.filter((other) => other === reason).length}\t${reason}`);
+  }
   say(
     `Compose accepts ${accepted} of ${files.length} files. Shoal plans ${planned} of them with nothing dropped.`,
   );

@@ -81,6 +81,11 @@ const normalizers: Readonly<Record<string, (value: never) => unknown>> = {
   Isolation: unless("default"),
   PidsLimit: unless(-1),
   StopTimeout: (seconds: number) => (seconds === 10 ? null : `${seconds}s`),
+  LogConfig: ({ Type, Config }: { Type: string; Config: Strings }) => [
+    Type,
+    sortSet(Object.entries(Config)),
+  ],
+  Annotations: (annotations: Strings) => sortSet(Object.entries(annotations)),
   Sysctls: (sysctls: Strings) => sortSet(Object.entries(sysctls)),
   StorageOpt: ({ size = "" }: Strings) => parseByteSize(size),
   // A node remaps no users, so this mode is the default.
