@@ -66,6 +66,7 @@ const intended: readonly (readonly [pattern: RegExp, reason: string])[] = [
     /^mount \/dev\/\.shoal\/host\.\S+: \(unset\) -> volume ro /,
     "Services that share a path of the host also share an empty volume, which keeps them on one node.",
   ],
+  [/^DeviceRequests: \[.* -> reserved$/, "GPUs are reserved, and the scheduler assigns them."],
 ];
 
 export function formatDifference({ setting, compose, shoal }: Difference): string {

@@ -9,6 +9,7 @@ import { readServiceSpec } from "../../src/api/convert/service-spec.ts";
 import { buildContainerRecord, type RequestContext } from "../../src/engine/containers/request.ts";
 import { defaultRestart, defaultStopGraceNs } from "../../src/model/defaults.ts";
 import { expandContainerSpec } from "../../src/model/expand.ts";
+import { shoalLabels } from "../../src/model/labels.ts";
 import type { ServiceSpec } from "../../src/model/service.ts";
 import { withCgroupDefault } from "../../src/model/task-options.ts";
 import type { ServiceSpecJson } from "../../src/specs/engine-types.ts";
@@ -50,6 +51,7 @@ export function readTaskSettings(json: ServiceSpecJson): Settings {
   // As in Docker, inspecting a task's container does not show this setting.
   const stopSeconds = (container.stopGraceNs ?? defaultStopGraceNs) / 1e9;
   if (stopSeconds !== defaultStopGraceNs / 1e9) settings.set("StopTimeout", `"${stopSeconds}s"`);
+  if (shoalLabels.reserveDevices.key in spec.labels) settings.set("DeviceRequests", "reserved");
   const { mode } = spec;
   const isJob = mode.kind.endsWith("-job");
   const count =
