@@ -15,7 +15,7 @@ const intended: readonly (readonly [pattern: RegExp, reason: string])[] = [
   [/^name .*: \(unset\) -> resolves$/, "A service also has the name STACK_SERVICE."],
   [
     /^name \S+-1 on \S+: resolves -> \(unset\)$/,
-    "The numbered names of containers, such as shop-web-1, do not resolve, because tasks are replaced.",
+    "The numbered name that a link adds, such as db-1, does not resolve.",
   ],
   [
     /^host \S+:container-address: \(unset\) -> listed$/,

@@ -1,4 +1,6 @@
 /** Gets the images of a project from the swarm, which builds those that it does not have. */
+
+import { relative } from "node:path";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
@@ -8,6 +10,7 @@ import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import { RetryableFailure } from "../channel.ts";
 import { digestDefinition } from "../digests.ts";
+import { privatePathsMax } from "../model/limits.ts";
 import type { BuildJob, ImageDefinition, ImageLookup, ImageQuery } from "../model/messages.ts";
 import type { ImageSource, ProvidedImage, ProvideOptions } from "../model/source.ts";
 import { type PreparedSource, prepareSource } from "./prepare-source.ts";
@@ -188,8 +191,18 @@ class Provision {
       secrets: Object.fromEntries(secrets),
       credentials: Object.fromEntries(credentials),
       lostNodes,
+      // A mounted file is meant to reach the container.
+      privatePaths: build ? listPrivatePaths(prepared, this.#options) : [],
     };
   }
+}
+
+function listPrivatePaths({ lists }: PreparedSource, { privatePaths = [] }: ProvideOptions) {
+  const uploaded = [...lists.values()].flatMap(({ directory, entries }) => {
+    const paths = new Set(privatePaths.map((path) => relative(directory, path)));
+    return entries.flatMap(([path]) => (paths.has(path) ? path : []));
+  });
+  return uploaded.slice(0, privatePathsMax);
 }
 
 function toTarget(source: ImageSource) {

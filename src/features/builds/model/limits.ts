@@ -17,3 +17,5 @@ export const batchLengthMax = 500;
 export const pathLengthMax = 4_096;
 /** The length of all paths and targets of one source, in characters. */
 export const listLengthMax: number = 32 * 1024 * 1024;
+/** The files with secrets that a build looks for in its image. */
+export const privatePathsMax = 100;

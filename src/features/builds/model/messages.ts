@@ -60,6 +60,8 @@ export interface BuildJob
   readonly credentials: Readonly<Record<string, string>>;
   /** The IDs of the nodes that were lost during earlier attempts. */
   readonly lostNodes: readonly string[];
+  /** The uploaded files that hold secrets, besides `.env`, by their path in a context. */
+  readonly privatePaths: readonly string[];
 }
 
 /** What a client changes before it tries a failed build again. */

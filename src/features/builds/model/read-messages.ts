@@ -1,6 +1,7 @@
 /** Validates what a client sends. Each function throws ShoalError("invalid"). */
+
 import { failure } from "../../../lib/errors.ts";
-import { pathLengthMax, sourcesMax } from "./limits.ts";
+import { pathLengthMax, privatePathsMax, sourcesMax } from "./limits.ts";
 import {
   type BuildJob,
   type ContextDefinition,
@@ -73,6 +74,7 @@ const job = record({
   secrets: map(text),
   credentials: map(text),
   lostNodes: list(text, 100),
+  privatePaths: list(text, privatePathsMax),
 });
 
 /** Returns the definition of an image that only contains the files of `context`. */

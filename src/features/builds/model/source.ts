@@ -82,6 +82,8 @@ export interface ProvideOptions {
   readonly stack: string;
   /** The absolute path of the project. No link is followed out of it. */
   readonly directory: string;
+  /** The absolute paths of files with secrets. An image that contains one causes a warning. */
+  readonly privatePaths?: readonly string[];
   /** If false, sources of the kind `build` are only looked up. */
   readonly runsBuilds: boolean;
   /** Whether the client's registry credentials are sent, for base images. */

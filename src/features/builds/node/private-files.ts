@@ -1,4 +1,4 @@
-/** Finds a project's `.env` and `.git` in the layers that a build has added. */
+/** Finds a project's `.env`, `.git` and files with secrets in the layers that a build has added. */
 import { lstat, readdir } from "node:fs/promises";
 import { basename, join } from "node:path";
 import type { FileEntry } from "../model/messages.ts";
@@ -10,9 +10,11 @@ const depthMax = 6;
 /** Returns the paths in the image. A file that a later layer removes is still in the image. */
 export async function findPrivateFiles(
   entries: readonly FileEntry[],
+  privatePaths: readonly string[],
   layers: readonly string[],
 ): Promise<readonly string[]> {
-  const uploaded = entries.filter(([path]) => /(^|\/)\.(env|git)$/.test(path));
+  const named = new Set(privatePaths);
+  const uploaded = entries.filter(([path]) => named.has(path) || /(^|\/)\.(env|git)$/.test(path));
   const sought = new Set(uploaded.map(([path]) => basename(path)));
   const found: string[] = [];
   const queue = layers.toReversed().map((layer) => ({ layer, path: "/", depth: 0 }));

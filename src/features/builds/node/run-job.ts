@@ -54,7 +54,7 @@ export async function runJob(
     const diffIds = stored.diffIds.filter((diffId) => !baseLayers.has(diffId));
     const layers = images.layerDirectories({ ...stored, diffIds });
     const advice = job.definition.kind === "build" ? "add it to .dockerignore" : "mount less";
-    for (const path of await findPrivateFiles(source.entries, layers)) {
+    for (const path of await findPrivateFiles(source.entries, job.privatePaths, layers)) {
       const text = `WARNING: the image ${job.name} contains ${path} from the project; ${advice}`;
       await channel.send({ type: "notice", text });
     }

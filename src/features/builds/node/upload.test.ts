@@ -16,7 +16,13 @@ const entry = (content: string): FileEntry => [content, "file", content.length, 
 
 function createJob(digest: string): BuildJob {
   const definition = defineFiles({ kind: "files", digest, paths: null });
-  const settings = { usesCache: true, alwaysPull: false, cacheFrom: [], lostNodes: [] };
+  const settings = {
+    usesCache: true,
+    alwaysPull: false,
+    cacheFrom: [],
+    lostNodes: [],
+    privatePaths: [],
+  };
   const target = { name: "shop_files", platform: null, constraints: [] };
   return { ...settings, ...target, definition, secrets: {}, credentials: {} };
 }

@@ -363,7 +363,7 @@ function* rehearseAtomically(
   } catch (error) {
     const pruned = removals.find(({ name }) => String(error).includes(name));
     if (!(error instanceof ShoalError) || pruned === undefined) throw error;
-    const remark = `--atomic removes service ${pruned.name} only after the others work, so remove it first, or deploy without --atomic`;
+    const remark = `an atomic deployment removes service ${pruned.name} only after the others work, so remove it first, or deploy with --atomic=false`;
     throw failure(error.code, `${error.message}; ${remark}`);
   }
 }

@@ -6,6 +6,8 @@ import { escapeLine } from "../../../cli/output/escape.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
 import { failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
+import { readOwnNames } from "../../../model/etc-entries.ts";
+import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 import {
   type DeployOptions,
   getImage,
@@ -131,6 +133,13 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
   };
   const deployment = new Deployment(client, stack, options);
   const { state, steps } = await deployment.prepare();
+  const wasProject = state.services.some(({ Spec }) => hasOwnNames(Spec));
+  if (wasProject && stack.keptImages === undefined && !stack.services.some(hasOwnNames)) {
+    warn(
+      cli,
+      `WARNING: stack ${stack.name} was deployed as a Compose project, and -c gives its ports, mounts and restarts another meaning; to keep them, use --file instead`,
+    );
+  }
   const RegistryAuth = Object.fromEntries(
     stack.services.flatMap((spec) =>
       Object.values(getHeaders(getImage(spec))).map((value) => [spec.Name, value]),
@@ -143,6 +152,11 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
     state,
     body: { ...request, Services, RegistryAuth },
   };
+}
+
+/** Only the translation of a project, and its export, give a service this hosts entry. */
+function hasOwnNames({ TaskTemplate }: ServiceSpecJson): boolean {
+  return (TaskTemplate.ContainerSpec?.Hosts ?? []).some((line) => readOwnNames(line) !== null);
 }
 
 function isUnknownRoute(error: unknown): boolean {

@@ -1,10 +1,14 @@
 /** Gets what `shoal stack deploy` and `plan` work on, from stack files or from a Compose project. */
 
 import { type Cli, warn } from "../../../cli/cli.ts";
+import { filterQuery } from "../../../cli/client.ts";
 import type { Flags } from "../../../cli/flag.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { failure } from "../../../lib/errors.ts";
+import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { findSpecProblems } from "../backend/spec-problems.ts";
+import type { DesiredStack } from "../files/desired-stack.ts";
+import { stackLabel } from "../files/stack.ts";
 import { warnAboutDatabasePorts, warnAboutDatabaseStorage } from "../project/databases.ts";
 import { toObjectName } from "../project/names.ts";
 import type { ProjectNote } from "../project/note.ts";
@@ -59,6 +63,7 @@ export async function readInput(
     ),
     ...warnAboutDatabasePorts(project.stack.services, true),
     ...warnAboutDatabaseStorage(project.stack.services),
+    ...(options.prune ? [] : await warnAboutOrphans(cli, project.stack)),
   ];
   for (const warning of command === "deploy" ? warnings : [])
     warn(cli, `WARNING: ${escapeLine(warning)}`);
@@ -97,4 +102,16 @@ export async function readInput(
     project: { directory, builds, notes },
     warnings,
   };
+}
+
+/** A renamed service would otherwise keep running its old version unnoticed. */
+async function warnAboutOrphans(cli: Cli, { name, services }: DesiredStack): Promise<string[]> {
+  const query = { filters: filterQuery({ label: { [`${stackLabel}=${name}`]: true } }) };
+  const existing = await cli.engine().json<ServiceJson[]>("GET", "/services", { query });
+  const defined = new Set(services.map(({ Name }) => Name));
+  const orphans = existing.flatMap(({ Spec: { Name } }) => (defined.has(Name) ? [] : (Name ?? [])));
+  if (orphans.length === 0) return [];
+  return [
+    `found orphan services, which the project does not define or enable, and which keep running: ${orphans.sort().join(", ")}; remove them with --prune, and add --atomic=false if a new service takes over their ports or host names`,
+  ];
 }

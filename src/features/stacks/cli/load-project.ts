@@ -10,6 +10,7 @@ import { failure, ShoalError } from "../../../lib/errors.ts";
 import { findSpecProblems } from "../backend/spec-problems.ts";
 import { type ComposeFile, readProject } from "../files/compose-project.ts";
 import { ProblemList } from "../files/problems.ts";
+import { listDefinitions } from "../project/context.ts";
 import { toLongSyntax } from "../project/long-syntax.ts";
 import { mountFileSystem } from "../project/mounts/adapters/file-system.ts";
 import type { ProjectNote } from "../project/note.ts";
@@ -21,6 +22,8 @@ import { checkStackName, describeRefusal, formatPath, SourceFiles } from "./sour
 export interface ProjectInput extends TranslatedProject {
   readonly directory: string;
   readonly notes: readonly ProjectNote[];
+  /** The files of the variables and of the secrets. */
+  readonly privatePaths: readonly string[];
   /** Adds the location in the files, and their other problems, to an error from the manager. */
   locate(error: unknown): unknown;
 }
@@ -53,6 +56,7 @@ export async function loadProject(
     problems.collect(() => files.push({ path, document: sources.readYaml(path, bytes) }));
   }
   const notes: ProjectNote[] = [];
+  const privatePaths = [...found.envFiles];
   const translate = () => {
     const { name, file, ...loaded } = readProject(files, {
       name: argument ?? (environment["COMPOSE_PROJECT_NAME"] || null),
@@ -77,6 +81,9 @@ export async function loadProject(
         "the project has no service to deploy; if all of them have profiles, select one with --profile",
       );
     }
+    for (const [, secret] of listDefinitions(file, "secrets")) {
+      if (secret.child("file").isSet) privatePaths.push(secret.child("file").text());
+    }
     const note = (one: ProjectNote) => void notes.push(one);
     const context = { name, directory, environment, report, note, readFile: readUserFile };
     return translateProject(file, context, mountFileSystem);
@@ -95,6 +102,7 @@ export async function loadProject(
     ...project,
     directory,
     notes,
+    privatePaths,
     locate: (error) =>
       error instanceof ShoalError ? describeRefusal(error, project.stack, sources) : error,
   };

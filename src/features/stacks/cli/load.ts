@@ -1,5 +1,5 @@
 /** Reads stack files, and reports their problems with the file and the line. */
-import { dirname, resolve } from "node:path";
+import { basename, dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { readEnvFile } from "../../../cli/env-file.ts";
@@ -93,6 +93,7 @@ export async function loadStack(
     if (problems.all.length > 0) return stack;
     for (const warning of warnings) warn(cli, warning);
     if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
+    if (ignored.length > 0) suggestProject(cli, first);
     return stack;
   };
   const stack = problems.all.length === 0 ? problems.collect(convert) : undefined;
@@ -100,6 +101,7 @@ export async function loadStack(
     problems.collect(() => {
       for (const problem of stack ? findSpecProblems(stack, problems.all) : []) report(problem);
     });
+    suggestProject(cli, first);
     throw problems.toError((problem) => sources.locate(problem));
   }
   return {
@@ -108,4 +110,13 @@ export async function loadStack(
     locate: (error) =>
       error instanceof ShoalError ? describeRefusal(error, stack, sources) : error,
   };
+}
+
+/** A file with the name of a project's was probably written for Docker Compose. */
+function suggestProject(cli: Cli, path: string): void {
+  if (!/^(docker-)?compose\b/.test(basename(path))) return;
+  warn(
+    cli,
+    'With -c, the file has the rules of "docker stack deploy". For those of "docker compose up", with builds, use --file instead.',
+  );
 }

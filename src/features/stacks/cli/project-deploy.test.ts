@@ -45,7 +45,7 @@ async function open() {
     return runCli(["stack", command, "--file", path, ...flags], env);
   };
   const digestOf = (name: string) => stack.service(name).spec.task.container.image.at(-1);
-  return { stack, digests, digestOf, run };
+  return { stack, digests, digestOf, env, run };
 }
 
 test("a deployment is atomic and waits, unless flags say otherwise", async () => {
@@ -68,7 +68,7 @@ test("an unchanged project adds no revision, and does not watch tasks that are s
   await run("deploy", "  web: {image: 'app:1'}");
   digests.polls = 0;
   expect((await run("deploy", "  web: {image: 'app:1'}")).code).toBe(0);
-  expect([digests.polls, await stack.outcomes()]).toEqual([2, ["deployed"]]);
+  expect([digests.polls, await stack.outcomes()]).toEqual([3, ["deployed"]]);
 });
 
 test("pull_policy decides which services get the new image of a tag", async () => {
@@ -174,7 +174,8 @@ test.each([
       "  db: {image: db}\n  web: {image: crash, depends_on: [db]}",
     );
     expect(deployed).toMatchObject({ code });
-  });
+  },
+);
 
 test("a deployment that repeats a failed one shows the output of the task again", async () => {
   const { stack, run } = await open();
@@ -182,4 +183,27 @@ test("a deployment that repeats a failed one shows the output of the task again"
   await run("deploy", "  web: {image: crash}");
   const { Rollout } = (await stack.backend.stacks.history("st")).at(-1) ?? {};
   expect(Rollout).toMatchObject({ Phase: "failed", Task: { Service: "st_web" } });
+});
+
+test("a renamed service causes a warning, whose advice removes the old one", async () => {
+  const { stack, run } = await open();
+  const file = (name: string) => `  ${name}: {image: app, ports: ['8080:80']}`;
+  await run("deploy", file("web"));
+  expect((await run("deploy", file("site"))).err).toMatch(
+    /orphan .*: st_web; .*--prune.*--atomic=false/,
+  );
+  const advised = await run("deploy", file("site"), "--prune", "--atomic=false");
+  expect([advised.code, advised.err]).toEqual([0, expect.not.stringContaining("orphan")]);
+  expect(stack.liveTasks().map(({ serviceName }) => serviceName)).toEqual(["st_site"]);
+}, 20_000);
+
+test("-c on a project's file or stack says how to keep its meaning", async () => {
+  const { env, run } = await open();
+  await run("deploy", "  web: {image: app}");
+  const plan = async (keys: string) => {
+    const folder = writeProject({ "compose.yaml": `services: {web: {${keys}}}` });
+    return (await runCli(["stack", "plan", "-c", `${folder}/compose.yaml`, "st"], env)).err;
+  };
+  expect(await plan("build: .")).toContain("use --file instead");
+  expect(await plan("image: app")).toContain("was deployed as a Compose project");
 });

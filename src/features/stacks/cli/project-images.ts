@@ -37,13 +37,24 @@ export async function prepareImages(
   project: ProjectInput,
   { followsPolicies, pullsBaseImages, ...options }: ImageOptions,
 ): Promise<{ readonly stack: DesiredStack; readonly builds: readonly BuildJson[] }> {
-  const { stack, directory, pullPolicies } = project;
-  const sources = [...project.builds.map(({ source }) => ({ ...source, alwaysPull: source.alwaysPull || pullsBaseImages })), ...project.fileSources];
+  const { stack, directory, pullPolicies, privatePaths } = project;
+  const sources = [
+    ...project.builds.map(({ source }) => ({
+      ...source,
+      alwaysPull: source.alwaysPull || pullsBaseImages,
+    })),
+    ...project.fileSources,
+  ];
   const local = followsPolicies ? await findSwarmImages(cli, project) : new Map<string, Pin>();
   const provided =
     sources.length === 0
       ? []
-      : await provideImages(cli, sources, { ...options, stack: stack.name, directory });
+      : await provideImages(cli, sources, {
+          ...options,
+          stack: stack.name,
+          directory,
+          privatePaths,
+        });
   const pins = new Map(
     provided.map(({ name, reference, platforms }): [string, Pin] => [
       normalizeImageReference(name),

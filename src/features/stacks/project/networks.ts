@@ -42,9 +42,12 @@ export function translateNetworks(file: StackFile, context: ProjectContext): Sta
     }
     const hasNames = (name: string) =>
       !predefinedNetworks.includes(externalName(new YamlNode(networks.get(name), ""), name) ?? "");
-    const names = [service.child("container_name").text(), ...(aliases.get(key) ?? [])].filter(
-      (name) => name !== "" && name !== key,
-    );
+    // Compose gives this name to the first container.
+    const firstName = `${context.name}-${key}-1`;
+    const names = [
+      service.child("container_name").text() || firstName,
+      ...(aliases.get(key) ?? []),
+    ].filter((name) => name !== "" && name !== key);
     const attachments = keys.map((name) => {
       const attachment = service.child("networks").child(name);
       const convert = () => toAttachment(attachment, hasNames(name) ? names : [], keys.length);
@@ -56,7 +59,13 @@ export function translateNetworks(file: StackFile, context: ProjectContext): Sta
     return {
       network_mode: undefined,
       networks: Object.fromEntries(attachments),
-      extra_hosts: [...service.child("extra_hosts").stringList(), ...toOwnHosts(service, ownNames)],
+      extra_hosts: [
+        ...service.child("extra_hosts").stringList(),
+        ...toOwnHosts(
+          service,
+          ownNames.filter((name) => name !== firstName),
+        ),
+      ],
     };
   });
   return { ...translated, networks: Object.fromEntries(networks) };

@@ -206,7 +206,7 @@ describe("dependencies", () => {
   test("a link is a dependency and an alias", async () => {
     const { web, find } = await load("links: ['db:sql']", "  db: {image: db}");
     expect(web?.Labels?.["shoal.depends_on"]).toBe("db");
-    expect(find("db")?.TaskTemplate.Networks?.[0]?.Aliases).toEqual(["sql", "db"]);
+    expect(find("db")?.TaskTemplate.Networks?.[0]?.Aliases).toEqual(["shop-db-1", "sql", "db"]);
   });
 
   test("an optional dependency may have a profile that is not enabled", async () => {
@@ -315,4 +315,14 @@ describe("builds", () => {
       { source: { context: { path: `${directory}/app` }, target: "t" } },
     ]);
   });
+});
+
+test.each([
+  ["", "a"],
+  ["\n", "a\n"],
+  ["\n  ", "a\n"],
+])("a block that ends the file with %j is %j", async (end, value) => {
+  const text = `services:\n  web:\n    image: app\n    environment:\n      A: |\n        a${end}`;
+  const { stack } = await loadFiles({ "compose.yaml": text });
+  expect(stack.services[0]).toMatchObject(container({ Env: [`A=${value}`] }));
 });

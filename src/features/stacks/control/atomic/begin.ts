@@ -53,7 +53,7 @@ export function planRollout(
   ) {
     throw failure(
       "invalid",
-      `cannot deploy stack ${stack} atomically: its services are too large for a revision, which has up to ${stackRevisionBytesMax} bytes; split the stack, or deploy it without --atomic`,
+      `cannot deploy stack ${stack} atomically: its services are too large for a revision, which has up to ${stackRevisionBytesMax} bytes; split the stack, or deploy it with --atomic=false`,
     );
   }
   const isWatched = ({ action, group, step }: RehearsedStep) => {

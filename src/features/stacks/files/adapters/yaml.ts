@@ -40,7 +40,7 @@ const standardTag = "tag:yaml.org,2002:";
 export function readYaml(text: string, warn: (message: string) => void = () => {}): unknown {
   const source = indentContinuationLines(normalizeLineEndings(text));
   const lines = new LineCounter();
-  const reader = new DocumentReader(lines);
+  const reader = new DocumentReader(lines, source);
   const composer = new Composer({ schema: "failsafe", resolveKnownTags: false, uniqueKeys: false });
   const [document, ...others] = composer.compose(parseTokens(source, lines, reader));
   if (document === undefined) return null;
@@ -107,6 +107,7 @@ function* parseTokens(
 
 class DocumentReader {
   readonly #lines: LineCounter;
+  readonly #source: string;
   /** The anchors seen so far. The entry is null while the anchor's own value is being read. */
   readonly #anchors = new Map<string, { value: unknown; bytes: number; height: number } | null>();
   #bytes = 0;
@@ -114,7 +115,8 @@ class DocumentReader {
   /** The greatest depth within the value that is being read. */
   #deepest = 0;
 
-  constructor(lines: LineCounter) {
+  constructor(lines: LineCounter, source: string) {
+    this.#source = source;
     this.#lines = lines;
   }
 
@@ -175,7 +177,10 @@ class DocumentReader {
   }
 
   #readScalar(node: Scalar): unknown {
-    const text = node.source ?? "";
+    // The parser ends a block with a line break even if the file has none after it.
+    const endsFile = node.type?.startsWith("BLOCK") && node.range?.[1] === this.#source.length;
+    const isUnterminated = endsFile && !/\n *$/.test(this.#source.slice(-1_000));
+    const text = (isUnterminated ? node.source?.replace(/\n$/, "") : node.source) ?? "";
     if (node.tag === undefined || node.tag === "!" || node.tag === "!override") {
       return node.type === "PLAIN" ? resolvePlainScalar(text) : text;
     }
