@@ -36,6 +36,27 @@ test("an update that a user has paused justifies its alert", () => {
   expect(alerts.listUnresolved()).toHaveLength(1);
 });
 
+test("a failed revision that holds a stack justifies the alert of its job, and of no other", () => {
+  const TaskTemplate = { ContainerSpec: { Image: "" } };
+  const inStack = (stack: string, Name: string, Mode: Service["Spec"]["Mode"]) => ({
+    ID: Name,
+    Spec: { Name, Mode, TaskTemplate, Labels: { "com.docker.stack.namespace": stack } },
+  });
+  const Message = "update paused due to failure of revision 2 of its stack";
+  const check = (jobStack: string) => () => {
+    const services = [
+      { ...inStack("blog", "db", {}), UpdateStatus: { State: "paused", Message } },
+      inStack(jobStack, "web", { ReplicatedJob: {} }),
+    ];
+    const alerts = new AlertJudge(true);
+    alerts.observe(new SwarmState({ services, tasks: [], nodes: [], volumes: [] }), false, 0);
+    const delivery = { receiver: "all", messageId: "m", receivedAt: 1_000 };
+    alerts.check({ entries: [{ ...anEntry(), ...delivery, Rule: "SwarmUpdatePaused" }] });
+  };
+  expect(check("blog")).not.toThrow();
+  expect(check("shop")).toThrow(/without trouble/);
+});
+
 const withDown = (...names: string[]) => ({
   Down: names.map((Service) => ({ Service, Volumes: [], Sites: [], IsAsleep: false })),
 });

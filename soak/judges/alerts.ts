@@ -13,6 +13,7 @@ import {
   replicasOf,
   type Service,
   type SwarmState,
+  stackOf,
   type Task,
 } from "../state.ts";
 
@@ -141,6 +142,10 @@ function* listTroubles(service: Service, state: SwarmState): Iterable<string> {
   if (isFlawed || findFlaw(service) !== null) yield "flaw";
   // A rollback or a failed revision holds a service that has no good version to return to.
   if (/no version has passed|failure of revision/.test(service.UpdateStatus?.Message ?? ""))
+    yield "flaw";
+  // A job has no update status, but the failed revision holds it like the stack's other services.
+  const peers = isJob(service) ? state.servicesOf(stackOf(service) ?? "") : [];
+  if (peers.some(({ UpdateStatus }) => /failure of revision/.test(UpdateStatus?.Message ?? "")))
     yield "flaw";
   if (service.Spec.Labels?.["shoal.http.forward-auth"] !== undefined) yield "closed";
   // A job that is not restarted fails if a drain stops its task.
