@@ -1,7 +1,7 @@
 /** The clients that write rows and request pages while the operator works. */
-import type { StackBook } from "./book.ts";
 import { visit } from "./judges/entry-nodes.ts";
 import { type Address, addresses, describePage } from "./judges/routes.ts";
+import type { RowLedger } from "./judges/rows.ts";
 import type { Operator } from "./operator.ts";
 
 const writeIntervalMs = 200;
@@ -21,14 +21,13 @@ export function startClients(operator: Operator): () => Promise<void> {
       await site.sleep(intervalMs);
     }
   };
-  const write = async ({ file, ledger, team }: StackBook, turn: number) => {
-    if (file?.database == null) return;
+  const write = async (ledger: RowLedger, port: number, turn: number) => {
     const row = ledger.nextRow();
     // The clients give up a server that is gone, but not one that was only removed from the swarm.
     const nodes = operator.nodes.filter((one) => operator.lostNodes.get(one) !== "destroyed");
     const node = nodes[turn % nodes.length];
     if (node === undefined) return;
-    const answer = await site.request(node, team.basePort, `/add/${row}`).catch(() => null);
+    const answer = await site.request(node, port, `/add/${row}`).catch(() => null);
     const writer = /^added (\S+)/.exec(answer ?? "")?.[1];
     if (writer !== undefined) ledger.acknowledge(row, site.now(), writer);
   };
@@ -55,7 +54,16 @@ export function startClients(operator: Operator): () => Promise<void> {
   };
 
   const clients = [
-    ...operator.books.map((book) => repeat(writeIntervalMs, (turn) => write(book, turn))),
+    ...operator.books.map((book) =>
+      repeat(writeIntervalMs, async (turn) => {
+        if (book.file?.database != null) await write(book.ledger, book.team.basePort, turn);
+      }),
+    ),
+    ...(operator.themes.has("projects") ? Object.values(operator.projects) : []).map((project) =>
+      repeat(writeIntervalMs, async (turn) => {
+        if (project.isStarted) await write(project.ledger, project.team.basePort, turn);
+      }),
+    ),
     repeat(requestIntervalMs, request),
     ...(operator.themes.has("routes") ? addresses : []).map((address) =>
       repeat(visitIntervalMs, (turn) => browse(address, turn)),

@@ -22,6 +22,7 @@ export const allThemes = [
   "faults",
   "routes",
   "releases",
+  "projects",
 ] as const;
 export type Theme = (typeof allThemes)[number];
 

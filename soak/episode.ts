@@ -46,7 +46,7 @@ export interface EpisodeResult {
 const focusFactor = 4;
 
 /** After one of these is broken, every later check would report it again. */
-const lastingPromises: readonly (PromiseName | null)[] = ["writes", "recovery"];
+const lastingPromises: readonly (PromiseName | null)[] = ["writes", "project-data", "recovery"];
 
 export const formatSteps = (steps: readonly Step[]): string =>
   steps.map(({ verb, stack, seed }) => `${verb}:${stack}:${seed}`).join(",");
@@ -73,9 +73,11 @@ export class Episode {
     this.#options = options;
     this.#random = createRandom(options.seed, "episode");
     // Leaving themes out lets the others meet more often than they would among all verbs.
-    const themes = new Set(
-      allThemes.filter((theme) => this.#random.chance(600) || theme === options.focus),
-    );
+    // Projects have their own generator, so that a seed draws the same with and without them.
+    const isDrawn = (theme: Theme) =>
+      (theme === "projects" ? createRandom(options.seed, theme) : this.#random).chance(600);
+    const themes = new Set(allThemes.filter((theme) => isDrawn(theme) || theme === options.focus));
+    if (site.isSimulated || site.isEarlierBuild) themes.delete("projects");
     // An earlier build may accept the labels of routes without serving them.
     if (site.isEarlierBuild && options.focus !== "routes") themes.delete("routes");
     this.#operator = new Operator(site, themes);
@@ -100,10 +102,13 @@ export class Episode {
   }
 
   conclude(broken: BrokenPromise | null): EpisodeResult {
-    const { commandCount, books, requests, transcript } = this.#operator;
+    const { commandCount, books, projects, requests, transcript } = this.#operator;
     const counts = {
       commands: commandCount,
-      rows: books.reduce((sum, { ledger }) => sum + ledger.acknowledgedCount, 0),
+      rows: [...books, ...Object.values(projects)].reduce(
+        (sum, { ledger }) => sum + ledger.acknowledgedCount,
+        0,
+      ),
       requests: requests.judgedCount + requests.routes.judgedCount,
     };
     return {

@@ -2,11 +2,14 @@
 import type { SimRandom } from "../sim/random.ts";
 import { settle } from "./judges/settle.ts";
 import type { Operator } from "./operator.ts";
+import { projectDeployer } from "./project.ts";
 import { BrokenPromise } from "./promises.ts";
 import { backupSecret, teams } from "./stack-file.ts";
 import type { SwarmState } from "./state.ts";
 import { addReceivers, removeReceivers } from "./verbs/alerts.ts";
 import { checkSnapshots, rehearseRestore } from "./verbs/backups.ts";
+import { removeProjects } from "./verbs/projects.ts";
+import { signIn } from "./verbs/users.ts";
 
 const deployers = teams.filter(({ user }) => user !== "root");
 /** How long the nodes may take to remove what they hold. */
@@ -34,6 +37,11 @@ export async function setUp(operator: Operator, random: SimRandom): Promise<void
     if (await site.signIn(user, operator.manager())) continue;
     throw new BrokenPromise("valid-commands", "a user gets no certificate");
   }
+  if (!operator.themes.has("projects")) return;
+  const { user, stack, basePort } = projectDeployer;
+  const rights = `--stack ${stack} --ports ${basePort}-${basePort + 1} --grant build`;
+  await operator.must("root", `shoal user create ${user} --role deployer ${rights}`);
+  await signIn(operator, user);
 }
 
 export async function tearDown(operator: Operator): Promise<void> {
@@ -42,6 +50,7 @@ export async function tearDown(operator: Operator): Promise<void> {
   const backedUp = operator.books.find(({ snapshots }) => snapshots.size > 0);
   if (backedUp !== undefined) await rehearseRestore(operator, backedUp);
   operator.requests.check(await operator.look());
+  await removeProjects(operator);
   operator.requests.suspend();
   operator.note("# The operator removes everything.");
   if (operator.hasSwarmBackups) await operator.must("root", "shoal swarm update --backup ''");
@@ -49,6 +58,8 @@ export async function tearDown(operator: Operator): Promise<void> {
     if (tasksMax !== null) await operator.must("root", `shoal quota rm ${team.stack}`);
   }
   for (const { user } of deployers) await operator.must("root", `shoal user rm ${user}`);
+  if (operator.themes.has("projects"))
+    await operator.must("root", `shoal user rm ${projectDeployer.user}`);
   await operator.expect(
     "leftovers",
     "an object cannot be removed",

@@ -74,6 +74,8 @@ function readOptions() {
   const focus = allThemes.find((theme) => theme === values.focus);
   if (focus !== values.focus)
     throw new Error(`--focus must be one of ${allThemes.join(", ")}, not "${values.focus}"`);
+  if (focus === "projects" && (values.simulator || values.build))
+    throw new Error("--focus projects cannot be used with --simulator or --build");
   return {
     ...values,
     focus,

@@ -9,6 +9,7 @@ import { HealingJudge } from "./judges/healing.ts";
 import { RequestJudge } from "./judges/requests.ts";
 import { RunJudge } from "./judges/runs.ts";
 import { checkOtherStacks, checkOutput, checkQuota } from "./judges/teams.ts";
+import { ProjectBook, projectAdmin, projectDeployer } from "./project.ts";
 import { BrokenPromise, type PromiseName, recoveryMs } from "./promises.ts";
 import type { Fault, Outcome, Site } from "./site.ts";
 import { listFlawed, teams } from "./stack-file.ts";
@@ -19,6 +20,8 @@ export interface RunOptions {
   /** The node whose daemon gets the command. The default is a healthy manager. */
   readonly node?: string;
   readonly timeoutMs?: number;
+  /** The working directory. */
+  readonly directory?: string;
   /** The reasons for which a healthy swarm may refuse a command that `must` runs. */
   readonly unless?: RegExp | undefined;
 }
@@ -35,6 +38,10 @@ export class Operator {
   readonly site: Site;
   readonly themes: ReadonlySet<Theme>;
   readonly books: readonly StackBook[] = teams.map((team) => new StackBook(team));
+  readonly projects: Readonly<Record<"deployer" | "admin", ProjectBook>> = {
+    deployer: new ProjectBook(projectDeployer),
+    admin: new ProjectBook(projectAdmin),
+  };
   readonly requests: RequestJudge = new RequestJudge();
   readonly alerts: AlertJudge;
   readonly runs: RunJudge;
@@ -72,6 +79,9 @@ export class Operator {
   get healthyNodes(): readonly string[] {
     return this.nodes.filter((node) => !this.faults.has(node));
   }
+  get startedProjects(): readonly ProjectBook[] {
+    return Object.values(this.projects).filter(({ isStarted }) => isStarted);
+  }
 
   /** Returns the healthy managers in turn. */
   manager(): string {
@@ -100,7 +110,7 @@ export class Operator {
   async run(user: string, line: string, options: RunOptions = {}): Promise<Outcome> {
     const book = this.books.find(({ team }) => team.user === user && user !== "root");
     const before = book && (await this.#listServices());
-    const { input, node = this.manager() } = options;
+    const { input, directory, node = this.manager() } = options;
     const limitMs = this.isDisturbed ? disturbedCommandMsMax : commandMsMax;
     const words = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
     const document = input === undefined ? "" : ` <<'EOF'\n${input.trimEnd()}\nEOF`;
@@ -109,7 +119,7 @@ export class Operator {
     if (!isReading(line)) this.isSettled = false;
     this.runs.noteCommand(words, input);
     const timeoutMs = options.timeoutMs ?? limitMs;
-    const outcome = await this.site.run({ user, node, words, input, timeoutMs });
+    const outcome = await this.site.run({ user, node, words, input, directory, timeoutMs });
     if (outcome.code !== 0) this.note(`# exit ${outcome.code}: ${lastLine(outcome)}`);
     if (this.site.isEarlierBuild && /unknown (command|flag)/.test(outcome.err)) {
       throw new StepSkipped();
@@ -259,6 +269,6 @@ export function commandName(line: string): string {
 export function generalize(message: string): string {
   return message
     .replace(/^.*Error response from daemon: /, "")
-    .replace(/\b(shop|blog|ana\b|ben\b|soak-)[\w.-]*|\b\w*\d\w*\b/g, "_")
+    .replace(/\b(shop|blog|wiki|desk|dana\b|ana\b|ben\b|soak-)[\w.-]*|\b\w*\d\w*\b/g, "_")
     .slice(0, 100);
 }

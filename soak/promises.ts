@@ -20,6 +20,12 @@ export const promises = {
   atomic:
     "After a failed atomic deployment, every service runs the last good revision and can heal.",
   healing: "What holds back a new version never keeps lost tasks of the old one from returning.",
+  "unchanged-source": "Unchanged source replaces no task.",
+  "failed-builds": "A failed build changes nothing.",
+  revisions:
+    "After a deployment or rollback that reports success, the tasks run that revision's source and mounted files, also when the building node is gone.",
+  "project-data": "What the application wrote in a project folder is never lost.",
+  "loopback-ports": "A port on the loopback address is open on no node.",
   jobs: "Nothing but a request runs a job again.",
   steps: "A release step runs at most once for each request, and before any task of its version.",
   "at-most-once":

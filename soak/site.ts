@@ -15,6 +15,8 @@ export interface Call {
   /** The command line, which begins with `shoal` or `docker`. */
   readonly words: readonly string[];
   readonly input?: string | undefined;
+  /** The working directory. */
+  readonly directory?: string | undefined;
   readonly timeoutMs: number;
 }
 
@@ -85,6 +87,8 @@ export interface Site {
   signIn(user: string, node: string): Promise<boolean>;
   /** Returns the path of a file with this content, for a stack file to name. */
   provideFile(content: string): string;
+  /** Writes files by their paths to a new folder of this name, and returns its path. */
+  provideFolder(name: string, files: Readonly<Record<string, string>>): Promise<string>;
   /** Sends an HTTP request to a published port. Rejects unless it succeeds. */
   request(node: string, port: number, path: string, timeoutMs?: number): Promise<string>;
   /** Rejects if no response arrives. */

@@ -42,11 +42,13 @@ export async function run(
     readonly env?: Readonly<Record<string, string>>;
     readonly input?: string;
     readonly timeoutMs?: number;
+    readonly cwd?: string | undefined;
   } = {},
 ): Promise<Outcome> {
   return await new Promise((done, reject) => {
     const child = spawn(command, [...args], {
       env: { ...process.env, ...options.env },
+      cwd: options.cwd,
       stdio: [options.input === undefined ? "ignore" : "pipe", "pipe", "pipe"],
     });
     const timer = setTimeout(() => child.kill("SIGKILL"), options.timeoutMs ?? 60_000);

@@ -20,8 +20,9 @@ export async function findOpenRollout(
   operator: Operator,
   state: SwarmState,
 ): Promise<string | null> {
-  for (const { team, wasAtomic } of operator.books) {
-    if (!wasAtomic || state.servicesOf(team.stack).length === 0) continue;
+  const books = operator.books.filter(({ wasAtomic }) => wasAtomic);
+  for (const { team } of [...books, ...operator.startedProjects]) {
+    if (state.servicesOf(team.stack).length === 0) continue;
     const latest = (await readHistory(operator, team.stack))?.at(-1);
     if (latest && isInProgress(latest)) return `${team.stack}: ${JSON.stringify(latest.Rollout)}`;
   }

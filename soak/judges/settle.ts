@@ -21,6 +21,7 @@ import {
 import { hasPlaceholder, readOffers } from "./advice.ts";
 import { findOpenRollout } from "./atomic.ts";
 import { checkEntryNodes } from "./entry-nodes.ts";
+import { checkOut, checkProject, newVersion } from "./project-session.ts";
 import { checkWriters } from "./rows.ts";
 
 /** An automatic rebalance pauses between two rounds of moves, and the API does not show that. */
@@ -76,6 +77,10 @@ export async function settle(operator: Operator): Promise<SwarmState> {
   await checkServing(operator, state.services);
   await checkEntryNodes(operator);
   for (const book of operator.books) await checkData(operator, book, state);
+  for (const project of operator.startedProjects) {
+    await checkProject(operator, project);
+    project.hasOpenCommand = false;
+  }
   operator.requests.check(state);
   operator.requests.cover(state);
   operator.healing.cover(state);
@@ -277,6 +282,21 @@ class Recovery {
     return verdicts.find((verdict) => verdict.ID === ID) ?? null;
   }
 
+  /**
+   * Returns the commands of a verdict, and of those to which it refers. A service that is not as
+   * specified is left out, because the operator attends to it separately.
+   */
+  async #readAdvice(verdict: Verdict, state: SwarmState): Promise<readonly string[]> {
+    const lines = new Set(findCommands(verdict));
+    for (const line of lines) {
+      const other = state.service(/^shoal service explain (\S+)$/.exec(line)?.[1] ?? "");
+      if (other === undefined || state.findDeviation(other) !== null) continue;
+      const next = await this.#readVerdict(other);
+      for (const command of next === null ? [] : findCommands(next)) lines.add(command);
+    }
+    return [...lines];
+  }
+
   /** Returns true if it has changed the swarm. */
   async #attend(service: Service, state: SwarmState): Promise<boolean> {
     const { site, books } = this.#operator;
@@ -291,7 +311,7 @@ class Recovery {
     const book = books.find(({ team }) => team.stack === stackOf(service));
     const actions = this.#actions.get(service.ID) ?? [];
     this.#actions.set(service.ID, actions);
-    const advised = findCommands(verdict);
+    const advised = await this.#readAdvice(verdict, state);
     const remedy = advised.find((line) => !isReading(line) && isAcceptable(line, verdict, book));
     const hasFlaw = findFlaw(service) !== null || needsDeploymentPattern.test(verdict.Error);
     if (actions.length >= actionsMax || (remedy === undefined && !hasFlaw)) return false;
@@ -362,6 +382,12 @@ async function correct(
   state: SwarmState,
 ): Promise<void> {
   const name = service.Spec.Name;
+  const project = operator.startedProjects.find(({ team }) => team.stack === stackOf(service));
+  if (project !== undefined) {
+    const options = await checkOut(operator, project, newVersion(operator));
+    project.live = null;
+    return void (await operator.run(project.team.user, "shoal stack deploy --detach", options));
+  }
   if (book?.file == null) return void (await operator.run("root", `docker service rm ${name}`));
   if (findFlaw(service) === "second-writer") {
     return void (await operator.run("root", `docker service scale -d ${name}=1`));

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { existsSync, writeFileSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { get } from "node:http";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkout, must, programs, run, until } from "../../cluster-tests/lib/command.ts";
@@ -208,7 +208,14 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
   now = (): number => Date.now();
   sleep = (durationMs: number): Promise<void> => sleep(durationMs);
 
-  run({ user, node, words: [program, ...args], input, timeoutMs }: Call): Promise<Outcome> {
+  run({
+    user,
+    node,
+    words: [program, ...args],
+    input,
+    directory,
+    timeoutMs,
+  }: Call): Promise<Outcome> {
     const asUser = {
       DOCKER_HOST: `tcp://${this.#addresses.get(node)}:${userPort}`,
       DOCKER_TLS_VERIFY: "1",
@@ -219,7 +226,7 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
       ...(user !== "root" && asUser),
       NO_COLOR: "1",
     };
-    const options = { env, timeoutMs, ...(input !== undefined && { input }) };
+    const options = { env, timeoutMs, cwd: directory, ...(input !== undefined && { input }) };
     return run(program === "shoal" ? this.#shoal : "docker", args, options);
   }
 
@@ -290,6 +297,16 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
     if (!existsSync(path)) writeFileSync(path, content);
     return path;
   };
+
+  async provideFolder(name: string, files: Readonly<Record<string, string>>): Promise<string> {
+    const folder = join(this.swarm.storage, "projects", name);
+    await rm(folder, { recursive: true, force: true });
+    for (const [path, content] of Object.entries(files)) {
+      await mkdir(dirname(join(folder, path)), { recursive: true });
+      await writeFile(join(folder, path), content);
+    }
+    return folder;
+  }
 
   request(
     node: string,

@@ -207,6 +207,10 @@ export class SimulatedSite implements Site {
     return true;
   }
 
+  provideFolder(): Promise<string> {
+    return Promise.reject(new Error("simulated nodes cannot build a project"));
+  }
+
   provideFile = (content: string): string => {
     const directory = join(tmpdir(), "shoal-soak");
     const path = join(

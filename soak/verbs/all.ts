@@ -13,6 +13,7 @@ import { logVerbs } from "./logs.ts";
 import { maintenanceVerbs } from "./maintenance.ts";
 import { meshVerbs } from "./mesh.ts";
 import { nodeVerbs } from "./nodes.ts";
+import { projectVerbs } from "./projects.ts";
 import { proxyVerbs } from "./proxies.ts";
 import { releaseVerbs } from "./releases.ts";
 import { rolloutVerbs } from "./rollouts.ts";
@@ -57,6 +58,7 @@ export const verbs: readonly Verb[] = [
   ...alertVerbs,
   ...logVerbs,
   ...meshVerbs,
+  ...projectVerbs,
   ...faultVerbs,
   ...disasterVerbs,
 ];

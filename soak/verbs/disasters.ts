@@ -11,6 +11,7 @@ import type { Operator } from "../operator.ts";
 import { recoveryMs } from "../promises.ts";
 import { backupSecret, images, listRouteLabels, renderStackFile } from "../stack-file.ts";
 import { injectFault } from "./faults.ts";
+import { removeProjects } from "./projects.ts";
 import { backUpSwarm, restoreSwarm } from "./swarm-backups.ts";
 import { settled, type Turn, type Verb } from "./verb.ts";
 
@@ -106,6 +107,8 @@ function disaster(
     isFinal: true,
     weight: () => 1,
     async run(turn) {
+      // Their volumes have no copies, and a backup in a file lacks their images.
+      await removeProjects(turn.operator);
       const copies = await protectDatabase(turn);
       const obedient = new ObedientOperator(turn.operator, turn.random.fork("advice"));
       await strike(turn, copies, obedient);

@@ -72,17 +72,4 @@ const logIn: Verb = {
   },
 };
 
-const constrainBuilds: Verb = {
-  name: "constrain-builds",
-  theme: "chores",
-  needsRealNodes: true,
-  weight: ({ operator }) => when(!operator.isDisturbed, 1),
-  async run({ operator }) {
-    // Every node meets it, so that an interrupted episode stops no later build.
-    const constraint = "node.platform.os==linux";
-    await outputOf(operator, "root", `shoal swarm update --build-constraint-add ${constraint}`);
-    await outputOf(operator, "root", `shoal swarm update --build-constraint-rm ${constraint}`);
-  },
-};
-
-export const imageVerbs: readonly Verb[] = [archiveImage, logIn, constrainBuilds];
+export const imageVerbs: readonly Verb[] = [archiveImage, logIn];

@@ -1,6 +1,7 @@
 /** The verbs that replace users, change their roles and rotate their certificate authority. */
 import { confirm, outputOf } from "../judges/commands.ts";
 import type { Operator } from "../operator.ts";
+import { projectDeployer } from "../project.ts";
 import { BrokenPromise } from "../promises.ts";
 import { teams } from "../stack-file.ts";
 import { isJob, replicasOf, type SwarmState } from "../state.ts";
@@ -8,7 +9,7 @@ import { atRest, isDeployed, pickOne, type Situation, settled, type Verb, when }
 
 const hasDeployer = ({ book }: Situation) => book.team.user !== "root";
 
-async function signIn(operator: Operator, user: string): Promise<void> {
+export async function signIn(operator: Operator, user: string): Promise<void> {
   operator.note(`# ${user} gets a new certificate from "shoal user context".`);
   if (await operator.site.signIn(user, operator.manager())) return;
   throw new BrokenPromise("valid-commands", "a user gets no new certificate");
@@ -101,6 +102,7 @@ const rotateAuthority: Verb = {
       await hasAccess(operator, late),
     ];
     await signIn(operator, late);
+    if (operator.themes.has("projects")) await signIn(operator, projectDeployer.user);
     confirm(duringRotation, "a certificate stops working when a rotation begins");
     confirm(early.code !== 0, "a rotation finished although an old certificate was valid");
     confirm(withNew, "a certificate of the new authority does not work after the rotation");
