@@ -5,7 +5,7 @@ import { afterAll, expect, test } from "vitest";
 import { NodeSoak } from "../../soak/nodes/soak.ts";
 import { describeFailure } from "../../soak/report.ts";
 
-/** This seed selects all themes except routes and releases. */
+/** This seed selects all themes except routes and releases, so it also builds projects. */
 const seed = 7;
 const steps = { countMax: Number.POSITIVE_INFINITY, durationMs: 120_000 };
 const soak = new NodeSoak({ earlierPrograms: null });

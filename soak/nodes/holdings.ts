@@ -1,8 +1,11 @@
 /** Lists what a machine holds: processes, mounts, links, rules and files. */
 import type { Swarm } from "../../cluster-tests/lib/swarm.ts";
 
-/** These directories are created for their first user, and then stay. Their contents must go. */
-const lastingDirectories = / \/run\/shoal\/(secrets|task-sockets|image-mounts)$/;
+/**
+ * These directories are created for their first user, and then stay. Their contents must go. All
+ * image mounts of a node share the two empty layers.
+ */
+const lastingDirectories = / \/run\/shoal\/(secrets|task-sockets|image-mounts(\/empty[01])?)$/;
 
 /** The elements of the mesh's maps follow its paths, which change by themselves. */
 const meshElements = /^rule (elements = \{ )?247\.0\./;
