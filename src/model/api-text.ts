@@ -17,6 +17,7 @@ export type ApiErrorKind =
   | "unknown-cluster-route"
   | "unknown-depends-on-field"
   | "unknown-atomic-field"
+  | "unknown-default-message-field"
   | "unknown-copy-operation";
 
 const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
@@ -32,7 +33,8 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   // The following errors are those of earlier releases, for requests that they do not know.
   ["unknown-cluster-route", /no such path/],
   ["unknown-depends-on-field", /ServicesWithDependsOn/],
-  ["unknown-atomic-field", /unknown field "(Atomic|DefaultMessage)"/],
+  ["unknown-atomic-field", /unknown field "Atomic"/],
+  ["unknown-default-message-field", /unknown field "DefaultMessage"/],
   ["unknown-copy-operation", /^the other node requested an unknown operation$/],
 ];
 

@@ -128,7 +128,8 @@ function findConflict(spec: ServiceSpec): string | null {
   const written = writtenMounts(task.container);
   const soleWriter = written.find(({ volume }) => declaredWriters(volume?.labels ?? {}) === "one");
   const [volume = soleWriter?.source] = localVolumes({ mounts: written });
-  if (volume !== undefined) return `${additional}, which would write to volume ${volume}`;
+  if (volume !== undefined)
+    return `${additional}, which would write to volume ${volume}; mount it read-only, or remove the canary labels`;
   const hasShare = labelText(shoalLabels.canaryTraffic, labels) !== undefined;
   return hasShare && endpointMode === "dnsrr" && !isRouted(labels)
     ? "a share of the traffic needs a virtual IP, and the endpoint mode is dnsrr"

@@ -100,6 +100,16 @@ test.for([5, 0])(
   },
 );
 
+test("a crash loop that has ended does not explain a later outage", async () => {
+  const { fixture, assess } = start({}, ends("failed", 1_000));
+  await fixture.clock.advance(30_000);
+  fixture.plan = healthyPlan;
+  await fixture.clock.advance(60_000);
+  for (const id of ["n1", "n2"]) fixture.setNode(id, { state: "down" });
+  await fixture.clock.advance(20_000);
+  expect(assess().state).toBe("waiting");
+});
+
 test("tasks that end with their node are not in a crash loop", async () => {
   const { fixture, assess } = start({}, healthyPlan);
   const error = "task: non-zero exit (137): the actual exit code is unknown";

@@ -177,12 +177,11 @@ function noteFailures(
   survey.failures += times.size;
   const runTimesMs = failed.map((task) => 2 * (endedAt(task) - (task.runningAt ?? endedAt(task))));
   const stableMs = runTimesMs.reduce((longest, ms) => Math.max(longest, ms), stableMsMin);
-  const hasRecovered = live.some(
-    (task) =>
-      task.status.state === "running" &&
-      task.meta.createdAt >= Math.max(...times) &&
-      now - (task.runningAt ?? now) > stableMs,
-  );
+  // A task that has worked since the failures counts, even if it has then moved or lost its node.
+  const hasRecovered = tasks.some((task) => {
+    const end = task.status.state === "running" ? now : endedAt(task);
+    return task.meta.createdAt >= Math.max(...times) && end - (task.runningAt ?? end) > stableMs;
+  });
   if (times.size < loopFailuresMin || live.length === 0 || hasRecovered) return;
   survey.loopingSlots += 1;
   for (const { failingSince } of live) {

@@ -298,7 +298,7 @@ function checkPort({ published, target }: PublishedPort, { user, name }: RuleCon
   throw deny(
     user,
     "ports",
-    `publish ${port} in ${name}: the user's ports are ${allowed}; an admin can add ports with \`shoal user update ${user.name} --ports-add RANGE\``,
+    `publish ${port} in ${name}: the user's ports are ${allowed}; an admin can add ports with \`shoal user update ${user.name} --ports-add ${published || "RANGE"}\``,
   );
 }
 

@@ -10,7 +10,12 @@ import type { BuildJob, ImageDefinition } from "../model/messages.ts";
 
 export function checkStack(user: UserSpec | null, stack: string): void {
   if (user === null || ownsStack(user, stack)) return;
-  throw notFoundError(user, `stack ${stack} not found`, true);
+  throw notFoundError(
+    user,
+    `stack ${stack} not found`,
+    true,
+    "a project is named after its folder, unless its Compose file has the key name",
+  );
 }
 
 export function checkSource(

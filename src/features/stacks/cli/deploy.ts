@@ -30,7 +30,7 @@ export interface StackOptions extends DeployOptions {
 export interface RevisionOptions {
   readonly ifUnchanged: string | null;
   readonly message: string | null;
-  /** The message of a revision without one. Only an atomic deployment sends it. */
+  /** The message of a revision without one. */
   readonly defaultMessage?: string | null;
   /** The text of the stack file, if it is complete without other files and variables. */
   readonly file: string | null;
@@ -73,16 +73,26 @@ export async function deployStack(
   const { deployment, state, body } = await prepare(cli, stack, options);
   const usesRevisions = ifUnchanged !== null || message !== null;
   // A manager of an earlier release refuses these fields.
-  const atomic = isAtomic && {
-    Atomic: true,
-    Backup: wantsBackup,
-    ...(defaultMessage && { DefaultMessage: defaultMessage }),
-  };
+  const atomic = isAtomic && { Atomic: true, Backup: wantsBackup };
+  const send = (fields: object) =>
+    cli.engine().unversionedJson<DeploymentJson>("POST", stackPath(stack.name, "deploy"), {
+      body: {
+        ...body,
+        IfUnchanged: ifUnchanged,
+        Message: message,
+        File: file,
+        ...atomic,
+        ...fields,
+      },
+    });
   let result: DeploymentJson;
   try {
-    result = await cli.engine().unversionedJson("POST", stackPath(stack.name, "deploy"), {
-      body: { ...body, IfUnchanged: ifUnchanged, Message: message, File: file, ...atomic },
-    });
+    result = await send(defaultMessage ? { DefaultMessage: defaultMessage } : {}).catch(
+      (error: unknown) => {
+        if (classifyApiError(error) !== "unknown-default-message-field") throw error;
+        return send({});
+      },
+    );
   } catch (error) {
     const isOldManager = classifyApiError(error) === "unknown-atomic-field";
     if (isAtomic && (isOldManager || isUnknownRoute(error))) throw unsupportedError("--atomic");

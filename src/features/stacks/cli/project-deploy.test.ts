@@ -1,9 +1,12 @@
 /** Deploys Compose projects without builds, against the real controllers. */
+import { execFileSync, spawnSync } from "node:child_process";
 import { expect, onTestFinished, test } from "vitest";
 import { serve } from "../../../api/testing/serve.ts";
 import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
 import { writeProject } from "./testing/project-folder.ts";
+
+const hasGit = spawnSync("git", ["--version"]).status === 0;
 
 /** Each poll lets ten simulated seconds pass. `digests` has the images of the registry and of the swarm. */
 async function open() {
@@ -207,3 +210,41 @@ test("-c on a project's file or stack says how to keep its meaning", async () =>
   expect(await plan("build: .")).toContain("use --file instead");
   expect(await plan("image: app")).toContain("was deployed as a Compose project");
 });
+
+test("a changed database of a migration causes a warning, whose advice updates it first", async () => {
+  const { stack, run } = await open();
+  const deploy = (db: string, ...flags: string[]) => {
+    const file = `  db: {image: '${db}'}
+  migrate: {image: 'app:1', depends_on: [db]}
+  web: {image: 'app:1', depends_on: {migrate: {condition: service_completed_successfully}}}`;
+    return run("deploy", file, "--resolve-image=never", ...flags);
+  };
+  expect((await deploy("db:1")).err).not.toContain("--atomic=false");
+  expect((await deploy("db:2")).err).toMatch(/st_db is updated only after .*--atomic=false/);
+  stack.events.length = 0;
+  await deploy("db:3", "--atomic=false");
+  expect(stack.events).toEqual(["stop st_db db:2", "start st_db db:3", "start st_migrate app:1"]);
+}, 30_000);
+
+test.runIf(hasGit).each([[[]], [["--atomic=false"]]])(
+  "with %j, the history names the commit, which alone adds no revision",
+  async (flags) => {
+    const { stack, env } = await open();
+    const cwd = writeProject({ "compose.yaml": "{name: st, services: {web: {image: app}}}" });
+    const git = (...args: string[]) =>
+      execFileSync("git", ["-c", "user.name=a", "-c", "user.email=a@example.com", ...args], {
+        cwd,
+        stdio: "pipe",
+      });
+    git("init");
+    git("add", ".");
+    for (const subject of ["First", "Second"]) {
+      git("commit", "--allow-empty", "-m", subject);
+      await runCli(["stack", "deploy", "-d", "-f", `${cwd}/compose.yaml`, ...flags], env);
+      await stack.settle();
+    }
+    expect(await stack.backend.stacks.history("st")).toMatchObject([
+      { Message: expect.stringMatching(/^\w+ First$/) },
+    ]);
+  },
+);

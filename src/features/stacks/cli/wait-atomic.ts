@@ -54,6 +54,10 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
       progress.every((one) => one.state === "done");
     heldAt = isHeld ? (heldAt ?? cli.now()) : null;
     if (heldAt !== null && cli.now() - heldAt >= stableMsMin) {
+      report.say(
+        "advice",
+        `To continue or undo the whole deployment, run "shoal stack promote ${stack}" or "shoal stack abort ${stack}"`,
+      );
       return report.say("end", `Stack ${stack} has a held update`);
     }
     if (cli.now() >= wait.deadline) {

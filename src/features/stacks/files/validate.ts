@@ -1,4 +1,5 @@
 /** Interpolates one stack file and validates it against the schema, with the Docker CLI's messages. */
+import { closestNames } from "../../../lib/edit-distance.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { goDurationNs } from "../../../lib/go-duration.ts";
 import { resolvePlainScalar, YamlTimestamp } from "../../../lib/yaml-scalars.ts";
@@ -239,10 +240,9 @@ function findKeyError(schema: Schema, key: string, path: string, context: Contex
     const isAllowed = schema.others === "extensions" ? key.startsWith("x-") : schema.others;
     if (isAllowed) return null;
     if (!context.projectSchema || !schema.keys) return validationError(path, notAllowed);
-    return validationError(
-      keyPath,
-      "is not a key of the Compose specification; check its spelling and indentation",
-    );
+    const [similar] = closestNames(key, Object.keys(schema.keys));
+    const advice = similar ? `did you mean ${similar}?` : "check its spelling and indentation";
+    return validationError(keyPath, `is not a key of the Compose specification; ${advice}`);
   }
   const { refusal, since = 0 } = keySchema;
   if (refusal !== undefined) {

@@ -2,7 +2,7 @@
 import { shoalLabels } from "../../../model/labels.ts";
 import { attempt } from "../files/problems.ts";
 import type { StackFile } from "../files/stack.ts";
-import type { Dict, YamlNode } from "../files/yaml-node.ts";
+import { type Dict, YamlNode } from "../files/yaml-node.ts";
 import { extendDeploy, listDefinitions, type ProjectContext, updateServices } from "./context.ts";
 import { toShortName } from "./names.ts";
 
@@ -22,15 +22,30 @@ export function translateLifecycles(file: StackFile, context: ProjectContext): S
       );
       context.report({ error, key: socket.keyPath });
     }
-    const dependencies = service
-      .child("depends_on")
-      .entries()
-      .map(([name, { value }]) => [toShortName(context.name, name), value]);
+    const dependencies = listDependencies(service, file, awaited).map(([name, { value }]) => [
+      toShortName(context.name, name),
+      value,
+    ]);
     return {
       depends_on: Object.fromEntries(dependencies),
       ...attempt(context.report, service.keyPath, () => translate(service, awaited.has(key), note)),
     };
   });
+}
+
+/**
+ * Adds the services that the awaited jobs need. A job has completed long before a database is
+ * replaced, so it cannot hold a task back until the database runs again.
+ */
+function listDependencies(service: YamlNode, file: StackFile, jobs: ReadonlySet<string>) {
+  const services = new YamlNode(file.services, "services");
+  const own = new Map(service.child("depends_on").entries());
+  const all = new Map(own);
+  for (const [name] of all) {
+    const needed = jobs.has(name) ? services.child(name).child("depends_on").entries() : [];
+    for (const [other, entry] of needed) if (!all.has(other)) all.set(other, entry);
+  }
+  return [...all].filter(([name]) => own.has(name) || !jobs.has(name));
 }
 
 function translate(service: YamlNode, isAwaited: boolean, note: (message: string) => void): Dict {

@@ -72,7 +72,7 @@ test.each<[keys: string, spec: object]>([
 });
 
 test.each<[keys: string, rest: string, error: RegExp]>([
-  ["imgae: x", "", /^compose.yaml:2: services.web.imgae is not a key/],
+  ["imgae: x", "", /^compose.yaml:2: services.web.imgae is not a key .* did you mean image/],
   ["network_mode: 'service:db'", "", /^compose.yaml:2: services.web.network_mode: .* by its name/],
   ["network_mode: host, networks: [default]", "", /network_mode cannot be combined with networks/],
   [
@@ -198,9 +198,22 @@ describe("dependencies", () => {
       Mode: { ReplicatedJob: {} },
       TaskTemplate: {
         RestartPolicy: { Condition: "none" },
-        Networks: [{ Aliases: ["db.migrate"] }],
+        Networks: [{ Aliases: ["shop-db.migrate-1", "db.migrate"] }],
       },
     });
+  });
+
+  test("a service also waits for the services that its jobs need", async () => {
+    const completed = "{condition: service_completed_successfully}";
+    const { web } = await load(
+      `depends_on: {seed: ${completed}}`,
+      `  seed: {image: app, depends_on: {migrate: ${completed}}}
+  migrate: {image: app, depends_on: {db: {condition: service_healthy}}}
+  db: {image: db}`,
+    );
+    expect(web?.Labels?.["shoal.depends_on"]).toBe(
+      "seed:service_completed_successfully,db:service_healthy",
+    );
   });
 
   test("a link is a dependency and an alias", async () => {

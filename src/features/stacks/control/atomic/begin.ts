@@ -7,7 +7,9 @@ import {
   listAwaitedJobs,
   listDependencies,
 } from "../../../../manager/common/dependencies.ts";
+import { isDirty } from "../../../../manager/common/dirty.ts";
 import { requireLevel } from "../../../../manager/common/feature-levels.ts";
+import { isLive } from "../../../../manager/common/slots.ts";
 import { findVolume, serviceVolumes } from "../../../../manager/common/task-volumes.ts";
 import { hasReleaseSteps, newRelease } from "../../../../manager/control/next-release.ts";
 import { hasNeverStarted } from "../../../../manager/control/rollback-target.ts";
@@ -72,7 +74,11 @@ export function planRollout(
     removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
     backups: (backup?.names ?? []).map((volume) => ({ volume, jobId: null, snapshotId: null })),
   };
-  const warnings = [...warnAboutLateServices(view, written, stack), ...(backup?.warnings ?? [])];
+  const warnings = [
+    ...warnAboutLateServices(view, written, stack),
+    ...warnAboutLateUpdates(view, written, stack),
+    ...(backup?.warnings ?? []),
+  ];
   return { rollout, warnings };
 }
 
@@ -168,4 +174,24 @@ function hold(view: View, action: Action, now: InstantMs): Action {
     ? { ...current, isAtomic: true }
     : { ...newRelease(view, before, now), nextStep: current?.nextStep ?? null };
   return { ...action, row: { ...row, release } };
+}
+
+/** A migration that needs a new password or extension of its database would fail in every attempt. */
+function warnAboutLateUpdates(view: View, written: View, stack: string): readonly string[] {
+  const services = [...written.table("services").by("stack", stack)];
+  const early = new Set([
+    ...services.filter(({ release }) => release?.nextStep != null),
+    ...services.flatMap((service) => listAwaitedJobs(service, written)),
+  ]);
+  const needed = new Set([...early].flatMap((service) => listDependencies(service, written)));
+  const isReplaced = (service: Service) =>
+    [...view.table("tasks").by("service", service.id)].some(
+      (task) => isLive(task) && isDirty(task, service, written),
+    );
+  return [...needed]
+    .filter((service) => !isJob(service.spec) && isReplaced(service))
+    .map(
+      ({ spec }) =>
+        `service ${spec.name} is updated only after the jobs and release steps that depend on it have run; if they need its new version, deploy with --atomic=false`,
+    );
 }
