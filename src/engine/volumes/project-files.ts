@@ -49,7 +49,7 @@ export class ProjectFiles {
     const paths = [...(this.#keptPaths.get(containerId) ?? [])];
     if (paths.length === 0) return null;
     const rest = paths.length > namedPathsMax ? ` and ${paths.length - namedPathsMax} more` : "";
-    return `the application has written ${paths.slice(0, namedPathsMax).join(", ")}${rest}, so the project's change was not applied there; to get the project's version, delete the file in the container, and restart the service`;
+    return `the application has written ${paths.slice(0, namedPathsMax).join(", ")}${rest}, so the project's change was not applied there; to discard what it wrote and get the project's version, delete the file in the container, and restart the service`;
   }
 
   /** Returns the volumes of a container that has ended to the files of the newest one that is left. */

@@ -145,9 +145,9 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
   const { state, steps } = await deployment.prepare();
   const wasProject = state.services.some(({ Spec }) => hasOwnNames(Spec));
   if (wasProject && stack.keptImages === undefined && !stack.services.some(hasOwnNames)) {
-    warn(
-      cli,
-      `WARNING: stack ${stack.name} was deployed as a Compose project, and -c gives its ports, mounts and restarts another meaning; to keep them, use --file instead`,
+    throw failure(
+      "failed-precondition",
+      `stack ${stack.name} was deployed as a Compose project, and -c would give its ports, mounts and restarts another meaning; use --file instead, or, to change to a stack file, begin with the output of "shoal stack export ${stack.name}"`,
     );
   }
   const RegistryAuth = Object.fromEntries(

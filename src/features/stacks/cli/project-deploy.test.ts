@@ -209,6 +209,10 @@ test("-c on a project's file or stack says how to keep its meaning", async () =>
   };
   expect(await plan("build: .")).toContain("use --file instead");
   expect(await plan("image: app")).toContain("was deployed as a Compose project");
+  const exported = (await runCli(["stack", "export", "st"], env)).out;
+  expect(await runCli(["stack", "plan", "-c", "-", "st"], env, exported)).toMatchObject({
+    code: 0,
+  });
 });
 
 test("a changed database of a migration causes a warning, whose advice updates it first", async () => {

@@ -1,8 +1,11 @@
 /** What `--wait` prints, against the real controllers. Each poll lets two simulated seconds pass. */
+
 import { expect, onTestFinished, test } from "vitest";
 import { serve } from "../../../api/testing/serve.ts";
 import { runCli } from "../../../cli/testing/fixture-engine.ts";
+import { failure } from "../../../lib/errors.ts";
 import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
+import { readPatiently, type Wait } from "./wait.ts";
 
 async function open() {
   const stack = new ReleaseFixture();
@@ -112,4 +115,20 @@ test("the abort of a failed migration succeeds although the service has lost its
   await stack.kill("st_web");
   expect(await shoal("abort", "--wait")).toMatchObject({ code: 0, err: "" });
   expect(stack.images("st_web")).toEqual(["app:1"]);
+});
+
+test("a wait outlasts a broken connection, and then says that the deployment continues", async () => {
+  let now = 0;
+  const cli = { now: () => now, signal: new AbortController().signal };
+  const wait = { cli, stack: "st", deadline: 600_000 } as Wait;
+  const readUntil = (end: number) =>
+    readPatiently(wait, async () => {
+      now += 40_000;
+      if (now < end) throw failure("unavailable", "error during connect: read ECONNRESET");
+      return "state";
+    });
+  expect(await readUntil(80_000)).toBe("state");
+  await expect(readUntil(600_000)).rejects.toThrow(
+    /ECONNRESET; the outcome is unknown.*stack history st/,
+  );
 });

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
-import { failure } from "../../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { findCheckJob } from "../../../model/canary.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { stableMsMin } from "../model/rollout.ts";
@@ -109,9 +109,9 @@ export function listProgress(
   });
 }
 
-/** Repeats a read while the swarm has no leader, because the deployment outlasts an election. */
+/** Repeats a read while the manager is down or has no leader, because the deployment outlasts that. */
 export async function readPatiently<T>(
-  { cli, deadline }: Wait,
+  { cli, stack, deadline }: Wait,
   read: () => Promise<T>,
 ): Promise<T> {
   const giveUpAt = Math.min(deadline, cli.now() + outageMsMax);
@@ -120,8 +120,18 @@ export async function readPatiently<T>(
       return await read();
     } catch (error) {
       const isTransient =
-        error instanceof DaemonError && error.status >= 500 && error.status !== 501;
-      if (!isTransient || cli.now() >= giveUpAt) throw error;
+        error instanceof DaemonError
+          ? error.status >= 500 && error.status !== 501
+          : error instanceof ShoalError && error.code === "unavailable";
+      if (!isTransient) throw error;
+      if (cli.now() >= giveUpAt) {
+        const outlook = `the outcome is unknown, because the managers continue without this command; see "shoal stack history ${stack}"`;
+        throw failure(
+          "unavailable",
+          `waiting for stack ${stack}: ${errorMessage(error)}; ${outlook}`,
+          error,
+        );
+      }
     }
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }

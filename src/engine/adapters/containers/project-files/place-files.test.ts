@@ -91,7 +91,7 @@ describe.runIf(hasRootAndCore)("placing a project's files", () => {
     await place(volume, v1);
     const written = { same: "x", changed: "x", gone: "x", "dir/own": "x", "new/a": "x" };
     write(volume, written);
-    expect((await place(volume, v2)).toSorted()).toEqual(["changed", "gone", "new/a"]);
+    expect((await place(volume, v2)).toSorted()).toEqual(["changed", "new/a"]);
     expect(read(volume)).toEqual({ ...v2, ...written });
 
     fs.rmSync(join(volume, "changed"));

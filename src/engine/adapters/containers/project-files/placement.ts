@@ -111,7 +111,7 @@ export class Placement {
       else if (await reach(root, path, (entry) => hasContent(entry, placed))) {
         record.pending.set(path, removal);
       } else {
-        if (await reach(root, path, statEntry)) this.kept.push(path);
+        // The file now belongs to the application. If the image has that path, a later step reports it.
         record.placed.delete(path);
       }
     }
