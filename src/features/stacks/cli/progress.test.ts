@@ -55,3 +55,19 @@ test.for<[string, "deploy" | "rollback", TaskJson[], TaskJson[], string]>([
     expect(`${state}: ${text}`).toBe(expected);
   },
 );
+
+test("a task that has exited with code 0 ends the wait, but does not count as running", () => {
+  const service = {
+    ID: "a",
+    Spec: {
+      Mode: { Replicated: { Replicas: 2 } },
+      TaskTemplate: { RestartPolicy: { Condition: "on-failure" } },
+    },
+  } as ServiceJson;
+  const tasks = [task(1), task(2, { State: "complete" }, "shutdown")];
+  const goal = { acceptsHold: true, acceptsRollback: false };
+  expect(computeProgress(service, tasks, [], goal)).toMatchObject({
+    state: "done",
+    text: "1 of 2 running; 1 exited with code 0, and the restart policy does not restart that",
+  });
+});

@@ -84,9 +84,10 @@ export function computeProgress(
   const oldCount = outdated.filter(({ Status }) => Status.State === "running").length;
   // Promoted canaries run beside the replicas until these have been replaced.
   const doneCount = Math.min(converged.length, desiredCount);
+  const exitedCount = converged.filter(({ Status }) => Status.State === "complete").length;
   const count =
     oldCount === 0
-      ? `${doneCount} of ${desiredCount} ${isJob ? "completed" : "running"}`
+      ? describeCount(doneCount, desiredCount, isJob ? null : exitedCount)
       : `${doneCount} of ${desiredCount} updated, ${oldCount} running the previous version`;
   // Without a subject, the reason would seem to be that of the previous version.
   const isStarting = oldCount > 0 && parseTaskReason(reason)?.kind === "not-ready";
@@ -102,6 +103,14 @@ export function computeProgress(
   if (hasGivenUp && outdated.length === 0 && !isActive) return { name, state: "failed", text };
   const isDone = converged.length >= desiredCount && oldCount === 0 && !isActive;
   return { name, state: isDone ? "done" : "open", text };
+}
+
+/** `exited` counts the tasks that are done without running. It is null for a job. */
+function describeCount(done: number, desired: number, exited: number | null): string {
+  if (exited === null) return `${done} of ${desired} completed`;
+  const running = `${Math.max(done - exited, 0)} of ${desired} running`;
+  if (exited === 0) return running;
+  return `${running}; ${exited} exited with code 0, and the restart policy does not restart that`;
 }
 
 /** Returns the newest task of each slot, or of each node for a global service. */
