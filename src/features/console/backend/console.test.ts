@@ -116,6 +116,22 @@ describe("the choice of a task", () => {
     },
   );
 
+  test.each([
+    ["on-failure", "complete", false],
+    ["none", "failed", false],
+    ["on-failure", "failed", true],
+    ["any", "complete", true],
+  ] as const)(
+    "with the restart condition %s and a %s task, waiting helps: %s",
+    async (Condition, state, isAwaited) => {
+      await createService({}, {}, { RestartPolicy: { Condition } });
+      addTask("ended", { desired: "shutdown", status: aStatus({ state }) }, "shop_b");
+      const { Waiting, message } = await findReady("", "shop_b");
+      expect(Waiting ?? message).toContain(isAwaited ? "no task is starting" : "has exited");
+      expect(await run({ Cmd: ["true"] }, "shop_b")).toMatchObject({ status: 201 });
+    },
+  );
+
   test("a container command that names a service gets advice, but only about the user's own", async () => {
     const inspect = async (name: string) =>
       (await fixture.call("deployer", "GET", `/containers/${name}/json`)).text;

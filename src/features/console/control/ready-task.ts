@@ -43,7 +43,7 @@ export function chooseTask(
   const live = tasks.filter(
     ({ desired, status }) => !isTerminal(desired) && !isTerminal(status.state),
   );
-  const cause = live.length === 0 ? explainAbsence(service, named) : null;
+  const cause = live.length === 0 ? explainAbsence(service, named, tasks) : null;
   if (cause !== null) {
     throw failure(
       "failed-precondition",
@@ -59,10 +59,23 @@ function isRunning(view: View, { desired, status, nodeId }: Task): boolean {
 }
 
 /** Returns why no task will start, or null if one may. */
-function explainAbsence({ spec }: Service, named: Task | null): string | null {
+function explainAbsence(
+  { spec }: Service,
+  named: Task | null,
+  tasks: readonly Task[],
+): string | null {
   if (named?.oneOff !== undefined) return "that task has ended";
   if (isJob(spec)) return "it is a job that is not running";
-  return spec.mode.kind === "replicated" && spec.mode.replicas === 0 ? "it is scaled to 0" : null;
+  if (spec.mode.kind === "replicated" && spec.mode.replicas === 0) return "it is scaled to 0";
+  const last = tasks
+    .filter(({ oneOff }) => oneOff === undefined)
+    .toSorted(compareAge)
+    .at(-1);
+  const state = last?.status.state;
+  const condition = spec.task.restart?.condition ?? "any";
+  const isFinal =
+    (state === "complete" && condition !== "any") || (state === "failed" && condition === "none");
+  return isFinal ? `its last task has exited, and its restart condition is ${condition}` : null;
 }
 
 function describeWait(view: View, live: readonly Task[], all: readonly Task[]): string {
