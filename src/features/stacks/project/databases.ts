@@ -44,11 +44,19 @@ export function warnAboutDatabasePorts(
 const databaseImage =
   /(^|\/)(postgres|postgis|pgvector|timescaledb|mysql|mariadb|percona|mongo|couchdb|influxdb|neo4j|cassandra|rabbitmq|clickhouse-server|minio)(:[^/]*)?$/;
 
+/** These also declare a volume, but often hold only a cache. */
+const cacheImage = /(^|\/)(redis|valkey)(:[^/]*)?$/;
+
 export function warnAboutDatabaseStorage(specs: readonly ServiceSpecJson[]): string[] {
   return specs.flatMap(({ Name, Mode, TaskTemplate: { ContainerSpec: container } }) => {
-    const isDatabase = databaseImage.test(container?.Image?.split("@")[0] ?? "");
+    const image = container?.Image?.split("@")[0] ?? "";
+    const mayBeCache = cacheImage.test(image);
+    const isDatabase = mayBeCache || databaseImage.test(image);
     const hasStorage = container?.Mounts?.some(({ ReadOnly }) => !ReadOnly);
     if (!isDatabase || hasStorage || Mode.ReplicatedJob || Mode.GlobalJob) return [];
-    return `service ${Name}: the database has no volume, so each new task begins without its data; mount a named volume on its data directory`;
+    const advice = mayBeCache
+      ? "unless it is only a cache, mount a named volume on /data"
+      : "mount a named volume on its data directory";
+    return `service ${Name}: the database has no volume, so each new task begins without its data; ${advice}`;
   });
 }

@@ -185,6 +185,8 @@ test.each([
   ["image: postgis/postgis, volumes: ['./raw:/docker-entrypoint-initdb.d/a.sql']", 1],
   ["image: 'postgres:17', volumes: ['./data:/var/lib/postgresql/data']", 0],
   ["image: mongo-express", 0],
+  ["image: 'redis:7'", 1],
+  ["image: valkey/valkey, volumes: ['/data']", 0],
 ])("%s gets %d warnings about a database without a volume", async (keys, count) => {
   expect(warnAboutDatabaseStorage((await load(keys)).stack.services)).toHaveLength(count);
 });
