@@ -1,5 +1,5 @@
 /** Translates `build`, `image`, `platform` and `pull_policy`: where each service gets its image. */
-import { placeholderService } from "../files/schema.ts";
+
 import { shoalLabels } from "../../../model/labels.ts";
 import { normalizeImageReference } from "../../../specs/service-values.ts";
 import type {
@@ -8,6 +8,7 @@ import type {
   NamedContextSource,
 } from "../../builds/model/source.ts";
 import { attempt } from "../files/problems.ts";
+import { placeholderService } from "../files/schema.ts";
 import { ulimits } from "../files/services.ts";
 import { externalName, type StackFile } from "../files/stack.ts";
 import { YamlNode } from "../files/yaml-node.ts";

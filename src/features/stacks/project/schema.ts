@@ -1,6 +1,5 @@
 /** The keys of the Compose specification. Each is translated by a file of this directory, or refused here. */
-import { placeholderService } from "../files/schema.ts";
-import { composeFileSchema, placeholderDefinition } from "../files/schema.ts";
+import { composeFileSchema, placeholderDefinition, placeholderService } from "../files/schema.ts";
 import {
   castableBoolean,
   command,
@@ -144,9 +143,12 @@ const service: Schema = {
       "use pre_start for a command that runs once before the service starts, or run it in the entrypoint",
     ),
     pre_stop: refused("run the command when the service receives its stop_signal"),
-    provider: { ...refused(
-      "a provider is a program on your computer; create its resource beforehand, and put the address into a variable under environment",
-    ), placeholder: placeholderService },
+    provider: {
+      ...refused(
+        "a provider is a program on your computer; create its resource beforehand, and put the address into a variable under environment",
+      ),
+      placeholder: placeholderService,
+    },
     pull_policy: string,
     pull_refresh_after: string,
     scale: unsignedInteger,
