@@ -82,12 +82,18 @@ export async function startShoal(target: SshTarget): Promise<void> {
   await runOnHost(target, "starting shoald", ["sh", "-c", startScript]);
 }
 
+/**
+ * Pipes the files below a directory into a command. The archive has no directories, because tar would
+ * close the host's own, such as `/`, to other users until it has finished.
+ */
+export const packScript =
+  'root=$1; shift; (cd "$root" && find . ! -type d | tar --owner=0 --group=0 -cf - -T -) | "$@"';
+
 /** Copies the contents of `root` to the host's root directory, owned by root. */
 export async function copyTree(target: SshTarget, root: string): Promise<void> {
   const unpack = asRoot(target, ["tar", "-C", "/", "--no-overwrite-dir", "-xf", "-"]);
-  const pack = 'root=$1; shift; tar -C "$root" --owner=0 --group=0 -cf - . | "$@"';
   await runOrThrow(target, "copying Shoal", [
-    ...["sh", "-c", pack, "sh", root],
+    ...["sh", "-c", packScript, "sh", root],
     ...sshCommand(target, unpack, false),
   ]);
 }
