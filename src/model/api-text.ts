@@ -28,7 +28,7 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   ["out-of-sequence", /out of sequence/],
   ["no-advertise-address", /could not (?:choose an IP address to advertise|find the system's IP)/],
   ["pull-denied", /access denied/],
-  // A user who is no admin may not send a request that has no route.
+  // A non-admin user may not send a request that has no route.
   ["unknown-route", /page not found|may not send the unknown request/],
   // The following errors are those of earlier releases, for requests that they do not know.
   ["unknown-cluster-route", /no such path/],

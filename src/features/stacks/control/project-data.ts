@@ -33,7 +33,7 @@ export function findHiddenData(view: View, before: Service, after: ServiceSpec):
     if (old !== undefined) {
       const isSame = old.kind === next.kind && old.source === next.source;
       if (isSame || !isProjectChange(old, next)) return [];
-      // Whoever has created the volume has dealt with the data of the directory.
+      // An existing volume means that an operator has already migrated the data.
       if (old.kind === "bind" && hasProjectFiles(next) && !isNew) return [];
       return `at ${next.target}, the new tasks get ${describe(next, isNew)} instead of the data of ${describe(old)}, which is kept`;
     }

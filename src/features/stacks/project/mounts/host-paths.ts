@@ -45,7 +45,7 @@ export function translateHostPath(mount: DeclaredMount, translation: Translation
     isDockerSocket
       ? "; this socket gives root access, and with the target /var/run/docker.sock it would be a limited one"
       : "",
-    isHome ? "; ~ is the home of whoever deploys, so write the absolute path" : "",
+    isHome ? "; ~ is the home directory on the client, so write the absolute path" : "",
   ].join("");
   const isWritten = isCreated && !mount.isReadOnly;
   return {
