@@ -79,3 +79,21 @@ test("a file that changes during the upload is read again", async () => {
     { name: "shop_files", reference: "shop_files@second", isNew: true, platforms: [] },
   ]);
 });
+
+test.each([1, 128 * 1024, 200_000])("nothing follows the last file, of %i bytes", async (size) => {
+  let rest: Promise<unknown> = Promise.resolve();
+  const serve = async (socket: Duplex) => {
+    socket.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
+    const client = new Channel<BuildJob, ClientMessage>(socket, socket, "", createTestClock());
+    await client.receiveMessage();
+    await client.send({ type: "list", context: "" });
+    const entries = parseJson<readonly FileEntry[]>(await client.receiveData());
+    await client.receiveData();
+    await client.send({ type: "send", digests: entries.map((entry) => entry[3]) });
+    for (let left = size; left > 0; ) left -= (await client.receiveData()).byteLength;
+    rest = client.receive().catch(() => "closed");
+    await client.send({ type: "done", imageId: "id", isNew: true });
+  };
+  await provide(new TestProject({ file: "x".repeat(size) }), [200, missing], serve);
+  expect(await rest).toBe("closed");
+});

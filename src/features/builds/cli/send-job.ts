@@ -102,7 +102,8 @@ async function sendFiles(
   let pending: Buffer[] = [];
   let pendingBytes = 0;
   const flush = async () => {
-    await channel.sendData(Buffer.concat(pending));
+    // The node reads only the bytes that it has asked for, and would take an empty frame for the next message.
+    if (pendingBytes > 0) await channel.sendData(Buffer.concat(pending));
     [pending, pendingBytes] = [[], 0];
   };
   for (const digest of digests) {
