@@ -4,6 +4,7 @@ import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
+import { describeHiddenData } from "../engine/volumes/hidden-data.ts";
 import { getStack } from "../features/access/model/user.ts";
 import { type Clock, monotonic, sleep } from "../lib/clock.ts";
 import { listAssignedDevices } from "../model/device-reservations.ts";
@@ -117,7 +118,12 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async start(taskId) {
       const container = await engine.start(taskContainerId(taskId));
-      const warning = engine.projectFiles.describeKept(container.id);
+      const warning = [
+        engine.projectFiles.describeKept(container.id),
+        describeHiddenData(container.mounts, container.spec.mounts),
+      ]
+        .filter((text) => text !== null)
+        .join("; ");
       return { containerId: container.id, pid: container.pid, ...(warning && { warning }) };
     },
     async waitUntilHealthy(taskId, signal) {

@@ -47,12 +47,18 @@ const databaseImage =
 /** These also declare a volume, but often hold only a cache. */
 const cacheImage = /(^|\/)(redis|valkey)(:[^/]*)?$/;
 
+/** Projects often mount these without `:ro`, but no database keeps its data there. */
+const auxiliaryPath =
+  /^\/(docker-entrypoint-initdb\.d|(usr\/local\/)?etc|(var\/)?run|var\/log|backups?|dumps?|\.shoal)(\/|$)/;
+
 export function warnAboutDatabaseStorage(specs: readonly ServiceSpecJson[]): string[] {
   return specs.flatMap(({ Name, Mode, TaskTemplate: { ContainerSpec: container } }) => {
     const image = container?.Image?.split("@")[0] ?? "";
     const mayBeCache = cacheImage.test(image);
     const isDatabase = mayBeCache || databaseImage.test(image);
-    const hasStorage = container?.Mounts?.some(({ ReadOnly }) => !ReadOnly);
+    const hasStorage = container?.Mounts?.some(
+      ({ ReadOnly, Target = "" }) => !ReadOnly && !auxiliaryPath.test(Target),
+    );
     if (!isDatabase || hasStorage || Mode.ReplicatedJob || Mode.GlobalJob) return [];
     const advice = mayBeCache
       ? "unless it is only a cache, mount a named volume on /data"

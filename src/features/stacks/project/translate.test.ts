@@ -184,6 +184,7 @@ test.each([
   ["image: 'postgres:17'", 1],
   ["image: postgis/postgis, volumes: ['./raw:/docker-entrypoint-initdb.d/a.sql']", 1],
   ["image: 'postgres:17', volumes: ['./data:/var/lib/postgresql/data']", 0],
+  ["image: mysql, volumes: ['./sql:/docker-entrypoint-initdb.d', './conf:/etc/mysql/conf.d']", 1],
   ["image: mongo-express", 0],
   ["image: 'redis:7'", 1],
   ["image: valkey/valkey, volumes: ['/data']", 0],

@@ -1,5 +1,6 @@
 /** Translates the mounts of named and anonymous volumes. */
 import { posix } from "node:path";
+import { isBuiltFolder } from "../../../../model/built-folders.ts";
 import { externalName } from "../../files/stack.ts";
 import type { Dict } from "../../files/yaml-node.ts";
 import { type DeclaredMount, getBoundDevice, getDefinition, restate } from "./declared-mounts.ts";
@@ -12,10 +13,6 @@ import {
   type TranslatedMount,
   type Translation,
 } from "./translation.ts";
-
-/** The folders that package managers and compilers fill while an image is built. */
-const builtFolders =
-  /^(node_modules|bower_components|vendor|\.?venv|\.?bundle|deps|_?build|dist|target|bin|obj|__pycache__|\.(next|nuxt|angular|svelte-kit|cache|git))$/;
 
 export function translateNamedVolume(
   mount: DeclaredMount,
@@ -53,7 +50,7 @@ export function translateAnonymousVolume(
     (getService(translation, owner).child("pre_start").isSet &&
       countReplicas(translation, owner) <= 1);
   const masksProject =
-    builtFolders.test(posix.basename(target)) &&
+    isBuiltFolder(target) &&
     mounts.some(
       (other) =>
         other.service === owner && other.kind === "project" && pathBelow(other.target, target),
