@@ -1,11 +1,14 @@
 /** The files and the data of Compose projects on real nodes. */
 
+import { spawn } from "node:child_process";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { afterEach, expect, test } from "vitest";
-import { isLong, until } from "../lib/command.ts";
+import { afterEach, expect, onTestFinished, test } from "vitest";
+import { isLong, programs, until } from "../lib/command.ts";
+import { dockerArchive } from "../lib/images.ts";
 import { ManagedVolumes } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
+import { busyboxTar } from "../lib/swarm.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
 const swarm = testSwarm("files", 1, 2);
@@ -98,6 +101,72 @@ test("files follow the revision, and what the application wrote stays", options,
   await volumes.shoal("stack", "rollback", "--wait", "--timeout", "40s", "shop");
   expect(await shell("shop_app", read)).toBe("oneoneminemineminemine");
   await volumes.shoal("stack", "rm", "shop");
+});
+
+test(
+  "a VOLUME that hides a volume causes a warning, whose advice keeps the data",
+  options,
+  async () => {
+    const build = { dockerfile_inline: "FROM busybox\nVOLUME /db/data" };
+    const create = (mount: string, version: string) => ({
+      "compose.yaml": {
+        services: {
+          db: { ...base, image: undefined, build, environment: { version }, volumes: [mount] },
+        },
+        volumes: { data: null },
+      },
+    });
+    expect(await deploy("hide", create("data:/db", "1"))).toContain(
+      "the data in /db/data ends with this task",
+    );
+    expect(await deploy("hide", create("data:/db/data", "1"))).not.toContain("ends with this task");
+    await shell("hide_db", "echo mine > /db/data/rows");
+    await deploy("hide", create("data:/db/data", "2"));
+    expect(await shell("hide_db", "cat /db/data/rows")).toBe("mine");
+    await volumes.shoal("stack", "rm", "hide");
+  },
+);
+
+test("the advice for a missing image and for a private port works", options, async () => {
+  const command = ["httpd", "-f", "-p", "80", "-h", "/etc"];
+  const web = {
+    ...base,
+    image: "own",
+    pull_policy: "never",
+    command,
+    hostname: "here",
+    ports: ["127.0.0.1::80"],
+  };
+  expect(await deploy("own", { "compose.yaml": { services: { web } } }, 1)).toContain(
+    '"shoal load"',
+  );
+  await volumes.shoal(
+    "load",
+    "-i",
+    await dockerArchive(swarm.storage, await busyboxTar(swarm.storage), "own:latest"),
+  );
+  const { out } = await volumes.run("stack", "plan", "-f", locate("own"), "own");
+  await deploy("own", {});
+  const advice = /"shoal (service forward .*?)"/.exec(out)?.[1]?.split(" ") ?? [];
+  const env = { ...process.env, ...swarm.dockerEnvironment(services.manager) };
+  const forwarding = spawn(join(programs, "shoal"), advice, { env });
+  onTestFinished(() => void forwarding.kill());
+  let output = "";
+  for (const stream of [forwarding.stdout, forwarding.stderr])
+    stream.on("data", (chunk) => (output += chunk));
+  const address = await until("the local port", async () => /127.0.0.1:\d+/.exec(output));
+  expect(await (await fetch(`http://${address[0]}/hostname`)).text()).toBe("here\n");
+  await volumes.shoal("stack", "rm", "own");
+});
+
+test("an entrypoint with Windows line endings is explained", options, async () => {
+  const build = { dockerfile_inline: "FROM busybox\nCOPY --chmod=755 run/start /" };
+  const file = { services: { app: { ...base, image: undefined, build, command: "/start" } } };
+  const script = "#!/bin/sh\r\nexec sleep 1d\r\n";
+  expect(await deploy("crlf", { "compose.yaml": file, "run/start": script }, 1)).toContain(
+    "(CRLF)",
+  );
+  await volumes.shoal("stack", "rm", "crlf");
 });
 
 test.runIf(isLong)("services that share data move together, with the record", options, async () => {

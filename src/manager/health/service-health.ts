@@ -2,6 +2,7 @@
 
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
+import { adviseOnExecError } from "../../model/exec-advice.ts";
 import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import { isJob, type Service, type UpdateStatus } from "../../model/service.ts";
@@ -392,6 +393,8 @@ function failureAdvice(task: Task | null, name: string): string {
   if (kind === "node-out-of-memory") {
     return `Reserve what it needs with "docker service update --reserve-memory SIZE ${name}", and limit the other services on its node.`;
   }
+  const execAdvice = adviseOnExecError(task?.status.error ?? "");
+  if (execAdvice !== null) return execAdvice;
   return task?.status.state === "rejected" || task?.status.exitCode === null
     ? "The container did not start, so correct what the error names."
     : `Read the output of the tasks with "docker service logs ${name}".`;

@@ -5,6 +5,7 @@ import { warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { adviseOnExecError } from "../../../model/exec-advice.ts";
 import { isActivePhase, stableMsMin } from "../model/rollout.ts";
 import { describeSnapshots, phaseTexts } from "../model/rollout-text.ts";
 import type { RevisionJson, RolloutJson } from "../model/stack-plan.ts";
@@ -105,6 +106,8 @@ async function followFailure(
   const kept = `The release steps and jobs of ${migrated.join(", ")} that have succeeded are not undone.`;
   if (migrated.length > 0) warn(cli, escapeLine(kept));
   for (const line of [...describeSnapshots(Snapshots), ...lines]) warn(cli, line);
+  const advice = adviseOnExecError(message);
+  if (advice !== null) warn(cli, advice);
   return failure(
     "failed-precondition",
     escapeLine(`stack ${stack} failed: ${message}; ${outcome}`),
