@@ -63,7 +63,7 @@ const intended: readonly (readonly [pattern: RegExp, reason: string])[] = [
     "The engine's socket becomes the limited socket of `shoal.api`, which the node adds.",
   ],
   [
-    /^mount \/dev\/\.shoal\/host\.\S+: \(unset\) -> volume ro /,
+    /^mount \/\.shoal\/host\.\S+: \(unset\) -> volume ro /,
     "Services that share a path of the host also share an empty volume, which keeps them on one node.",
   ],
   [/^DeviceRequests: \[.* -> reserved$/, "GPUs are reserved, and the scheduler assigns them."],

@@ -80,7 +80,7 @@ export async function planProject(node: LoneNode, file: string): Promise<Plan> {
 
 function listErrors(lines: readonly string[]): readonly string[] {
   const errors = lines.filter(
-    (line) => !/^(warning|Reading stack |Uploading )|is not used, because/i.test(line),
+    (line) => !/^(WARNING|[Ww]arning|Reading stack |Uploading )|is not used, because/.test(line),
   );
   return errors.length > 0 ? errors : ["the command printed no plan and no error"];
 }
