@@ -1,4 +1,4 @@
-/** Five nodes of one orchestrator, and what can be observed on them whichever it is. */
+/** The nodes of one orchestrator, and what can be observed on them whichever it is. */
 import { existsSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { request } from "node:http";
@@ -49,11 +49,11 @@ export abstract class Cluster {
   readonly first: string;
 
   /** `position` counts the clusters from 0, so that each gets its own nodes. */
-  constructor(folder: string, engine: Engine, position: number) {
-    const name = (index: number) => `shbench${position * nodeCount + index + 1}`;
+  constructor(folder: string, engine: Engine, position: number, size: number = nodeCount) {
+    const name = (index: number) => `shbench${position * size + index + 1}`;
     this.folder = folder;
     this.engine = engine;
-    this.nodes = Array.from({ length: nodeCount }, (_, index) => name(index));
+    this.nodes = Array.from({ length: size }, (_, index) => name(index));
     this.first = name(0);
   }
 

@@ -1,6 +1,6 @@
 /** A swarm of Shoal or of dockerd, driven through the Engine API. */
 import { socketOf } from "../peer.ts";
-import { addressOf, Cluster, callApi, image, managerCount, nodeCount } from "./cluster.ts";
+import { addressOf, Cluster, callApi, image, managerCount } from "./cluster.ts";
 
 interface SwarmNode {
   readonly Description: { readonly Hostname: string };
@@ -26,7 +26,7 @@ export class SwarmCluster extends Cluster {
       ({ Status, ManagerStatus }) =>
         Status.State === "ready" && (ManagerStatus?.Reachability ?? "reachable") === "reachable",
     );
-    return ready.length === nodeCount;
+    return ready.length === this.nodes.length;
   }
 
   async findLeader(): Promise<string | null> {
