@@ -6,12 +6,13 @@ import { existsSync } from "node:fs";
 import { chmod, mkdtemp, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { parse } from "yaml";
 import { shoalVersion } from "../../src/lib/version.ts";
 import { isLong, must, type Outcome, run, until } from "../lib/command.ts";
 import { DebianHost } from "../lib/debian-host.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 import { buildRelease } from "../lib/release.ts";
-import { hasFlask, hasRedis, runTutorial } from "../lib/tutorial.ts";
+import { hasFlask, hasRedis, readPage, runTutorial } from "../lib/tutorial.ts";
 
 const stepMsMax = 400_000;
 const releaseUrl = "http://10.199.0.1:8000";
@@ -161,6 +162,27 @@ rpmkeys --dbpath "$work" --import shoal.asc; rpmkeys --dbpath "$work" --checksig
       "apt-get -q update --error-on=any; apt-cache policy shoal",
     );
     expect(policy).toContain(`500 ${releaseUrl} ./ Packages`);
+  });
+
+  test("deploys a project with the scripts of the pipeline guide", async () => {
+    const page = await readPage("docs/start/proxy-and-pipeline.md", { addresses: [], releaseUrl });
+    const blocks = [...page.matchAll(/^```\w+\n(.*?)^```$/gms)].map(([, text = ""]) => text);
+    const [createUser, project, github = "", gitlab = ""] = blocks;
+    const script = parse(github).jobs.deploy.steps.at(-1).run;
+    expect(parse(gitlab).deploy.script).toEqual([script]);
+    const outcome = await shell(`set -eo pipefail; PATH=~/.local/bin:$PATH
+shoal secret create offsite backups.env
+${createUser}
+export SHOAL_CONTEXT_FILE=$(cat shop-ci.txt) DB_PASSWORD=sesame
+mkdir -p runner/checkout; cd runner/checkout
+cat > compose.yaml <<'END'
+${project}END
+printf 'FROM python:3.13-slim\\nCMD ["python3", "-m", "http.server", "-d", "/run/secrets"]' > Dockerfile
+(export HOME=~/runner PATH=/usr/bin:/bin; ${script})
+shoal http ca > ca.pem
+curl -fsS --cacert ca.pem --connect-to ::10.199.0.12 https://shop.example/db_password`);
+    expect(outcome, outcome.err).toMatchObject({ code: 0, out: expect.stringMatching(/sesame$/) });
+    await succeed("stack rm shop");
   });
 
   test("changes nothing when it runs again", async () => {
