@@ -72,8 +72,9 @@ test("tutorial: one command makes a swarm of three servers with only sshd and uf
       .split("\n")
       .filter((line) => /2377|4789/.test(line));
     const sources = rules.map((line) => /ALLOW +(\S+)/.exec(line)?.[1]);
+    // Each peer may use TCP 2377, UDP 2377 and UDP 4789.
     expect(sources).toEqual(
-      addresses.flatMap((peer) => (peer === guest.address ? [] : [peer, peer])),
+      addresses.flatMap((peer) => (peer === guest.address ? [] : [peer, peer, peer])),
     );
   }
   for (const client of ["docker", `docker -H ssh://ubuntu@${addresses[2]}`]) {
