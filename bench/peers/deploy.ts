@@ -144,8 +144,8 @@ async function compare(
     for (const [position, cluster] of clusters.entries()) {
       const seconds = await measure(cluster);
       if (round > 0) results[position]?.push(seconds);
-      const figures = seconds.map((value) => `${value.toFixed(2)} s`).join(", ");
-      say(`round ${round} ${cluster.engine.name}: ${figures}, load ${loadavg()[0]?.toFixed(1)}`);
+      const times = seconds.map((value) => `${value.toFixed(2)} s`).join(", ");
+      say(`round ${round} ${cluster.engine.name}: ${times}, load ${loadavg()[0]?.toFixed(1)}`);
     }
   }
   const rows = ["one changed line, until 3 new tasks run (s)", "nothing changed (s)"].map(
