@@ -7,8 +7,8 @@ basic_programs=(
   ip:iproute2 nsenter:util-linux ps:procps openssl:openssl docker:docker.io
   # The HTTP proxy, and the database of the demo.
   haproxy:haproxy /usr/bin/sqlite3:sqlite3
-  # The tests of volume copies: the protocol of earlier releases, and file systems with clones and subvolumes.
-  rsync:rsync mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs mkfs.ext4:e2fsprogs
+  # The tests of volume copies: the protocol of earlier releases, file systems with clones and subvolumes, and extended attributes.
+  rsync:rsync mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs mkfs.ext4:e2fsprogs setfattr:attr
   # The seccomp profile with which ours is compared.
   /usr/share/containers/seccomp.json:golang-github-containers-common
 )
@@ -35,7 +35,7 @@ tutorial_programs=(
 client_programs=(
   /usr/bin/docker:docker.io /usr/bin/podman:podman /usr/bin/containerd:containerd /usr/bin/skopeo:skopeo
   /usr/bin/docker-compose:docker-compose /usr/bin/prometheus:prometheus /usr/bin/chromium:chromium /usr/bin/rclone:rclone
-  /usr/bin/fusermount3:fuse3 /usr/bin/setfattr:attr /usr/bin/etcd:etcd-server /usr/bin/etcdctl:etcd-client
+  /usr/bin/fusermount3:fuse3 /usr/bin/etcd:etcd-server /usr/bin/etcdctl:etcd-client
   /usr/bin/pg_ctlcluster:postgresql /usr/sbin/rsyslogd:rsyslog /usr/bin/redis-server:redis-server
   /usr/lib/python3/dist-packages/django:python3-django /usr/lib/python3/dist-packages/psycopg2:python3-psycopg2 "${tutorial_programs[@]}"
   /usr/bin/sudo:sudo /usr/bin/curl:curl zsh:zsh fish:fish xz:xz-utils bzip2:bzip2 zstd:zstd "${release_programs[@]}"
