@@ -2,7 +2,7 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { shellQuote } from "../../src/io/ssh/shell-quote.ts";
+import { shellQuote } from "../../src/lib/shell-quote.ts";
 import { must, type Outcome, programs, run } from "../lib/command.ts";
 
 /**

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { addressLifetimeMs } from "../../src/features/http/node/address/limits.ts";
-import { shellQuote } from "../../src/io/ssh/shell-quote.ts";
+import { shellQuote } from "../../src/lib/shell-quote.ts";
 import { checkout, isLong, must, programs, until } from "../lib/command.ts";
 import { pidsOf } from "../lib/kill.ts";
 import { Services } from "../lib/services.ts";

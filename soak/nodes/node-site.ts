@@ -14,9 +14,9 @@ import {
 } from "../../cluster-tests/lib/receivers.ts";
 import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
 import { getProxyContainerId } from "../../src/daemon/open-http-proxy.ts";
-import { shellQuote } from "../../src/io/ssh/shell-quote.ts";
 import { defaultSocketPath } from "../../src/io/ssh/ssh-destination.ts";
 import { present } from "../../src/lib/assert.ts";
+import { shellQuote } from "../../src/lib/shell-quote.ts";
 import { Inbox } from "../inbox.ts";
 import { type JournalEntry, journalPath, toJournalEntry } from "../journal.ts";
 import type {

@@ -3,8 +3,8 @@
  * machine.
  */
 
-import { shellQuote } from "../../io/ssh/shell-quote.ts";
 import { failure } from "../../lib/errors.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import { envText, shellName, unsetText } from "../../tools/machine/env.ts";
 import type { Machines } from "../../tools/machine/provision.ts";
 import { requireProvisioned } from "../../tools/machine/provision.ts";

@@ -1,7 +1,7 @@
 /** Reaches a server as the user's own `ssh` command does, with the user's configuration and keys. */
 
 import { ShoalError } from "../../lib/errors.ts";
-import { shellQuote } from "./shell-quote.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 
 export interface SshDestination {
   readonly user: string | null;

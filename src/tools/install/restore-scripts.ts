@@ -1,6 +1,7 @@
 /** The scripts with which `shoal swarm create --restore` examines servers. They install nothing. */
-import { shellQuote } from "../../io/ssh/shell-quote.ts";
+
 import { defaultSocketPath } from "../../io/ssh/ssh-destination.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import { defaultDataRoot } from "../../model/defaults.ts";
 import type { PackageFormat } from "./facts.ts";
 import { directory as packageDirectory, unpackScript } from "./scripts.ts";

@@ -1,8 +1,8 @@
 /** The shell scripts that `shoal swarm create` runs on a server as root. Each can run again. */
 
-import { shellQuote } from "../../io/ssh/shell-quote.ts";
 import { defaultSocketPath } from "../../io/ssh/ssh-destination.ts";
 import { getFamily } from "../../lib/host-port.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import type { PackageFormat, ServerFacts } from "./facts.ts";
 
 /** Holds the package between the check and the installation. /tmp often does not allow programs to run. */

@@ -3,8 +3,8 @@
  * only the differences.
  */
 import { spawn } from "node:child_process";
-import { shellQuote } from "../../io/ssh/shell-quote.ts";
 import { failure } from "../../lib/errors.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import { exitCode, run } from "./process.ts";
 import type { CopyLocation } from "./scp.ts";
 

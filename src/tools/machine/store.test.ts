@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { withLock } from "../../io/host/lock.ts";
-import { shellQuote } from "../../io/ssh/shell-quote.ts";
+import { shellQuote } from "../../lib/shell-quote.ts";
 import {
   chooseAddress,
   chooseSubnet,

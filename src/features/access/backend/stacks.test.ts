@@ -1,5 +1,6 @@
 /** Checks that plans and deployments apply a user's rights, and reveal nothing about other stacks. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { stackLabel } from "../model/user.ts";
 import {
   type AccessFixture,
@@ -37,6 +38,33 @@ test.each([
     expect(reply.text).not.toContain("blog");
   }
   expect(fixture.store.digest()).toBe(digest);
+});
+
+test("one refusal names all missing grants and ports, in a command that adds them", async () => {
+  const Mounts = [{ Type: "bind", Source: "/srv/a;b", Target: "/srv" }];
+  const Services = [
+    aServiceBody("shop", "a", 9_000),
+    withContainer({ Mounts, CapabilityAdd: ["NET_ADMIN"] }),
+    { ...withContainer({ Mounts }), Name: "shop_c" },
+  ];
+  const digest = fixture.store.digest();
+  const [planned, refused] = [await send("plan", { Services }), await send("deploy", { Services })];
+  expect([planned, refused.status, fixture.store.digest()]).toEqual([refused, 403, digest]);
+  const command =
+    "user update deployer --ports-add 9000 --grant-add capability:NET_ADMIN --grant-add 'bind:/srv/a;b'";
+  expect(JSON.parse(refused.text).message).toBe(
+    `permission denied: user deployer may not publish port 9000 in shop_a, nor add a capability in shop_b, nor use a bind mount in shop_b: an admin can add these rights with \`shoal ${command}\``,
+  );
+  const env = { DOCKER_HOST: await fixture.listenAs("root") };
+  expect(await runCli(command.replaceAll("'", "").split(" "), env)).toMatchObject({ code: 0 });
+  expect(await send("deploy", { Services })).toMatchObject({ status: 200 });
+});
+
+test("a refusal names at most 20 rights", async () => {
+  const Services = Array.from({ length: 25 }, (_, at) =>
+    aServiceBody("shop", `s${at}`, 9_000 + at),
+  );
+  expect((await send("deploy", { Services })).text.match(/--ports-add/g)).toHaveLength(20);
 });
 
 test.each<[string, (name: string) => object]>([

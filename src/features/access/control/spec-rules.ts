@@ -19,6 +19,7 @@ import type {
 } from "../../../model/task.ts";
 import type { VolumeSpec } from "../../../model/volume.ts";
 import {
+  AdditionNeeded,
   deny,
   describeSharing,
   formatPortRange,
@@ -295,11 +296,13 @@ function checkPort({ published, target }: PublishedPort, { user, name }: RuleCon
   if (user.ports.some(({ from, to }) => from <= published && published <= to)) return;
   const port = published === 0 ? `an automatically chosen port for ${target}` : `port ${published}`;
   const allowed = user.ports.map(formatPortRange).join(", ") || "none";
-  throw deny(
+  const attempt = `publish ${port} in ${name}`;
+  const refusal = deny(
     user,
     "ports",
-    `publish ${port} in ${name}: the user's ports are ${allowed}; an admin can add ports with \`shoal user update ${user.name} --ports-add ${published || "RANGE"}\``,
+    `${attempt}: the user's ports are ${allowed}; an admin can add ports with \`shoal user update ${user.name} --ports-add ${published || "RANGE"}\``,
   );
+  throw published === 0 ? refusal : new AdditionNeeded(refusal, { port: published }, attempt);
 }
 
 export function checkUlimits(ulimits: ContainerSpec["ulimits"], context: RuleContext): void {

@@ -1,6 +1,7 @@
 /** Users of the API: their roles, the stacks that they work on, and their client certificates. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
+import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { AuthorityKeys, UserAuthority } from "../../../model/cluster.ts";
 import type { Labels, Stored } from "../../../model/stored.ts";
 import { parseHostName } from "../../http/model/label-parsers.ts";
@@ -109,15 +110,40 @@ export function deny({ name }: UserSpec, missing: string, attempt: string): Acce
   );
 }
 
+/** A right that an admin can add to a user. */
+export type Addition = { readonly grant: Grant } | { readonly port: number };
+
+/** A refusal that one more grant or port would prevent. */
+export class AdditionNeeded extends AccessDenied {
+  readonly addition: Addition;
+  /** It continues "user NAME may not". */
+  readonly attempt: string;
+
+  constructor({ missing, message }: AccessDenied, addition: Addition, attempt: string) {
+    super("forbidden", missing, message);
+    this.addition = addition;
+    this.attempt = attempt;
+  }
+}
+
+/** Returns the command that gives a user these rights. */
+export function formatAdditions({ name }: UserSpec, additions: readonly Addition[]): string {
+  const options = additions.map((addition) =>
+    "grant" in addition
+      ? `--grant-add ${shellQuote(addition.grant)}`
+      : `--ports-add ${addition.port}`,
+  );
+  return `shoal user update ${name} ${options.join(" ")}`;
+}
+
 /** Creates the error for a request that needs a grant, with the command that adds it. */
 export function denyGrant(user: UserSpec, grant: Grant, attempt: string): AccessDenied {
-  // A shell would expand the wildcard of a domain.
-  const argument = grant.includes("*") ? `'${grant}'` : grant;
-  return deny(
+  const refusal = deny(
     user,
     `grant ${grant.split(":")[0]}`,
-    `${attempt}: this requires the grant ${grant}, which an admin can add with \`shoal user update ${user.name} --grant-add ${argument}\``,
+    `${attempt}: this requires the grant ${grant}, which an admin can add with \`${formatAdditions(user, [{ grant }])}\``,
   );
+  return new AdditionNeeded(refusal, { grant }, attempt);
 }
 
 /** An admin has every grant. */
@@ -181,7 +207,7 @@ export function describeSharing(
   kind: SharedKind,
   name: string,
 ): string {
-  return `an admin can share it with \`shoal user update ${user.name} --share-add ${kind}:${name}\``;
+  return `an admin can share it with \`shoal user update ${user.name} --share-add ${shellQuote(`${kind}:${name}`)}\``;
 }
 
 /** Lists the user's stacks for an error message. */

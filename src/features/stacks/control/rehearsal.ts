@@ -16,6 +16,7 @@ import { createStore } from "../../../store/store.ts";
 import type { ActionGroup, Store, StoreSnapshot, TableName, View } from "../../../store/types.ts";
 import { encodeBody } from "../../../wire/codec.ts";
 import { checkActions } from "../../access/control/check.ts";
+import { nameMissingRights } from "../../access/control/missing-rights.ts";
 import { enforceQuotas } from "../../access/control/quotas.ts";
 import { redactText } from "../../access/control/redact.ts";
 import { withAccessRecords } from "../../access/control/service-records.ts";
@@ -140,7 +141,12 @@ function* rehearseTogether(
       try {
         decided.push({ ...decideWithout(scratch.view(), step, hidden, context), step });
       } catch (error) {
-        throw describeStepError(error, scratch.view(), step, context);
+        const checks = steps.map(
+          (one) => (user: UserSpec) =>
+            decideWithout(scratch.view(), one, hidden, { ...context, user }),
+        );
+        const refusal = yield* nameMissingRights(error, context.user, checks);
+        throw describeStepError(refusal, scratch.view(), step, context);
       }
       yield;
     }

@@ -1,8 +1,8 @@
 /** Copies the images that a group runs from Docker to Shoal, so that no registry is needed. */
 import { spawn } from "node:child_process";
 import { isDeepStrictEqual } from "node:util";
-import { shellQuote } from "../../../io/ssh/shell-quote.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
+import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { Journal } from "../journal.ts";
 import { imageIdleMs } from "../limits.ts";
 import { loadImage } from "../node/operations.ts";

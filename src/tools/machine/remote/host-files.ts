@@ -4,7 +4,7 @@
  */
 import { copyFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { shellQuote } from "../../../io/ssh/shell-quote.ts";
+import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { MachineRecord } from "../record.ts";
 import {
   ensureClientCertificates,

@@ -1,7 +1,7 @@
 /** Builds ssh(1) command lines for machines, and manages client and host keys. */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { shellQuote } from "../../../io/ssh/shell-quote.ts";
+import { shellQuote } from "../../../lib/shell-quote.ts";
 import { runOrThrow } from "../process.ts";
 
 export interface SshTarget {
