@@ -158,7 +158,7 @@ describe("the trace of a faulty core is rejected", () => {
     ["never tells that it steps down", (event) => (event.name === "BecomeFollower" ? null : event)],
     ["forgets its vote", (event) => ({ ...event, state: { ...event.state, vote: "0" } })],
   ];
-  test.each(faults)("%s", { timeout: 30_000 }, (_name, fault) => {
+  test.each(faults)("%s", (_name, fault) => {
     let rejected = 0;
     for (let seed = 1; seed <= 8; seed += 1) {
       const { events } = run(seed, { asyncStorageWrites: false, preVote: false });

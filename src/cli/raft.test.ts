@@ -5,10 +5,7 @@
 import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
-
-vi.setConfig({ testTimeout: 20_000 });
-
+import { afterEach, beforeEach, expect, test } from "vitest";
 import { createNodeKeyFile } from "../io/cluster/node-key-file.ts";
 import { lockLog, makeLog } from "../membership/testing/raft-fixture.ts";
 import { runCli } from "./testing/fixture-engine.ts";

@@ -28,7 +28,7 @@ test("waits for another core that blocks the new one and responds later", async 
   const options = { binary, execRoot: directory, socketPath, cgroupParent: "/x", log: silentLog };
   const other = createServer((socket) => socket.resume());
   const started = spawnCore(options);
-  await expect.poll(() => existsSync(refused), { timeout: 5_000 }).toBe(true);
+  await expect.poll(() => existsSync(refused)).toBe(true);
   await new Promise<void>((listening) => other.listen(socketPath, listening));
   const supervisor = await started;
   supervisor.close();
@@ -58,19 +58,19 @@ require("node:net").createServer((socket) => socket.on("error", () => {}).pipe(s
   const first = readPid();
   process.kill(first, "SIGSTOP");
   const supervisor = await spawnCore({ ...options, probeIntervalMs: 200 });
-  await expect.poll(readPid, { timeout: 20_000 }).not.toBe(first);
+  await expect.poll(readPid).not.toBe(first);
 
   const second = readPid();
   await writeFile(pidPath, String(process.pid));
   process.kill(second, "SIGSTOP");
-  await expect.poll(() => errors.length, { timeout: 20_000 }).toBe(2);
+  await expect.poll(() => errors.length).toBe(2);
   supervisor.close();
   process.kill(second, "SIGKILL");
   expect(errors).toEqual([
     expect.stringContaining("restarting it"),
     expect.stringContaining("kill the process"),
   ]);
-}, 45_000);
+});
 
 test("a core from another build is stopped and replaced, and one from this build is kept", async () => {
   const binary = join(directory, "program");

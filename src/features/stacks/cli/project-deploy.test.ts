@@ -198,7 +198,7 @@ test("a renamed service causes a warning, whose advice removes the old one", asy
   const advised = await run("deploy", file("site"), "--prune", "--atomic=false");
   expect([advised.code, advised.err]).toEqual([0, expect.not.stringContaining("orphan")]);
   expect(stack.liveTasks().map(({ serviceName }) => serviceName)).toEqual(["st_site"]);
-}, 20_000);
+});
 
 test("-c on a project's file or stack says how to keep its meaning", async () => {
   const { env, run } = await open();
@@ -228,7 +228,7 @@ test("a changed database of a migration causes a warning, whose advice updates i
   stack.events.length = 0;
   await deploy("db:3", "--atomic=false");
   expect(stack.events).toEqual(["stop st_db db:2", "start st_db db:3", "start st_migrate app:1"]);
-}, 30_000);
+});
 
 test.runIf(hasGit).each([[[]], [["--atomic=false"]]])(
   "with %j, the history names the commit, which alone adds no revision",

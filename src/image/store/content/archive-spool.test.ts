@@ -47,7 +47,7 @@ test.each([
   // Chunks still in flight must not raise an uncaught exception later, which would fail the test
   // run.
   for (let turn = 0; turn < 50; turn += 1) await new Promise((next) => setImmediate(next));
-  await expect.poll(() => sent.end, { timeout: 10_000 }).toBe(true);
+  await expect.poll(() => sent.end).toBe(true);
 });
 
 test("spools a complete archive from small chunks", async () => {

@@ -36,9 +36,7 @@ describe.each(modes)("checkLog(), %s", (_mode, cipher) => {
     expect(report.spareBytes).toBe(512);
   });
 
-  test("agrees with a manager's start for every truncation and flipped bit, before and after repair", {
-    timeout: 30_000,
-  }, async () => {
+  test("agrees with a manager's start for every truncation and flipped bit, before and after repair", async () => {
     const whole = await createLog(cipher);
     const names = [...whole.files.keys()].filter((name) => name !== "spare");
     const seen = { clean: 0, repaired: 0, refused: 0 };
