@@ -40,6 +40,28 @@ test("a test that returned early is counted as skipped, once, and not as passed"
   ]);
 });
 
+test("a failure has the message of its panic, and nothing of another test", () => {
+  const text = `test a ... FAILED
+test b ... FAILED
+failures:
+
+---- a stdout ----
+starting
+thread 'a' panicked at a.rs:1:
+lost rows
+
+---- b stdout ----
+Error: no mount
+
+failures:
+    a
+    b`;
+  expect(readCargoResults(text, false).failures).toEqual([
+    { name: "a", message: "thread 'a' panicked at a.rs:1:\nlost rows" },
+    { name: "b", message: "Error: no mount" },
+  ]);
+});
+
 test("a test that is ignored for another reason is not accepted", () => {
   const text = "test a ... ignored\ntest result: ok. 0 passed; 0 failed; 1 ignored";
   expect(readCargoResults(text, true).skips).toMatchObject([{ name: "a", reason: "unknown" }]);

@@ -10,7 +10,7 @@ export function readCargoResults(
   hasSucceeded: boolean,
 ): Pick<FileResult, "passed" | "failures" | "skips"> {
   const failures: Failure[] = [...output.matchAll(/^test (\S+) \.\.\. FAILED$/gm)].map(
-    ([, name = ""]) => ({ name, message: "its output is above" }),
+    ([, name = ""]) => ({ name, message: findOutput(output, name) }),
   );
   const summary = [...output.matchAll(/^test result: \w+\. (\d+) passed/gm)].at(-1);
   if (failures.length === 0 && (!hasSucceeded || summary === undefined)) {
@@ -25,6 +25,13 @@ export function readCargoResults(
   const skips = listEarlyReturns(output);
   const passed = Math.max(0, Number(summary?.[1] ?? 0) - skips.length);
   return { passed, failures, skips: [...ignored, ...skips] };
+}
+
+/** Returns what a failed test has printed, beginning with its panic. */
+function findOutput(output: string, name: string): string {
+  const section = output.split(`---- ${name} stdout ----\n`)[1] ?? "";
+  const [text = ""] = section.split(/^(?:---- \S+ stdout ----|failures:|test result: .*)$/m);
+  return text.slice(Math.max(0, text.search(/^thread .* panicked/m))).trim() || "it failed";
 }
 
 function listEarlyReturns(output: string): readonly Skip[] {

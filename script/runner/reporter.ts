@@ -1,14 +1,16 @@
 /** A Vitest reporter that writes the result of each file to the file SHOAL_RESULTS_FILE. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { stripVTControlCharacters } from "node:util";
-import type { Reporter, TestCase, TestModule, TestSuite } from "vitest/node";
-import type { Failure, FileResult, Skip } from "./results.ts";
+import type { Reporter, SerializedError, TestCase, TestModule, TestSuite } from "vitest/node";
+import type { Failure, FileResult, Skip, VitestReport } from "./results.ts";
 import { type Depth, findSkipReason, readCondition } from "./skips.ts";
 
 export default class ResultReporter implements Reporter {
-  onTestRunEnd(modules: readonly TestModule[]): void {
+  onTestRunEnd(modules: readonly TestModule[], errors: readonly SerializedError[]): void {
     const path = process.env["SHOAL_RESULTS_FILE"] ?? "results.json";
-    writeFileSync(path, JSON.stringify(modules.map(readModule)));
+    const strayErrors = errors.map(({ message, stack }) => stack ?? message);
+    const report: VitestReport = { files: modules.map(readModule), strayErrors };
+    writeFileSync(path, JSON.stringify(report));
   }
 }
 

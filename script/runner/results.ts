@@ -25,6 +25,12 @@ export interface FileResult {
   readonly skips: readonly Skip[];
 }
 
+export interface VitestReport {
+  readonly files: readonly FileResult[];
+  /** The errors that were thrown outside of any test, such as unhandled rejections. */
+  readonly strayErrors: readonly string[];
+}
+
 /** Returns the result of a file, or of a check such as the linter, that failed as a whole. */
 export function failedFile(file: string, message: string): FileResult {
   return { file, seconds: 0, passed: 0, failures: [{ name: "", message }], skips: [] };

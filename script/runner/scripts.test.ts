@@ -33,6 +33,7 @@ test("a retry that a test asks for, a failed hook and a stray error make the run
   const { code, output } = checkout.run("script/test --rest");
   expect([code, lastLine(output)], output).toEqual([1, "1 passed, 3 failed, 0 skipped"]);
   expect(output).toMatch(/Failed:\n(.*\n)*.*a\.sim\.ts: keeps rows: lost rows/);
+  expect(output).toMatch(/vitest cluster: it failed outside of the tests\n {4}Error: stray/);
 });
 
 test("the summary shows the values that differ", async () => {
@@ -59,6 +60,28 @@ test("a missing PostgreSQL is a named skip, and in CI a failure", async () => {
   const local = checkout.run("script/test x");
   expect([local.code, lastLine(local.output)]).toEqual([0, "1 passed, 0 failed, 1 skipped"]);
   expect(local.output).toContain("is missing (1):\n  cluster-tests/x/a.cluster.ts\n    keeps rows");
+});
+
+test("the output of CI ends with the failures of the quick tier", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.writeTest("src/a.test.ts", `test("keeps rows", ${failsOnce});`);
+  checkout.writeTest("cluster-tests/x/a.cluster.ts", record("rest"));
+  checkout.writeProgram("node_modules/.bin/tsc", "echo a.ts: wrong type; exit 1");
+  const { code, output } = checkout.run(".ci/run --seed 42");
+  expect([code, lastLine(output)], output).toEqual([1, "1 passed, 2 failed, 0 skipped"]);
+  const end = output.slice(output.lastIndexOf("Slowest files:"));
+  expect(end).toContain("src/a.test.ts: keeps rows: lost rows");
+  expect(end).toContain("tsc: it printed:\n    a.ts: wrong type");
+  expect(end).toContain("add --seed 42.\nIts log is kept in");
+});
+
+test("CI counts and names a tier that ends without a result", async () => {
+  const checkout = await StandInCheckout.create();
+  checkout.writeProgram("script/setup", "exit 1");
+  const { code, output } = checkout.run(".ci/run");
+  expect([code, lastLine(output)], output).toEqual([1, "0 passed, 2 failed, 0 skipped"]);
+  expect(output).toContain("script/test ended without a result.");
+  expect(output).toContain("script/test --rest ended without a result.");
 });
 
 test("without root or a program, no test starts, and the advice works", async () => {

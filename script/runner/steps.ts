@@ -5,7 +5,7 @@ import { dirname, join, relative, resolve } from "node:path";
 import { readCargoResults } from "./cargo-results.ts";
 import { type CommandOptions, type Outcome, print, runCommand } from "./command.ts";
 import type { Plan, Selection } from "./plan.ts";
-import { type FileResult, failedFile } from "./results.ts";
+import { type FileResult, failedFile, type VitestReport } from "./results.ts";
 import type { Kind } from "./tiers.ts";
 
 const vitestKinds: readonly Kind[] = ["unit", "sim", "cluster", "vm", "arm64", "hosts"];
@@ -79,12 +79,15 @@ export class Steps {
       { env: { SHOAL_RESULTS_FILE: path } },
     );
     print(describe(name, outcome));
-    const results: FileResult[] = existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : [];
+    const { files: results, strayErrors }: VitestReport = existsSync(path)
+      ? JSON.parse(readFileSync(path, "utf8"))
+      : { files: [], strayErrors: [] };
     this.#results.push(...results);
     if (results.length !== files.length) {
       this.#results.push(failedFile(name, `${results.length} of ${files.length} files ran`));
     } else if (!outcome.hasSucceeded && results.every(({ failures }) => failures.length === 0)) {
-      this.#results.push(failedFile(name, "it failed outside of the tests; its output is above"));
+      const lines = ["it failed outside of the tests", ...strayErrors];
+      this.#results.push(failedFile(name, lines.join("\n")));
     }
   }
 
@@ -95,7 +98,7 @@ export class Steps {
     const output = readFileSync(log, "utf8");
     const shown = outcome.hasSucceeded ? "" : output.replace(/^\{"reason":.*\n/gm, "");
     this.#backgroundOutput.push(shown + describe(name, outcome));
-    if (!outcome.hasSucceeded) this.#results.push(failedFile(name, "its output is above"));
+    if (!outcome.hasSucceeded) this.#results.push(failedFile(name, `it printed:\n${shown}`));
     return outcome.hasSucceeded ? output : null;
   }
 

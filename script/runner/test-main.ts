@@ -38,12 +38,19 @@ await runMain(async () => {
     .finally(() => rmSync(folder, { recursive: true, force: true }));
 
   const isStrict = env["SHOAL_STRICT"] === "1";
-  const { summary, total, hasPassed } = judge(results, { isStrict, excuses });
-  print(`\n${summary}\nTo repeat this run, add --seed ${seed}.`);
-  if (!hasPassed) print(`Its log is kept in ${env["SHOAL_TEST_LOG"]}.`);
-  // .ci/run adds up the totals of its two runs.
-  const totals = env["SHOAL_TEST_TOTALS"];
-  if (totals === undefined) print(`\n${total}`);
-  else appendFileSync(totals, `${total}\n`);
+  const { summary, failures, total, hasPassed } = judge(results, { isStrict, excuses });
+  const advice = [
+    `To repeat this run, add --seed ${seed}.`,
+    ...(hasPassed ? [] : [`Its log is kept in ${env["SHOAL_TEST_LOG"]}.`]),
+  ].join("\n");
+  print(`\n${summary}\n${advice}`);
+  // .ci/run ends with the failures and the sum of the totals of its two runs.
+  const reports = env["SHOAL_TEST_REPORTS"];
+  if (reports === undefined) {
+    print(`\n${total}`);
+  } else {
+    if (!hasPassed) appendFileSync(join(reports, "failures"), `\n${failures}${advice}\n`);
+    appendFileSync(join(reports, "totals"), `${total}\n`);
+  }
   return hasPassed;
 });

@@ -12,6 +12,8 @@ export interface Rules {
 export interface Verdict {
   /** The slowest files, the skipped tests and the failures. */
   readonly summary: string;
+  /** The last section of the summary, or "" if nothing has failed. */
+  readonly failures: string;
   /** The last line of a run. */
   readonly total: string;
   readonly hasPassed: boolean;
@@ -49,13 +51,15 @@ export function judge(results: readonly FileResult[], rules: Rules): Verdict {
       skipped += 1;
     }
   }
+  const failureList = formatList("Failed", failures);
   const sections = [
     ...[...groups].map(([reason, files]) => formatSkips(reason, files)),
     formatList("Slowest files", listSlowest(results)),
-    formatList("Failed", failures),
+    failureList,
   ];
   return {
     summary: sections.filter(Boolean).join("\n"),
+    failures: failureList,
     total: `${passed} passed, ${failures.length} failed, ${skipped} skipped`,
     hasPassed: failures.length === 0,
   };
