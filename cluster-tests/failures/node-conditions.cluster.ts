@@ -49,6 +49,20 @@ beforeAll(async () => {
 }, 180_000);
 afterAll(() => swarm.destroy(), 180_000);
 
+// This test comes first, because a node frees the inodes of removed tasks in the background.
+test("a command on a node without inodes says that the disk is full", async () => {
+  const [sick = ""] = swarm.workers;
+  await swarm.machine("fault", sick, "no-inodes");
+  try {
+    for (const command of ["volume create scratch", "run --rm busybox true"]) {
+      const { err } = await swarm.dockerRun(sick, command.split(" "));
+      expect(err, command).toContain("no space left on device");
+    }
+  } finally {
+    await swarm.machine("heal");
+  }
+});
+
 const matrix = cases.flatMap((one) =>
   (isLong ? swarm.machines : swarm.workers).map((sick) => ({
     ...one,
@@ -216,19 +230,6 @@ test("a drain moves a volume off a node without inodes", async () => {
     await swarm.docker(manager, "node", "update", "--availability", "active", sick);
   }
   await swarm.docker(manager, "service", "rm", "scarce");
-});
-
-test("a command on a node without inodes says that the disk is full", async () => {
-  const [sick = ""] = swarm.workers;
-  await swarm.machine("fault", sick, "no-inodes");
-  try {
-    for (const command of ["run --rm busybox true", "volume create scratch"]) {
-      const { err } = await swarm.dockerRun(sick, command.split(" "));
-      expect(err, command).toContain("no space left on device");
-    }
-  } finally {
-    await swarm.machine("heal");
-  }
 });
 
 test(
