@@ -30,6 +30,16 @@ describe("tiers", () => {
     expect(plan("")).toMatchObject({ checks: ["typescript", "rust"], setup: [] });
   });
 
+  test("no test of the quick tier depends on a program that only the full tier installs", () => {
+    const basic = /^has(Core|Docker|EngineApi|Git|RootAndCore|SharedData|Xfs)$/;
+    const others = listPaths("").flatMap((path) => {
+      const conditions = readFileSync(path, "utf8").match(/\.(runIf|skipIf)\([^)]*/g) ?? [];
+      const names = conditions.join().match(/\bhas[A-Z]\w+/g) ?? [];
+      return names.filter((name) => !basic.test(name)).map((name) => `${path}: ${name}`);
+    });
+    expect(others).toEqual([]);
+  });
+
   test("the lists of the tiers and of the excuses name files that exist", () => {
     const paths = listPaths("--all");
     const parts = [...quickFiles, ...Object.values(fullTierFiles).flat()];

@@ -27,7 +27,7 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
     "/restic-store.",
     "/swarm-backups/leader/images.",
   ],
-  Pebble: ["/acme/acme.test.ts"],
+  Pebble: ["/acme/acme.test.ts", "/acme/revocation.", "/acme/servers.", "/acme/wildcards."],
   "other versions of HAProxy": ["/haproxy-versions.test.ts"],
   "oauth2-proxy": ["/oauth2-proxy.test.ts"],
   "nginx and Traefik": ["/http-proxy/seeds.test.ts"],
