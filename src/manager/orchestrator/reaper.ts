@@ -17,7 +17,7 @@ import { defaultTaskHistoryLimit } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { buildSlot, isLive, type Slot } from "../common/slots.ts";
 import { countsAsAttempt } from "./restart.ts";
-import { isCreatedByUpdate } from "./update-tasks.ts";
+import { isAttemptOfUpdate } from "./update-tasks.ts";
 
 /** The controller's keys are slots, in the form `serviceId/slotKey`. */
 export const reaperController: Controller = {
@@ -170,7 +170,7 @@ function maxRestartAttempts(service: Service): number {
 function findFirstUpdateTask(slot: Slot, service: Service): Task | null {
   const status = service.updateStatus;
   if (status?.state !== "updating" && status?.state !== "rollback_started") return null;
-  return slot.tasks.find((task) => isCreatedByUpdate(task, service)) ?? null;
+  return slot.tasks.find((task) => isAttemptOfUpdate(task, service)) ?? null;
 }
 
 /** Returns whether the task has ended, will never run, or is on a node that was removed. */

@@ -136,6 +136,26 @@ describe("a task without data", () => {
     expect(ids(world.running("web"))).not.toContain(original.id);
   });
 
+  test.each([
+    ["during the update", 0],
+    ["after the update has completed", 20 * second],
+  ])("is updated if it outlasts a replacement of the new version %s", async (_when, runMs) => {
+    const world = await swarmWith(specWith([]), 2);
+    const original = firstServingTask(world);
+    disconnectNodes(world, "n1");
+    await world.clock.advance(second);
+    world.updateService("web", specWith([], {}, { forceUpdate: 1 }));
+    await world.clock.advance(second + runMs);
+    expect(firstServingTask(world)).toMatchObject({ nodeId: "n2", spec: { forceUpdate: 1 } });
+    disconnectNodes(world, "n2");
+    await world.clock.advance(second);
+    reconnect(world, "n1");
+    await world.clock.advance(minute);
+    expect(ids(world.running("web"))).not.toContain(original.id);
+    expect(servingTasks(world)).toMatchObject([{ nodeId: "n1", spec: { forceUpdate: 1 } }]);
+    expect(world.service("web").updateStatus?.state).toBe("completed");
+  });
+
   test("is orphaned a day after its replacement took over", async () => {
     const world = await swarmWith(specWith([]));
     const original = firstServingTask(world);

@@ -13,3 +13,11 @@ export function isCreatedByUpdate(task: Task, { specVersion, updateStatus }: Ser
   if (createdVersion === undefined || startedVersion === undefined) return createdAt >= startedAt;
   return createdVersion > startedVersion;
 }
+
+/**
+ * Returns true if the task counts for the progress of the current update. One that gave way to the
+ * returning task of a silent node does not, because that task may have the earlier spec.
+ */
+export function isAttemptOfUpdate(task: Task, service: Service): boolean {
+  return task.stopReason !== "original-returned" && isCreatedByUpdate(task, service);
+}

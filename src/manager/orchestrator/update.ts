@@ -39,7 +39,7 @@ import type { ReconcileContext } from "./context.ts";
 import { isKeptByFeature } from "./kept-tasks.ts";
 import { createSuccessor, endedAt, isInterrupted } from "./restart.ts";
 import { canStartFirst } from "./start-first.ts";
-import { isCreatedByUpdate } from "./update-tasks.ts";
+import { isAttemptOfUpdate, isCreatedByUpdate } from "./update-tasks.ts";
 
 export interface UpdatePlan {
   /** The slots whose tasks must be replaced now. */
@@ -312,7 +312,9 @@ function slotProgress(
 ): SlotProgress {
   const created = tasksCreatedByUpdate(slot, service);
   const attempts = created.filter(
-    (task) => !(isInterrupted(task, slot) && hasEndedEarly(task, config)),
+    (task) =>
+      isAttemptOfUpdate(task, service) &&
+      !(isInterrupted(task, slot) && hasEndedEarly(task, config)),
   );
   const first = attempts[0];
   const previous = slot.tasks.findLast((task) => !created.includes(task));
