@@ -1,5 +1,5 @@
 // Verifies that every checker detects a violation, by feeding it events that break its invariant.
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { controlFeatures } from "../../src/features/control-features.ts";
 import type { InstantMs } from "../../src/lib/clock.ts";
 import {
@@ -9,7 +9,7 @@ import {
   testTask,
 } from "../../src/manager/testing/rows.ts";
 import type { Task } from "../../src/model/task.ts";
-import type { HardState, Message } from "../../src/raft/types.ts";
+import type { HardState, Message, RaftStatus } from "../../src/raft/types.ts";
 import { createStore } from "../../src/store/store.ts";
 import type { Change, Committed } from "../../src/store/types.ts";
 import { createDisk, type SimDisk } from "../disk.ts";
@@ -283,4 +283,17 @@ test.each<[string, (fixture: Fixture) => void]>([
   const fixture = setUp();
   trigger(fixture);
   await expect(fixture.world.run(fixture.world.after(1))).rejects.toThrow(message);
+});
+
+test.each([
+  [7, [expect.stringContaining("is applied elsewhere")]],
+  [8, []],
+])("a leader of term 7 lacks an entry that was applied in term %i", (term, violations) => {
+  const { world, safety, disk } = setUp();
+  const fail = vi.spyOn(world, "fail");
+  safety.getStatus = () => ({ lastIndex: 32 }) as RaftStatus;
+  safety.saved(disk, save({ term, vote: "b", commit: 0 }));
+  safety.skipped("b", 33);
+  safety.sent(heartbeat("a", 7));
+  expect(fail.mock.calls.flat()).toEqual(violations);
 });

@@ -37,6 +37,7 @@ export class SafetyChecker {
   readonly #acknowledged = new Map<string, number>();
   #memberships: Membership[] = [];
   #isRetired = false;
+  #highestSavedTerm = 0;
   /** The highest index that any manager has applied. */
   highestAppliedIndex = 0;
   /** The highest index that was acknowledged to a client. */
@@ -76,6 +77,8 @@ export class SafetyChecker {
       return;
     }
     this.#leaders.set(message.term, message.from);
+    // A late vote can elect a leader after a later term has committed entries, which it need not have.
+    if (message.term < this.#highestSavedTerm) return;
     const status = this.getStatus(message.from);
     if (status !== null && status.lastIndex < this.highestAppliedIndex) {
       this.#world.fail(
@@ -98,6 +101,7 @@ export class SafetyChecker {
     this.#saved.set(disk, before);
     const hardState = change.hardState;
     if (hardState !== null) {
+      this.#highestSavedTerm = Math.max(this.#highestSavedTerm, hardState.term);
       if (hardState.term < before.term || hardState.commit < before.commit) {
         this.#world.fail(
           `a disk regressed from term ${before.term}, commit ${before.commit} to ${hardState.term}, ${hardState.commit}`,
