@@ -1,12 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { present } from "../lib/assert.ts";
+import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
 import { aDescription, aNetwork, aStatus, aTaskSpec, instant } from "../model/testing/rows.ts";
 import type { AssignedTask, AssignmentSet, ToAgent } from "../wire/session.ts";
 import { createAgent } from "./agent.ts";
 import type { ConditionSource } from "./condition-source.ts";
 import { handOverMs, leaderReplyMs } from "./host-shutdown.ts";
-import { describeMs } from "./limits.ts";
+import { describeMs, rejectionSaveMsMax } from "./limits.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
 import {
   anAssignedTask,
@@ -104,6 +105,29 @@ describe("agent", () => {
     await clock.advance(10);
     expect(networks.assignment).toMatchObject({ revision: 0, dataPathPort: 7777 });
   });
+
+  test.each(["is written", "fails", "hangs"])(
+    "a rejection is sent only after its write, which %s",
+    async (outcome) => {
+      const { agent, clock, db, executor, last } = world();
+      const write = { resolve: () => {}, reject: (_error: Error) => {} };
+      const written = new Promise<void>((resolve, reject) =>
+        Object.assign(write, { resolve, reject }),
+      );
+      db.saveStatus = (_id, { state }) => (state === "rejected" ? written : Promise.resolve());
+      executor.failures.set("prepare", [failure("not-found", "No such image")]);
+      await agent.start();
+      await clock.advance(10);
+      last().welcome();
+      last().sendToAgent(all(1, [anAssignedTask("a")]));
+      await clock.advance(rejectionSaveMsMax / 2);
+      expect(JSON.stringify(last().received)).not.toContain("rejected");
+      if (outcome === "is written") write.resolve();
+      if (outcome === "fails") write.reject(new Error("no space left on device"));
+      await clock.advance(outcome === "hangs" ? rejectionSaveMsMax : 100);
+      expect(JSON.stringify(last().received)).toContain('"state":"rejected"');
+    },
+  );
 
   test("a task that was removed and is assigned again does not start a second time", async () => {
     const { agent, clock, executor, last } = world();

@@ -506,6 +506,7 @@ class WorkerAgent implements Agent {
           this.#assignments.endpoints.get(task.serviceId)?.ingressPorts.map((p) => p.target) ?? [],
         findNodeFault: (error) => findNodeFault(conditions, task, error),
         report,
+        save: (taskId, status) => db.saveStatus(taskId, status),
         onRemoved: (taskId) => this.#onRemoved(taskId),
       },
       task,

@@ -93,3 +93,5 @@ export const listenPollMsMax = 500;
 export const otherPortsMsMax = 5_000;
 /** After this time, the task's status says what it waits for. */
 export const listenNoticeMs = 1_000;
+/** How long the report of a rejected task waits for the node's disk. */
+export const rejectionSaveMsMax = 1_000;

@@ -5,7 +5,7 @@
 
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
-import { after, type Clock, nsPerMs } from "../lib/clock.ts";
+import { after, type Clock, nsPerMs, waitAtMost } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
@@ -29,7 +29,7 @@ import type { AssignedTask } from "../wire/session.ts";
 import type { TaskHooks } from "./agent-part.ts";
 import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";
-import { moveDrainMsMax, retryMsMax, retryMsMin } from "./limits.ts";
+import { moveDrainMsMax, rejectionSaveMsMax, retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import { classifyOomKill } from "./out-of-memory.ts";
 import { waitWithReadiness } from "./readiness.ts";
@@ -55,6 +55,8 @@ export interface RunnerOptions {
   /** Returns the task's ports that its service publishes on every node. */
   readonly listPublishedPorts?: () => readonly number[];
   readonly report: (taskId: string, status: TaskStatus) => void;
+  /** Stores a status on the node without sending it. */
+  readonly save?: (taskId: string, status: TaskStatus) => Promise<void>;
   /** Called when the task is no longer assigned and its container has been removed. */
   readonly onRemoved: (taskId: string) => void;
 }
@@ -413,13 +415,24 @@ export class TaskRunner {
       "task cannot run",
     );
     this.#options.networks.release(this.#task.id);
-    if (isBefore(this.#status.state, "starting")) {
-      return this.#report("rejected", this.#status.message, { error: errorText });
-    }
+    if (isBefore(this.#status.state, "starting")) return await this.#reject(errorText);
     const isContainerMissing =
       step === "wait" && error instanceof ShoalError && error.code === "not-found";
     const failed = isContainerMissing ? this.#describeMissingContainer() : { error: errorText };
     this.#report("failed", this.#status.message, { ...failed, pid: 0 });
+  }
+
+  /**
+   * Stores the rejection before the managers learn of it. No container shows that the task has
+   * ended, so a restarted daemon would otherwise start it beside its replacement.
+   */
+  async #reject(error: string): Promise<void> {
+    const { clock, save } = this.#options;
+    const status = this.#createStatus("rejected", this.#status.message, { error });
+    // A full or slow disk must not hide the rejection. The report logs an error of its own write.
+    const saved = save?.(this.#task.id, status).catch(() => {});
+    if (saved !== undefined) await waitAtMost(clock, rejectionSaveMsMax, saved);
+    if (!this.#stopped) this.#report(status.state, status.message, { error });
   }
 
   #describeMissingContainer(): TaskError {
@@ -443,12 +456,19 @@ export class TaskRunner {
   }
 
   #report(state: TaskState, message: string, overrides: Partial<TaskStatus>): void {
+    const next = this.#createStatus(state, message, overrides);
+    if (JSON.stringify(next) === JSON.stringify(this.#status)) return;
+    this.#status = next;
+    this.#options.report(this.#task.id, next);
+  }
+
+  #createStatus(state: TaskState, message: string, overrides: Partial<TaskStatus>): TaskStatus {
     const last = this.#status;
     assert(
       !isBefore(state, last.state),
       `the state of task ${this.#task.id} does not move backward (from ${last.state} to ${state})`,
     );
-    const next: TaskStatus = {
+    return {
       ...withError(last, null),
       containerId: isBefore(state, "starting") ? null : taskContainerId(this.#task.id),
       ...overrides,
@@ -458,9 +478,6 @@ export class TaskRunner {
       message,
       at: last.state === state ? last.at : this.#options.clock.now(),
     };
-    if (JSON.stringify(next) === JSON.stringify(last)) return;
-    this.#status = next;
-    this.#options.report(this.#task.id, next);
   }
 
   async #runAbortable<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
