@@ -117,7 +117,11 @@ test("a dead mount holds only its users, which say so and continue when it retur
   // The managers' record of the node has the condition too.
   const status = () => node.docker("node", "inspect", "-f", "{{.Status.Message}}", "self");
   const condition = /dead-mount: .* not responding; it is the fuse file system at \/run\/nas/;
-  await until("the condition to begin", async () => condition.test(await status()) || null);
+  await until("the condition to begin", async () => {
+    const message = await status();
+    if (condition.test(message)) return true;
+    throw new Error(`the status is "${message}"`);
+  });
   expect(await warnings()).toMatch(condition);
   expect(new Set(await blockedThreads())).toEqual(new Set(["shoal-files"]));
   expect((await blockedThreads()).length).toBeLessThanOrEqual(4);
@@ -167,6 +171,11 @@ test("containers that are blocked in a mount do not hold the node or a restart o
   });
   await createService("late", 1, "--mount", "src=files,dst=/m");
   await allWaitFor("late", 1, "waiting for volume files");
+  await until("the condition to name the host's mount instead of the volume's", async () => {
+    const warnings = await node.docker("info", "-f", "{{.Warnings}}");
+    if (warnings.includes("the fuse file system at /run/files")) return true;
+    throw new Error(warnings);
+  });
 
   await node.stop();
   await node.start();

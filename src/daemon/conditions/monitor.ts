@@ -1,7 +1,7 @@
 /** Measures the node periodically, and keeps its conditions. */
 
 import { statfs } from "node:fs/promises";
-import { hungFileSystems } from "../../io/user-paths/file-helpers.ts";
+import { listHungMounts } from "../../io/user-paths/user-paths.ts";
 import { after, type Clock, monotonic, wakeAligned } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -157,7 +157,7 @@ export class ConditionMonitor implements ConditionSource {
       memoryStallPercent: supplies.memoryStallPercent(),
       processIds: supplies.processIds(),
       clockOffsetMs: this.#clockOffsetMs,
-      hungMounts: hungFileSystems(),
+      hungMounts: listHungMounts(),
     });
     for (const kind of this.#causes.keys()) {
       if (!findings.some((finding) => finding.kind === kind)) this.#causes.delete(kind);

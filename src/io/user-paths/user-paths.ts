@@ -12,7 +12,7 @@ import { join, resolve } from "node:path";
 import { ShoalError } from "../../lib/errors.ts";
 import { directorySize } from "../files/bytes-below.ts";
 import { makeDirectories } from "../files/make-directories.ts";
-import { type Operation, runInHelper } from "./file-helpers.ts";
+import { hungFileSystems, type Operation, runInHelper } from "./file-helpers.ts";
 import { type FileSystem, MountTable } from "./mount-table.ts";
 
 /** The types of file systems that have no server and no device of their own. */
@@ -41,6 +41,8 @@ const linksMax = 40;
 const ownDevices = new Set<string>();
 /** Saves parsing a mount table that has not changed. */
 let lastTable: { readonly text: string; readonly table: MountTable } | null = null;
+/** The mounts of the host when they were last read. */
+let hostTable = new MountTable("");
 
 export type PathStats = Pick<
   Stats,
@@ -125,6 +127,16 @@ export async function requireResponsive(
     if (view.mayBlock) await view.probe(await view.resolve(path), options);
   };
   await probe().catch(nullUnlessBlocked);
+}
+
+/**
+ * Returns the file systems that do not respond, each by its first mount on the host. The call that
+ * hangs may have reached it through a volume or a container, whose path tells an operator little.
+ */
+export function listHungMounts(): readonly FileSystem[] {
+  return hungFileSystems().map(
+    (hung) => hostTable.all().find(({ device }) => device === hung.device) ?? hung,
+  );
 }
 
 /** An error handler for callers that treat an inaccessible path as missing. A blocked one is not. */
@@ -260,6 +272,7 @@ async function readTable(process: string): Promise<MountTable> {
     return "";
   });
   if (lastTable?.text !== text) lastTable = { text, table: new MountTable(text) };
+  if (process === "/proc/self") hostTable = lastTable.table;
   return lastTable.table;
 }
 
