@@ -11,6 +11,7 @@ const handlesUserPaths =
 
 /** The functions that such files call directly, on Shoal's own files or after `requireResponsive`. */
 const reviewed: Readonly<Record<string, string>> = {
+  "daemon/conditions/monitor.ts": "statfs",
   "image/builder/steps/copy-step.ts": "chmod chown lstat mkdir",
   "features/volumes/backup/adapters/capture.ts": "mkdir writeFile",
   "features/volumes/backup/adapters/restic.ts": "mkdir",
