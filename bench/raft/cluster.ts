@@ -6,9 +6,9 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { findFreePort } from "../../src/io/testing/free-port.ts";
 
 export type EngineName = "shoal" | "etcd";
 const memberNames: readonly string[] = ["a", "b", "c"];
@@ -74,7 +74,7 @@ export class Cluster {
     const folder = await mkdtemp(join(under, `${engine}-`));
     const members: Member[] = [];
     for (const name of memberNames) {
-      const [clientPort, peerPort] = [await freePort(), await freePort()];
+      const [clientPort, peerPort] = [await findFreePort(), await findFreePort()];
       members.push({ name, clientPort, peerPort, dir: join(folder, name), child: null });
     }
     const cluster = new Cluster(engine, folder, members);
@@ -267,14 +267,4 @@ export class Cluster {
 function metric(text: string, name: string): number {
   const line = text.split("\n").find((candidate) => candidate.startsWith(`${name} `));
   return line === undefined ? 0 : Number(line.slice(name.length + 1));
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const address = server.address();
-  server.close();
-  await once(server, "close");
-  if (address === null || typeof address === "string") throw new Error("bench: no port");
-  return address.port;
 }

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { copyFile, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { freePort } from "../../src/dashboard/testing/serve.ts";
+import { findFreePort } from "../../src/io/testing/free-port.ts";
 import { debianSuite } from "../../src/tools/machine/qemu/image-scripts.ts";
 import { must, until } from "./command.ts";
 
@@ -97,7 +97,7 @@ export class Arm64Guest {
     const archive =
       'cd "$0" && find . | grep -vE "^./(boot|var/cache/apt|var/lib/apt|usr/share/(doc|man|locale))/" | busybox cpio -o -H newc > "$0.cpio"';
     await must("sh", ["-c", archive, root], { timeoutMs: stepMs });
-    const ports = { api: await freePort(), published: await freePort() };
+    const ports = { api: await findFreePort(), published: await findFreePort() };
     return new Arm64Guest(join(root, `boot/vmlinuz-${version}`), `${root}.cpio`, ports);
   }
 

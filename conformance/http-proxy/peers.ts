@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createDefaultCertificate } from "../../src/features/http/node/adapters/default-certificate.ts";
-import { findFreePort } from "../../src/features/http/node/testing/loopback-proxy.ts";
+import { findFreePort } from "../../src/io/testing/free-port.ts";
 import { isBystanderServed } from "./bystander.ts";
 import { type Setup, setups, type Target } from "./layout.ts";
 import { configureNginx, configureTraefik, type PeerOptions } from "./peer-configs.ts";

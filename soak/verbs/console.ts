@@ -1,6 +1,5 @@
 /** The verbs that work inside the application: in a new container, in a task, and through a port. */
-import { once } from "node:events";
-import { type AddressInfo, createServer } from "node:net";
+import { findFreePort } from "../../src/io/testing/free-port.ts";
 import { confirm } from "../judges/commands.ts";
 import { StepSkipped } from "../operator.ts";
 import { releaseOf, replicasOf } from "../state.ts";
@@ -53,14 +52,6 @@ const runCommand: Verb = {
     );
   },
 };
-
-async function findFreePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), "close");
-  return port;
-}
 
 const forwardPort: Verb = {
   name: "forward-port",

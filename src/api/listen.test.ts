@@ -6,12 +6,13 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { request } from "node:https";
-import { type AddressInfo, createServer } from "node:net";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
+import { findFreePort } from "../io/testing/free-port.ts";
 import { silentLog } from "../lib/log.ts";
 import { setTakeovers } from "./api-request.ts";
 import type { ApiServer } from "./api-server.ts";
@@ -31,7 +32,7 @@ beforeAll(async () => {
   certificate("server", "ca");
   certificate("client", "ca");
   certificate("stranger", "other");
-  port = await freePort();
+  port = await findFreePort();
   server = createApiServer({ backend: fakeBackend(aFakeState()), log: silentLog, acceptWebSocket });
   await server.listen({
     host: "127.0.0.1",
@@ -170,17 +171,4 @@ function certificate(name: string, root: string): void {
 
 function openssl(...args: readonly string[]): void {
   execFileSync("openssl", args, { cwd: folder, stdio: "pipe" });
-}
-
-function freePort(): Promise<number> {
-  return new Promise((resolve, reject) => {
-    const probe = createServer();
-    probe.on("error", reject);
-    probe.listen(0, "127.0.0.1", () => {
-      const address = probe.address();
-      probe.close(() => {
-        if (address !== null && typeof address === "object") resolve(address.port);
-      });
-    });
-  });
 }

@@ -4,7 +4,6 @@
  */
 import { readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
@@ -14,6 +13,7 @@ import { certificateAuthority, createNodeKey, parseValidity } from "../io/cluste
 import { unlockText } from "../io/cluster/locked-keys.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
+import { findFreePort } from "../io/testing/free-port.ts";
 import { silentLog } from "../lib/log.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { AgentOptions } from "./agent-contract.ts";
@@ -37,15 +37,6 @@ const cleanups: (() => Promise<void>)[] = [];
 afterEach(async () => {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 });
-
-async function freePort(): Promise<number> {
-  return await new Promise((resolve) => {
-    const probe = createServer().listen(0, "127.0.0.1", () => {
-      const { port } = probe.address() as { port: number };
-      probe.close(() => resolve(port));
-    });
-  });
-}
 
 async function tempDirectory(): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), "shoal-node-"));
@@ -118,13 +109,13 @@ const initDefaults = {
 } as const;
 
 async function init(node: SwarmNode): Promise<string> {
-  const address = `127.0.0.1:${await freePort()}`;
+  const address = `127.0.0.1:${await findFreePort()}`;
   await node.init({ ...initDefaults, listenAddress: address, advertiseAddress: address });
   return address;
 }
 
 async function join2(node: SwarmNode, joinToken: string, remote: string): Promise<void> {
-  const address = `127.0.0.1:${await freePort()}`;
+  const address = `127.0.0.1:${await findFreePort()}`;
   await node.join({
     listenAddress: address,
     advertiseAddress: address,
@@ -155,7 +146,7 @@ test("init creates a single-node cluster only once, and a restart resumes it", a
   const nodeId = await node.init({
     ...initDefaults,
     listenAddress: "",
-    advertiseAddress: `127.0.0.1:${await freePort()}`,
+    advertiseAddress: `127.0.0.1:${await findFreePort()}`,
   });
   expect(nodeId).toMatch(/^[0-9a-z]{25}$/);
   expect(node.local()).toMatchObject({
@@ -309,7 +300,7 @@ test("a backup restores the swarm on another node, and is refused on a node that
   const content = await takeBackup(node.manager(), nodeId, systemClock.now());
   const [{ id: clusterId } = { id: "" }] = node.manager().store.view().table("clusters").all();
   expect(summarizeBackup(content)).toMatchObject({ ClusterID: clusterId, Current: true, Nodes: 3 });
-  const there = `127.0.0.1:${await freePort()}`;
+  const there = `127.0.0.1:${await findFreePort()}`;
   const addresses = { listenAddress: there, advertiseAddress: there, dataPathAddress: "" };
   await expect(second.restore(decodeBackup(content, controlFeatures), addresses)).rejects.toThrow(
     "This node is already part of a swarm.",
@@ -396,7 +387,7 @@ async function restart(node: SwarmNode, root: string): Promise<SwarmNode> {
 test("autolock: a restarted manager needs the key, adopts a new key, and can leave with force", async () => {
   const roots = [await tempDirectory(), await tempDirectory()];
   const [first, second] = roots.map(open) as [SwarmNode, SwarmNode];
-  const address = `127.0.0.1:${await freePort()}`;
+  const address = `127.0.0.1:${await findFreePort()}`;
   await first.init({
     ...initDefaults,
     listenAddress: address,

@@ -1,6 +1,5 @@
 /** Test helpers that serve a dashboard for an in-memory cluster. */
 
-import { createServer } from "node:net";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState, type FakeState, ids } from "../../api/testing/fake-state.ts";
@@ -10,6 +9,7 @@ import { parseStackRequest } from "../../features/stacks/backend/stack-request.t
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { findProgramPaths } from "../../io/programs/program-paths.ts";
+import { findFreePort } from "../../io/testing/free-port.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import {
@@ -41,7 +41,7 @@ export async function serveDashboard(
     readonly folders?: readonly string[];
   } = {},
 ): Promise<ServedDashboard> {
-  const { host = "127.0.0.1", port = await freePort(), world: state = aFakeState() } = options;
+  const { host = "127.0.0.1", port = await findFreePort(), world: state = aFakeState() } = options;
   const { folders: pageDirectories = findProgramPaths().page } = options;
   const backend: ServerBackend = fakeBackend(state);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
@@ -77,15 +77,6 @@ export async function serveDashboard(
       await api.close();
     },
   };
-}
-
-export function freePort(): Promise<number> {
-  return new Promise((resolve) => {
-    const server = createServer().listen(0, "127.0.0.1", () => {
-      const address = server.address();
-      server.close(() => resolve(typeof address === "object" ? (address?.port ?? 0) : 0));
-    });
-  });
 }
 
 const serviceNames = [

@@ -6,7 +6,6 @@ import { createHash } from "node:crypto";
 import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { request } from "node:http";
 import { request as secureRequest } from "node:https";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import type { TLSSocket } from "node:tls";
@@ -14,6 +13,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { certificateAuthority, createNodeKey } from "../../io/cluster/certificates.ts";
 import { Transport } from "../../io/http-client/transport.ts";
 import type { EndpointTls } from "../../io/http-client/trust.ts";
+import { findFreePort } from "../../io/testing/free-port.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
@@ -95,7 +95,7 @@ async function open(
     origin: more.origin?.(parts) ?? null,
     swarm: alone,
   });
-  const port = await freePort();
+  const port = await findFreePort();
   server = await openRegistryServer({
     host: "127.0.0.1",
     port,
@@ -112,15 +112,6 @@ type OriginParts = Pick<
   ConstructorParameters<typeof HubCopies>[0],
   "repositories" | "blobs" | "clock"
 >;
-
-async function freePort(): Promise<number> {
-  return await new Promise((resolve) => {
-    const probe = createServer().listen(0, "127.0.0.1", () => {
-      const { port } = probe.address() as { readonly port: number };
-      probe.close(() => resolve(port));
-    });
-  });
-}
 
 async function ask(method: string, path: string, body?: string, headers = {}): Promise<Response> {
   const url = path.startsWith("/v2") ? new URL(path, base) : `${base}/${path}`;

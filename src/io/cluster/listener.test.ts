@@ -10,6 +10,7 @@ import type { NodeRole } from "../../model/node.ts";
 import { pingIntervalMs } from "../../wire/limits.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import { clusterPaths } from "../../wire/session.ts";
+import { findFreePort } from "../testing/free-port.ts";
 import { certificateAuthority, createNodeKey } from "./certificates.ts";
 import {
   fetchRoot,
@@ -55,13 +56,7 @@ beforeAll(async () => {
   root = await certificateAuthority.createRoot(now);
   // Find a free port first, because the listener does not expose the actual port if it is given
   // port 0.
-  const { createServer } = await import("node:net");
-  const port = await new Promise<number>((resolve) => {
-    const probe = createServer().listen(0, "127.0.0.1", () => {
-      const found = (probe.address() as { port: number }).port;
-      probe.close(() => resolve(found));
-    });
-  });
+  const port = await findFreePort();
   address = `127.0.0.1:${port}`;
   listener = await listenForCluster(
     "127.0.0.1",

@@ -2,7 +2,6 @@
  * Tests the Raft transport over mutual TLS, as managers use it. Two listeners on loopback exchange
  * heartbeats and a snapshot in both directions.
  */
-import { createServer } from "node:net";
 import { describe, expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { type Log, silentLog } from "../../lib/log.ts";
@@ -17,6 +16,7 @@ import { clusterPaths } from "../../wire/session.ts";
 import { certificateAuthority, createNodeKey } from "../cluster/certificates.ts";
 import { openSocket } from "../cluster/client.ts";
 import { listenForCluster } from "../cluster/listener.ts";
+import { findFreePort } from "../testing/free-port.ts";
 import { LoopbackManagers } from "../testing/loopback-managers.ts";
 import { createCertificateValidator } from "./identity.ts";
 import { createRaftTransport } from "./raft-transport.ts";
@@ -168,7 +168,7 @@ async function open(
   );
   const messages: Message[] = [];
   transport.onMessage((message) => messages.push(message));
-  const address = `127.0.0.1:${await freePort()}`;
+  const address = `127.0.0.1:${await findFreePort()}`;
   const listener = await listenForCluster(
     "127.0.0.1",
     Number(address.split(":")[1]),
@@ -211,13 +211,4 @@ async function open(
     await listener.close();
   };
   return { transport, messages, warnings, address, close };
-}
-
-async function freePort(): Promise<number> {
-  return await new Promise((resolve) => {
-    const probe = createServer().listen(0, "127.0.0.1", () => {
-      const { port } = probe.address() as { readonly port: number };
-      probe.close(() => resolve(port));
-    });
-  });
 }

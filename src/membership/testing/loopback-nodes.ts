@@ -4,13 +4,13 @@
  */
 
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { InitRequest, JoinSwarmRequest } from "../../backend/swarm.ts";
 import { controlFeatures } from "../../features/control-features.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
+import { findFreePort } from "../../io/testing/free-port.ts";
 import { joinAddress } from "../../lib/host-port.ts";
 import { silentLog } from "../../lib/log.ts";
 import { currentLevel } from "../../model/feature-level.ts";
@@ -163,12 +163,7 @@ export class LoopbackNodes {
 }
 
 export async function freeAddress(host = "127.0.0.1"): Promise<string> {
-  return await new Promise((resolve) => {
-    const probe = createServer().listen(0, host, () => {
-      const { port } = probe.address() as { port: number };
-      probe.close(() => resolve(joinAddress(host, port)));
-    });
-  });
+  return joinAddress(host, await findFreePort(host));
 }
 
 /** Polls `condition` until it is true, for at most 20 seconds. */

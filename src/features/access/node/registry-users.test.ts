@@ -1,8 +1,6 @@
 /** The built-in registry on loopback, with the tokens of users and a password file. */
 import { createHash } from "node:crypto";
-import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { hashSync } from "bcryptjs";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
@@ -15,6 +13,7 @@ import { RegistryRoutes } from "../../../image/registry-server/routes.ts";
 import { openRegistryServer, type RegistryServer } from "../../../image/registry-server/server.ts";
 import { Uploads } from "../../../image/registry-server/uploads.ts";
 import { openImageStore } from "../../../image/store/store.ts";
+import { findFreePort } from "../../../io/testing/free-port.ts";
 import { after } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog as log } from "../../../lib/log.ts";
@@ -104,10 +103,7 @@ async function openServer(access: AccessControl): Promise<void> {
   const swarm = { publish: nothing, untag: nothing, remove: nothing, blob: async () => null };
   const registry = new HostedRegistry({ repositories, blobs, clock, uploads, origin: null, swarm });
   await writeFile(join(dataRoot, "passwords"), `file:${hashSync("secret", 4)}`);
-  const probe = createServer().listen(0, "127.0.0.1");
-  await once(probe, "listening");
-  ({ port } = probe.address() as AddressInfo);
-  await once(probe.close(), "close");
+  port = await findFreePort();
   server = await openRegistryServer({
     host: "127.0.0.1",
     port,

@@ -4,8 +4,8 @@
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { join } from "node:path";
+import { findFreePort } from "../../../io/testing/free-port.ts";
 
 export interface DebianRegistry {
   /** The address, as `127.0.0.1:PORT`. */
@@ -32,12 +32,7 @@ export async function startDebianRegistry(
   name: string,
   settings = "",
 ): Promise<DebianRegistry> {
-  const port = await new Promise<number>((resolve) => {
-    const probe = createServer().listen(0, "127.0.0.1", () => {
-      const address = probe.address() as { readonly port: number };
-      probe.close(() => resolve(address.port));
-    });
-  });
+  const port = await findFreePort();
   const path = join(directory, `${name}.yml`);
   const storage = `storage: {filesystem: {rootdirectory: ${directory}/${name}}}`;
   const http = `http: {addr: "127.0.0.1:${port}"}`;

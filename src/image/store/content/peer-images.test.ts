@@ -4,7 +4,6 @@
  */
 import { execFileSync } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { packTar } from "modern-tar";
@@ -16,6 +15,7 @@ import {
   type TlsIdentity,
 } from "../../../io/cluster/listener.ts";
 import { systemClock } from "../../../io/host/system-clock.ts";
+import { findFreePort } from "../../../io/testing/free-port.ts";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
@@ -94,7 +94,7 @@ async function serve(...blobs: readonly Uint8Array[]): Promise<string> {
 }
 
 async function listen(store: PeerStore): Promise<string> {
-  const port = await freePort();
+  const port = await findFreePort();
   const blobsOf = new PeerBlobs(store, { ...systemClock, wakeAt: () => () => {} });
   const refuse = () => Promise.reject(failure("internal", "not asked here"));
   const handlers = {
@@ -128,15 +128,6 @@ async function listen(store: PeerStore): Promise<string> {
   return `127.0.0.1:${port}`;
 }
 
-async function freePort(): Promise<number> {
-  return await new Promise((resolve) => {
-    const probe = createServer().listen(0, "127.0.0.1", () => {
-      const { port } = probe.address() as { readonly port: number };
-      probe.close(() => resolve(port));
-    });
-  });
-}
-
 const asking = (addresses: readonly string[], port = "1"): PeerOptions => ({
   addresses: () => addresses,
   identity: () => identity,
@@ -156,7 +147,7 @@ async function sourceOf(options: PeerOptions, pin: string) {
 }
 
 test("an image pinned by ID resolves to its manifest and blobs", async () => {
-  const nobody = `127.0.0.1:${await freePort()}`;
+  const nobody = `127.0.0.1:${await findFreePort()}`;
   const options = asking([nobody, await serve(), await serve(config, layer)]);
   const found = await sourceOf(options, id);
   if (found === null) throw new Error("no node has it");
@@ -216,7 +207,7 @@ test.each([
   const kept = state === "has it" ? [large] : [];
   const nodes = {
     source: await serve(config, large),
-    taker: state === "is gone" ? `127.0.0.1:${await freePort()}` : await serve(...kept),
+    taker: state === "is gone" ? `127.0.0.1:${await findFreePort()}` : await serve(...kept),
   };
   const clock: Clock = {
     ...systemClock,
@@ -264,7 +255,7 @@ test("a name resolves to the newest image, or to null if no node has it", async 
     return listen(store as PeerStore);
   };
   const nodes = [await nodeWith("old", 1), await nodeWith("new", 2), await nodeWith("?", null)];
-  const options = asking([`127.0.0.1:${await freePort()}`, ...nodes]);
+  const options = asking([`127.0.0.1:${await findFreePort()}`, ...nodes]);
   expect(await findImageByName(options, "app:1", "linux/arm64", signal)).toEqual({
     id: "new",
     createdAt: 2,

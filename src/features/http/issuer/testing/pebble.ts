@@ -5,10 +5,10 @@ import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
 import { get } from "node:https";
-import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { vi } from "vitest";
+import { findFreePort } from "../../../../io/testing/free-port.ts";
 import { openssl } from "./openssl.ts";
 
 export const hasPebble: boolean = existsSync("/usr/bin/pebble-challtestsrv");
@@ -28,14 +28,6 @@ export interface PebbleBehavior {
   readonly lifetimeSeconds?: number;
   /** The HMAC keys by key ID. With them, Pebble requires external account binding. */
   readonly bindings?: Readonly<Record<string, string>>;
-}
-
-export async function findFreePort(address: string): Promise<number> {
-  const server = createServer().listen(0, address);
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), "close");
-  return port;
 }
 
 export class Pebble {

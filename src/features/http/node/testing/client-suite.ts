@@ -4,10 +4,11 @@ import * as http from "node:http";
 import { connect } from "node:net";
 import * as tls from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { findFreePort } from "../../../../io/testing/free-port.ts";
 import type { ProxySettings } from "../../../../wire/http.ts";
 import { createDefaultCertificate } from "../adapters/default-certificate.ts";
 import { createEchoServer, readEcho } from "./echo.ts";
-import { findFreePort, LoopbackProxy } from "./loopback-proxy.ts";
+import { LoopbackProxy } from "./loopback-proxy.ts";
 
 export function testClients(program: string): void {
   const proxy = new LoopbackProxy(program);

@@ -4,11 +4,12 @@ import { once } from "node:events";
 import { mkdtemp, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import * as http from "node:http";
 import * as https from "node:https";
-import { type AddressInfo, createServer, type Server } from "node:net";
+import type { Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { systemClock } from "../../../../io/host/system-clock.ts";
+import { findFreePort } from "../../../../io/testing/free-port.ts";
 import { after, type Clock, sleep } from "../../../../lib/clock.ts";
 import type { ProxyHost, ProxyService, ProxySettings } from "../../../../wire/http.ts";
 import type { NetworkPeer } from "../../../../wire/session.ts";
@@ -30,14 +31,6 @@ export interface Reply {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
   readonly body: string;
-}
-
-export async function findFreePort(): Promise<number> {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
 }
 
 export class LoopbackProxy {
