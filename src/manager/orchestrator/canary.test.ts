@@ -89,6 +89,29 @@ test("a canary is held for longer than the deadline of a slot, and is then promo
   expect([serving(), status()?.state]).toEqual(["v2 v2 v2", "completed"]);
 });
 
+test.each([
+  ["has left its node", "v1 v2*"],
+  ["has crashed", "v2"],
+])("an update arrives while the only task starts again, which %s", async (cause, expected) => {
+  const { fixture, clock, update, serving } = await startUpdate({}, 60_000);
+  const hasCrashed = cause === "has crashed";
+  fixture.plan = {
+    ...healthyPlan,
+    end: () => (hasCrashed ? { afterMs: 40_000, state: "failed" } : null),
+  };
+  update(spec("v1", { "shoal.drain": "stop-first" }, 1));
+  await clock.advance(30_000);
+  expect(serving()).toBe("v1");
+  fixture.plan = { ...healthyPlan, startMs: () => 60_000 };
+  const node = fixture.node(fixture.running("web")[0]?.nodeId ?? "");
+  if (!hasCrashed) fixture.setNode(node.id, { spec: { ...node.spec, availability: "drain" } });
+  await clock.advance(30_000);
+  expect(fixture.running("web").filter(({ desired }) => desired === "running")).toEqual([]);
+  update(spec("v2", one, 1));
+  await clock.advance(200_000);
+  expect(serving()).toBe(expected);
+});
+
 test.for(["abort", "rollback", "revert"])("%s touches no old task", async (way) => {
   const { serving, clock, control, fixture, originalIds, rollBack, update } =
     await startUpdate(one);

@@ -13,12 +13,13 @@ import {
   type UpdateStatus,
 } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
+import { isBefore } from "../../model/task-state.ts";
 import { canariesAborted, type UpdateMessage, withMessage } from "../../model/update-reason.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { setDesiredState } from "../common/rows.ts";
-import { isInFuture, type Slot, stoppingTasks } from "../common/slots.ts";
+import { isInFuture, isLive, type Slot, stoppingTasks } from "../common/slots.ts";
 import { describeHttpErrors } from "../common/update-errors.ts";
 import { hasOutdatedTasks } from "../control/rollback-target.ts";
 import { leavingMsMax } from "../dispatcher/limits.ts";
@@ -27,7 +28,7 @@ import { decideHold, enterPhase, keepOldTasksMs } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
 import { withEarlierVersion } from "./earlier-version.ts";
 import { stepMove } from "./move.ts";
-import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
+import { createSuccessor, isFinished, isOwnFailure, stepSlot } from "./restart.ts";
 import { freeSlotNumbers } from "./scale.ts";
 import { hasSlept } from "./sleep.ts";
 import { stepSuspended } from "./suspension.ts";
@@ -89,19 +90,28 @@ export function stepCanaries(context: ReconcileContext, slots: CanarySlots): Oth
   return hold(context, state, policy, slots);
 }
 
-/** Starts the canaries if the update would replace a running task, or one that has slept. */
+/**
+ * Returns the tasks of a slot whose version works: they run, have slept, or start in the place of
+ * one that ran and did not fail, as after a sleep or the loss of a node.
+ */
+function listWorkingTasks(slot: Slot): readonly Task[] {
+  if (hasSlept(slot)) return slot.newest === null ? [] : [slot.newest];
+  const last = slot.tasks.findLast((task) => !isLive(task));
+  const worked = last?.runningAt != null && !isOwnFailure(last) ? last : null;
+  return slot.live.filter(({ spec, status: { state } }) =>
+    isBefore(state, "running")
+      ? worked !== null && isSameTaskSpec(worked.spec, spec)
+      : state === "running",
+  );
+}
+
+/** Starts the canaries if the update would replace a version that works. */
 function begin(context: ReconcileContext, others: readonly Slot[]): OtherSlots {
   const { service, now, isDirty } = context;
   const previous = service.previousSpec ?? service.spec;
-  const running = others
-    .flatMap((slot) =>
-      hasSlept(slot)
-        ? (slot.newest ?? [])
-        : slot.live.filter(({ status }) => status.state === "running"),
-    )
-    .filter(isDirty);
+  const working = others.flatMap(listWorkingTasks).filter(isDirty);
   // An interrupted update or rollback has left tasks with different specs.
-  const stable = running.find(({ spec }) => isSameTaskSpec(previous.task, spec)) ?? running[0];
+  const stable = working.find(({ spec }) => isSameTaskSpec(previous.task, spec)) ?? working[0];
   if (stable === undefined) return update;
   const labels = isSameTaskSpec(previous.task, stable.spec)
     ? previous.labels

@@ -136,19 +136,28 @@ test.each(["client", "new leader", "user"])("a %s cancels an attempt", async (ca
   expect(running().map(({ id }) => id)).toEqual(before);
 });
 
-test("an update wakes a service, and its canaries run beside the previous version", async () => {
-  const { swarm, spec, web, run, running } = await start({ "shoal.canary": "1" });
-  await run(40);
-  const container = { ...spec.task.container, image: "web:2" };
-  await swarm.put({ ...spec, task: { ...spec.task, container } });
-  await run(100);
-  const images = running().map((task) => [task.isCanary === true, task.spec.container.image]);
-  expect(images.sort()).toEqual([
-    [false, spec.task.container.image],
-    [true, "web:2"],
-  ]);
-  expect(web().canary?.phase).toBe("holding");
-});
+test.each(["sleeps", "is waking"])(
+  "the canaries of a service that %s run beside the previous version",
+  async (state) => {
+    const { swarm, spec, web, run, running, connect } = await start({ "shoal.canary": "1" });
+    await run(40);
+    if (state === "is waking") {
+      swarm.cluster.plan = { ...swarm.cluster.plan, startMs: () => 10_000 };
+      connect();
+      await run(2);
+    }
+    expect(running()).toEqual([]);
+    const container = { ...spec.task.container, image: "web:2" };
+    await swarm.put({ ...spec, task: { ...spec.task, container } });
+    await run(100);
+    const images = running().map((task) => [task.isCanary === true, task.spec.container.image]);
+    expect(images.sort()).toEqual([
+      [false, spec.task.container.image],
+      [true, "web:2"],
+    ]);
+    expect(web().canary?.phase).toBe("holding");
+  },
+);
 
 test.each(["started", "healthy"])("a start waits until a dependency is %s", async (condition) => {
   const { swarm, run, running, phase } = await start();
