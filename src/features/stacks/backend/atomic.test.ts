@@ -90,6 +90,24 @@ describe("a good release", () => {
     await expectVersion(stack, "app:2");
   });
 
+  test("runs a job that an unchanged service awaits before it stops the job's database", async () => {
+    const withDatabase = (image: string) => `
+services:
+  db: {image: '${image}'}
+  migrate: {image: 'app:1', depends_on: [db], deploy: {mode: replicated-job}}
+  web: {image: 'app:1', depends_on: {migrate: {condition: service_completed_successfully}}}`;
+    const stack = new ReleaseFixture();
+    await stack.deployAtomically(withDatabase("db:1"));
+    stack.events.length = 0;
+    await stack.begin(withDatabase("db:2"));
+    await stack.cluster.clock.advance(1_500);
+    expect(stack.events).toEqual(["start st_migrate app:1"]);
+    await stack.settle();
+    await stack.settle();
+    expect(stack.images("st_db")).toEqual(["db:2"]);
+    expect(await stack.outcomes()).toEqual(["deployed", "deployed"]);
+  });
+
   test("is joined by its repetition, and prunes last", async () => {
     const stack = await deployed({ rest: "  old: {image: 'old:1'}" });
     const text = file("app:2", { step: "slow" });

@@ -2,11 +2,7 @@
 
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
-import {
-  hasDependencies,
-  listAwaitedJobs,
-  listDependencies,
-} from "../../../../manager/common/dependencies.ts";
+import { hasDependencies, listDependencies } from "../../../../manager/common/dependencies.ts";
 import { isDirty } from "../../../../manager/common/dirty.ts";
 import { requireLevel } from "../../../../manager/common/feature-levels.ts";
 import { isLive } from "../../../../manager/common/slots.ts";
@@ -27,6 +23,7 @@ import { findStackService, type StepContext } from "../deployment-steps.ts";
 import { checkWrite, type RehearsedStep } from "../rehearsal.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import { measureJson } from "../service-revisions.ts";
+import { listEarlyJobs } from "./gates.ts";
 
 export interface AtomicRequest {
   readonly stack: string;
@@ -87,7 +84,7 @@ function warnAboutLateServices(view: View, written: View, stack: string): readon
   const services = [...written.table("services").by("stack", stack)];
   const early = new Set([
     ...services.filter(({ release }) => release?.nextStep != null),
-    ...services.flatMap((service) => listAwaitedJobs(service, written)),
+    ...listEarlyJobs(written, stack),
   ]);
   if (early.size === 0) return [];
   const isNew = ({ id }: Service) => {
@@ -181,7 +178,7 @@ function warnAboutLateUpdates(view: View, written: View, stack: string): readonl
   const services = [...written.table("services").by("stack", stack)];
   const early = new Set([
     ...services.filter(({ release }) => release?.nextStep != null),
-    ...services.flatMap((service) => listAwaitedJobs(service, written)),
+    ...listEarlyJobs(written, stack),
   ]);
   const needed = new Set([...early].flatMap((service) => listDependencies(service, written)));
   const isReplaced = (service: Service) =>

@@ -8,18 +8,22 @@ import {
 } from "../../../../manager/common/dependencies.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { updateRow } from "../../../../store/actions.ts";
-import type { Action } from "../../../../store/types.ts";
+import type { Action, View } from "../../../../store/types.ts";
 import type { RolloutContext } from "./context.ts";
+
+/** Returns the jobs that run before any task is replaced: those that any service of the stack awaits. */
+export function listEarlyJobs(view: View, stack: string): readonly Service[] {
+  const services = [...view.table("services").by("stack", stack)];
+  return services.flatMap((service) => listAwaitedJobs(service, view));
+}
 
 /**
  * Starts the steps and the awaited jobs, with those of their dependencies that have no running task
  * to replace. Returns true once all have succeeded.
  */
-export function runSteps({ services, view, now, builder }: RolloutContext): boolean {
+export function runSteps({ revision, services, view, now, builder }: RolloutContext): boolean {
   const watched = new Set(services);
-  const jobs = new Set(
-    services.flatMap((one) => listAwaitedJobs(one, view)).filter((job) => watched.has(job)),
-  );
+  const jobs = new Set(listEarlyJobs(view, revision.stack).filter((job) => watched.has(job)));
   const needed = new Set([...jobs, ...services.filter(({ release }) => release?.nextStep != null)]);
   const early = new Set(jobs);
   for (const service of needed) {
