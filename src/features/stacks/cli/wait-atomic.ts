@@ -41,14 +41,21 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
       await showSteps();
       throw await followFailure(wait, number, rollout, await listMigrated(wait, state, CreatedAt));
     }
-    const progress = listProgress(state, { kind: "deploy" }).filter(({ name }) =>
-      names.includes(name),
-    );
+    const all = listProgress(state, { kind: "deploy" });
+    const progress = all.filter(({ name }) => names.includes(name));
+    // An unchanged service does not decide the outcome, but may be the cause of a wait.
+    const troubled = all.filter((one) => !names.includes(one.name) && one.state !== "done");
     if (["steps", "update", "succeeded"].includes(phase)) {
-      report.showProgress(progress.filter(({ isQueued }) => !isQueued));
+      report.showProgress([...progress.filter(({ isQueued }) => !isQueued), ...troubled]);
       report.showWarnings(state);
     }
-    if (phase === "succeeded") return report.say("end", `Stack ${stack} converged`);
+    if (phase === "succeeded") {
+      for (const { name, text } of troubled) {
+        const line = `service ${name} was not changed, and is not ready: ${text}; see "shoal service explain ${name}"`;
+        warn(cli, escapeLine(line));
+      }
+      return report.say("end", `Stack ${stack} converged`);
+    }
     const isHeld =
       phase === "update" &&
       progress.some((one) => one.isHeld) &&

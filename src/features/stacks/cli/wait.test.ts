@@ -39,7 +39,7 @@ async function open() {
   const shoal = (...args: string[]) => runCli(["stack", ...args, "st"], env);
   const deploy = (text: string, ...flags: string[]) =>
     runCli(["stack", "deploy", "--resolve-image=never", ...flags, "-c", "-", "st"], env, text);
-  return { stack, shoal, deploy };
+  return { stack, shoal, deploy, env };
 }
 
 const file = (image: string, step: string) => `services:
@@ -59,6 +59,27 @@ test("an atomic deployment shows its phases and the output of its step once", as
     "Stack st converged",
     "",
   ]);
+});
+
+test("an atomic deployment names an unchanged service that is not ready", async () => {
+  const { stack, deploy, env } = await open();
+  const withWeb = (image: string) => `services: {web: {image: '${image}'}, db: {image: 'db:1'}}`;
+  await stack.deployAtomically(withWeb("app:1"));
+  stack.cluster.plan = {
+    ...stack.cluster.plan,
+    startMs: ({ serviceName }) => (serviceName === "st_db" ? null : 50),
+  };
+  await stack.kill("st_db");
+  const { code, out, err } = await deploy(withWeb("app:2"), "--atomic", "--wait");
+  expect([code, stack.images("st_web")]).toEqual([0, ["app:2"]]);
+  expect(out).toContain("st_db: 0 of 1 running");
+  expect(err).toMatch(
+    /service st_db was not changed, and is not ready.*"shoal service explain st_db"/,
+  );
+  expect(await runCli(["service", "explain", "st_db"], env)).toMatchObject({
+    out: expect.stringContaining("st_db"),
+    err: "",
+  });
 });
 
 test("a failed atomic deployment ends with the last lines and the cause, after its return", async () => {
