@@ -290,6 +290,14 @@ test("the daemon notifies systemd, and containers do not inherit its OOM score",
   }
 });
 
+test("Node.js leaves the option --env-file to the command", async () => {
+  await must("tar", ["-C", packages, "-xf", fileOf(".tgz")]);
+  for (const program of [join(packages, "package/bin/shoal"), "bin/shoal"]) {
+    const args = ["stack", "deploy", "--env-file", "/nowhere/.env", "--help"];
+    expect(await must(program, args), program).toContain("--env-file");
+  }
+});
+
 test("the npm package's command reports that Node.js is missing", async () => {
   await must("tar", ["-C", packages, "-xf", fileOf(".tgz")]);
   const program = join(packages, "package/bin/shoal");
