@@ -132,9 +132,12 @@ export interface Processes {
 export function parseProcesses(output: string): Processes | null {
   const [, reloads, failures] = /^\d+ +master +(\d+) \[failed: (\d+)\]/m.exec(output) ?? [];
   if (reloads === undefined) return null;
-  const workers = [...output.matchAll(/^(\d+) +worker /gm)].map(([, pid]) => Number(pid));
+  // Process IDs wrap around, so only the reloads that a worker has outlasted tell its age.
+  const workers = [...output.matchAll(/^(\d+) +worker +(\d+) /gm)]
+    .map(([, pid, age]) => ({ pid: Number(pid), age: Number(age) }))
+    .sort((a, b) => a.age - b.age);
   return {
-    workers: workers.sort((a, b) => b - a),
+    workers: workers.map(({ pid }) => pid),
     reloadCount: Number(reloads),
     hasFailed: failures !== "0",
   };

@@ -207,10 +207,10 @@ export class Haproxy {
     const outputs = new Map([[current.pid, current.output]]);
     // A process that a reload has replaced still serves its WebSockets and downloads.
     const processes = await this.#workers.listProcesses(limits.masterTimeoutMs);
-    const others = processes?.workers.filter((pid) => pid !== current.pid) ?? [];
-    for (const pid of others
-      .filter((other) => other < current.pid)
-      .slice(0, limits.countedOldProcessesMax)) {
+    const workers = processes?.workers ?? [];
+    const others = workers.filter((pid) => pid !== current.pid);
+    const older = workers.slice(workers.indexOf(current.pid) + 1);
+    for (const pid of older.slice(0, limits.countedOldProcessesMax)) {
       outputs.set(pid, await this.#workers.send({ pid, socket: null }, `show table ${name}`));
     }
     return { currentPid: current.pid, outputs, listedCount: processes && 1 + others.length };
