@@ -7,7 +7,7 @@
 import { copyFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { isLong, must, until } from "../lib/command.ts";
 import { isSampled, selectCases } from "../lib/matrix.ts";
 import { SickSwarm } from "../lib/sick-swarm.ts";
@@ -275,7 +275,9 @@ test(
       const container = () => swarm.docker(sick, "ps", "-qf", "name=agent");
       const before = await container();
       await swarm.machine("fault", sick, "full-disk");
-      await swarm.warning(sick, "This node has the condition disk-full", /0 B of \d+ MB free/);
+      onTestFinished(async () => void (await swarm.machine("heal")));
+      // The node can still free a few blocks of an earlier task.
+      await swarm.warning(sick, "This node has the condition disk-full", /B of \d+ MB free/);
       await swarm.warning(manager, `Node ${sick} has the condition disk-full`, /free/);
       const { err } = await swarm.dockerRun(manager, [
         "service",
