@@ -66,7 +66,17 @@ const limits: Record<string, (rule: string, seen: Observation, isOld: boolean) =
     plan.behavior === "interim" &&
     plan.response.bytes > headerBufferBytes &&
     ["hung", ...replyRules].includes(rule),
-  "With HAProxy 2.6, such a request is counted, but can be missing from the log.": (
+  "With HAProxy 2.6, a gRPC call can stall if both sides send 256 KiB or more at once.": (
+    rule,
+    seen,
+    isOld,
+  ) =>
+    isOld &&
+    seen.plan.client === "grpc" &&
+    Math.min(seen.plan.body.bytes, seen.plan.response.bytes) >= 256 * 1024 &&
+    getLastReply(seen).end === "hung" &&
+    ["hung", "logged", ...replyRules].includes(rule),
+  "With HAProxy 2.6, a request without a status is counted, but can be missing from the log.": (
     rule,
     seen,
     isOld,

@@ -92,6 +92,10 @@ export function renderFixedPart(
       `tune.http.maxhdr ${limits.headersMax + 16 + 2 * labelHeadersMax}`,
       // The default of 64 KiB limits an upload to that much per round trip.
       "tune.h2.initial-window-size 262144",
+      // A client that does not read would stall all calls on its connection to the task.
+      ".if version_atleast(2.8)",
+      "tune.h2.be.max-concurrent-streams 1",
+      ".endif",
       "ssl-default-bind-options ssl-min-ver TLSv1.2",
       `ssl-default-bind-ciphers ${ciphers}`,
       ...loadScript(relaySocket("questions")),
@@ -149,6 +153,10 @@ export function renderFixedPart(
     section("defaults tasks from common", [
       ...taskConnections,
       "http-reuse always",
+      // These versions can keep calls apart only by giving each a new HTTP/2 connection.
+      ".if version_before(2.8)",
+      "default-server max-reuse 0",
+      ".endif",
       "option abortonclose",
       "http-request set-timeout server var(txn.timeout)",
     ]),

@@ -10,7 +10,7 @@
  * Each frontend also has its own retries. `hop` repeats connections, and `web` repeats a request once.
  */
 import type { AccessLogEntry } from "../model/proxy.ts";
-import { oldProcessMsMax } from "./limits.ts";
+import { clientIdleMs, oldProcessMsMax } from "./limits.ts";
 import { countResponses, trackRequest } from "./rules/counting.ts";
 import { asleepStatus, chooseWake, mustStayAsleep, trackVisit } from "./rules/sleep.ts";
 import { grpcSuffix, wakingBackend } from "./slots.ts";
@@ -94,8 +94,13 @@ export function applyHopToLog(entry: AccessLogEntry, hop: string): AccessLogEntr
   return { ...entry, task, bytes: Math.max(0, entry.bytes - hopHeader.length - hop.length) };
 }
 
-/** The route's timeout applies in `hop`, and the client's in `web`. */
+/** The route's timeout applies in `hop`, so `web` waits for it without a limit of its own. */
 const unlimited = 2 * oldProcessMsMax;
+/**
+ * The client's timeout applies in `web`. This longer one ends a request that is blocked in both
+ * directions, because `hop` then does not notice that `web` has left.
+ */
+const webIdleMs = 2 * clientIdleMs;
 
 export function renderHop(socket: string, connectionsMax: number): string {
   const backend = (name: string, rules: readonly string[]) =>
@@ -154,7 +159,7 @@ function renderListener(
   return section(`listen ${name} from common`, [
     `bind ${socket}`,
     `maxconn ${connectionsMax}`,
-    `timeout client ${unlimited}`,
+    `timeout client ${webIdleMs}`,
     // A task learns that its client has left. HAProxy 2.6 needs this here and in the backends.
     "option abortonclose",
     // Keeps `%B` current during a request.

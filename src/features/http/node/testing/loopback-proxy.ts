@@ -59,6 +59,8 @@ export class LoopbackProxy {
   output = "";
   /** Moves the daemon's clock. */
   skippedMs = 0;
+  /** Divides the time for which the proxy waits for a client. */
+  clientTimeoutDivisor = 1;
   readonly #program: string;
   readonly #clock: Clock = {
     now: () => after(systemClock.now(), this.skippedMs),
@@ -280,6 +282,9 @@ export class LoopbackProxy {
       programStamp: "a test",
       routesTcp: plan.routesTcp,
     });
-    return [fixedPart + this.#extraConfig, plan] as const;
+    const shortened = fixedPart.replace(/(?<=timeout client )\d+/g, (ms) =>
+      String(Math.ceil(Number(ms) / this.clientTimeoutDivisor)),
+    );
+    return [shortened + this.#extraConfig, plan] as const;
   }
 }

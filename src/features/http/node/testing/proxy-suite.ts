@@ -9,6 +9,7 @@ import { testRoutes } from "./route-suite.ts";
 import { testSchemes } from "./scheme-suite.ts";
 import { testSiteRules } from "./site-suite.ts";
 import { testSleep } from "./sleep-suite.ts";
+import { testStalledCalls } from "./stall-suite.ts";
 
 export function testProxy(program: string): void {
   describe("routes", () => testRoutes(program));
@@ -18,6 +19,7 @@ export function testProxy(program: string): void {
   describe("schemes", () => testSchemes(program));
   describe("tasks that fail", () => testFailures(program));
   describe("gRPC", () => testGrpc(program));
+  describe("stalled calls", () => testStalledCalls(program));
   describe("sleep", () => testSleep(program));
   describe("reloads", () => testReloads(program));
 }
