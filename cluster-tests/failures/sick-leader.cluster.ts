@@ -81,7 +81,8 @@ for (const fault of ["full-disk", "no-inodes"]) {
       const { leader: sick } = await findRoles();
       const next = await replaceLeader(fault, false);
       const root = await swarm.docker(sick, "info", "-f", "{{.DockerRootDir}}");
-      const write = `echo data >${root}/check && sync ${root}/check || echo refused`;
+      // The node can still free a few blocks after the fault has filled its disk.
+      const write = `dd if=/dev/zero of=${root}/check bs=1M count=1 conv=fsync || echo refused`;
       expect(await swarm.machine("ssh", sick, write)).toContain("refused");
       await expectTaskReplaced(next);
       // The sick manager forwards writes to the healthy majority.
