@@ -108,6 +108,45 @@ services:
     expect(await stack.outcomes()).toEqual(["deployed", "deployed"]);
   });
 
+  test("runs a job that no service awaits after the update of the job's database", async () => {
+    const withDatabase = (image: string) => `
+services:
+  db: {image: '${image}'}
+  report: {image: 'app:1', deploy: {mode: replicated-job}}
+  seed: {image: 'app:1', depends_on: [db], deploy: {mode: replicated-job}}`;
+    const stack = new ReleaseFixture();
+    await stack.deployAtomically(withDatabase("db:1"));
+    stack.events.length = 0;
+    await stack.deployAtomically(withDatabase("db:2"));
+    expect(stack.events.filter((event) => !event.includes("report"))).toEqual([
+      "stop st_db db:1",
+      "start st_db db:2",
+      "start st_seed app:1",
+    ]);
+    expect(stack.events.indexOf("start st_report app:1")).toBeLessThan(2);
+    expect(await stack.outcomes()).toEqual(["deployed", "deployed"]);
+  });
+
+  test.each([
+    ["fails", "image: 'crash:2', deploy: {replicas: 2, update_config: {delay: 10s}}", []],
+    ["is held", "image: 'db:2', deploy: {labels: {shoal.canary: '1'}}", ["st_seed app:2"]],
+  ])(
+    "if the update of a job's database %s, the job does not wait for ever",
+    async (_, settings, runs) => {
+      const withDatabase = (text: string, jobImage: string) => `
+services:
+  db: {${text}}
+  seed: {image: '${jobImage}', depends_on: [db], deploy: {mode: replicated-job}}`;
+      const stack = new ReleaseFixture();
+      await stack.deployAtomically(withDatabase("image: 'db:1', deploy: {replicas: 2}", "app:1"));
+      stack.runs.length = 0;
+      await stack.deployAtomically(withDatabase(settings, "app:2"));
+      await stack.settle();
+      expect([stack.runs, stack.images("st_db")[0]]).toEqual([runs, "db:1"]);
+      expect(stack.service("st_seed").release ?? null).toBeNull();
+    },
+  );
+
   test("is joined by its repetition, and prunes last", async () => {
     const stack = await deployed({ rest: "  old: {image: 'old:1'}" });
     const text = file("app:2", { step: "slow" });

@@ -21,7 +21,7 @@ import { recordRevisions } from "../service-revisions.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 import { backUpVolumes } from "./backup.ts";
 import { combine, type PhaseResult, type RolloutContext, updateRollout } from "./context.ts";
-import { closeGate, openGate, runSteps } from "./gates.ts";
+import { awaitsUpdate, closeGate, openGate, runSteps } from "./gates.ts";
 import { pullImages } from "./images.ts";
 import { beginRestoration, continueRestoration } from "./restore.ts";
 import { judgeService } from "./verdict.ts";
@@ -165,7 +165,10 @@ function* runPhase(context: RolloutContext, verdicts: "done" | "waiting"): Steps
       return findStepsDeadline(context) <= now ? { message } : "waiting";
     }
     default: {
-      const gates = services.flatMap((service) => openGate(service, now) ?? []);
+      const checkJobs = listCheckJobs(context.view, revision.stack);
+      const gates = services
+        .filter((service) => checkJobs.has(service) || !awaitsUpdate(context, service))
+        .flatMap((service) => openGate(service, now) ?? []);
       for (const gate of gates) builder.add([checkRow("stackRevisions", revision), gate]);
       return gates.length > 0 ? "waiting" : verdicts;
     }

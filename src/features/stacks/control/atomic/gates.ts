@@ -6,9 +6,12 @@ import {
   listAwaitedJobs,
   listDependencies,
 } from "../../../../manager/common/dependencies.ts";
+import { hasOutdatedTasks } from "../../../../manager/control/rollback-target.ts";
+import { readCanaryPolicy } from "../../../../model/canary.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { updateRow } from "../../../../store/actions.ts";
 import type { Action, View } from "../../../../store/types.ts";
+import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { RolloutContext } from "./context.ts";
 
 /** Returns the jobs that run before any task is replaced: those that any service of the stack awaits. */
@@ -39,6 +42,22 @@ export function runSteps({ revision, services, view, now, builder }: RolloutCont
   }
   const hasSteps = services.some(({ release }) => release?.nextStep != null);
   return !hasSteps && [...jobs].every((job) => job.release == null && hasCompleted(job, view));
+}
+
+/**
+ * Returns true for a job that must not run yet, because the deployment is about to stop the tasks
+ * of a service that it depends on. Canaries can hold an update for long, so they delay no job.
+ */
+export function awaitsUpdate({ services, view, now }: RolloutContext, job: Service): boolean {
+  if (job.release == null || !isJob(job.spec) || job.job?.scheduledAt !== undefined) return false;
+  return listDependencies(job, view).some(
+    (other) =>
+      services.includes(other) &&
+      !isJob(other.spec) &&
+      readCanaryPolicy(other.spec) === null &&
+      judgeCurrentSpec(view, other, now) === "updating" &&
+      hasOutdatedTasks(view, other),
+  );
 }
 
 /** Returns the write that frees a service from its deployment, or null. Its own steps still run first. */
