@@ -112,6 +112,7 @@ export async function runCli(
   args: readonly string[],
   env: Readonly<Record<string, string>>,
   input: string = "",
+  signal: AbortSignal = new AbortController().signal,
 ): Promise<CliResult> {
   const out = collector();
   const err = collector();
@@ -124,7 +125,7 @@ export async function runCli(
     env,
     now: () => Date.now(),
   };
-  const code = await runShoal(args, terminal, new AbortController().signal);
+  const code = await runShoal(args, terminal, signal);
   return { code, out: out.text(), err: err.text() };
 }
 

@@ -61,6 +61,13 @@ test("an upgrade that is never answered has a deadline", async () => {
   await expect(providing).rejects.toThrow("it must pass HTTP upgrades on");
 });
 
+test("a lost connection has advice", async () => {
+  const providing = provide(new TestProject({ file: "" }), [200, missing], (socket) =>
+    socket.end("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"),
+  );
+  await expect(providing).rejects.toThrow(/manager was lost: .*; run the command again$/);
+});
+
 test("a file that changes during the upload is read again", async () => {
   const project = new TestProject({ file: "the first content" });
   const serve = async (socket: Duplex) => {

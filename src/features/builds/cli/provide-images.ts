@@ -8,7 +8,7 @@ import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
-import { RetryableFailure } from "../channel.ts";
+import { ChannelClosed, RetryableFailure } from "../channel.ts";
 import { digestDefinition } from "../digests.ts";
 import { privatePathsMax } from "../model/limits.ts";
 import type { BuildJob, ImageDefinition, ImageLookup, ImageQuery } from "../model/messages.ts";
@@ -228,6 +228,7 @@ async function naming<T>({ kind, name }: ImageSource, work: () => Promise<T>): P
     if (!isExpected && !isSystemError) throw error;
     const code = error instanceof ShoalError ? error.code : "invalid";
     const action = kind === "build" ? "building" : "uploading the files of";
-    throw failure(code, `${action} ${name}: ${errorMessage(error)}`, error);
+    const advice = error instanceof ChannelClosed ? "; run the command again" : "";
+    throw failure(code, `${action} ${name}: ${errorMessage(error)}${advice}`, error);
   }
 }

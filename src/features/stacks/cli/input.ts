@@ -81,6 +81,7 @@ export async function readInput(
     });
   };
   const { stack, builds } = await prepare().catch((error: unknown) => {
+    if (cli.signal.aborted && command === "deploy") warn(cli, "Interrupted; nothing was deployed");
     throw locate(error);
   });
   const needed = builds.flatMap(({ Service, Status }) => (Status === "needed" ? Service : []));

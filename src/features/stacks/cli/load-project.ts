@@ -35,6 +35,12 @@ export async function loadProject(
   flags: Flags,
   workingDirectory: string = process.cwd(),
 ): Promise<ProjectInput> {
+  if (/\.ya?ml$/.test(argument ?? "")) {
+    throw failure(
+      "invalid",
+      `invalid stack name: ${JSON.stringify(argument)}; to name a Compose file, put --file before it`,
+    );
+  }
   if (argument !== null) checkStackName(argument);
   const sources = new SourceFiles(cli);
   const warnings = new Set<string>();

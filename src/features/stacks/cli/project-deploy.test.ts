@@ -88,6 +88,26 @@ test("pull_policy decides which services get the new image of a tag", async () =
   expect([digestOf("st_db"), digestOf("st_web")]).toEqual(["c", "b"]);
 });
 
+test.each(["compose.yaml", "./deploy/shop.yml"])(
+  "%s as the name of a stack gets advice",
+  async (path) => {
+    const { code, err } = await runCli(["stack", "deploy", path], {});
+    expect([code, err]).toEqual([1, expect.stringContaining("put --file before it")]);
+  },
+);
+
+test("an interruption while the images are prepared says that nothing was deployed", async () => {
+  const { stack, env } = await open();
+  const folder = writeProject({
+    "compose.yaml": "name: st\nservices: {web: {build: .}}",
+    Dockerfile: "FROM scratch",
+  });
+  const args = ["stack", "deploy", "--file", `${folder}/compose.yaml`];
+  const { code, err } = await runCli(args, env, "", AbortSignal.abort());
+  expect([code, err]).toEqual([130, expect.stringContaining("Interrupted; nothing was deployed")]);
+  expect(stack.liveTasks()).toEqual([]);
+});
+
 test("pull_policy: never asks no registry", async () => {
   const { digests, run } = await open();
   const { code, err } = await run("deploy", "  web: {image: app, pull_policy: never}");
