@@ -8,6 +8,8 @@ export const masterSocketName = "master.sock";
 /** The proxy faces the internet, so its answers are not trusted to be small. */
 const outputBytesMax: number = 32 * 1024 * 1024;
 const prompt = "\n> ";
+/** After this answer, the master of HAProxy 3.0 and later can keep the connection open. */
+const workerHasExited = "Can't find the target PID";
 
 /** Resolves to the output. Rejects if the process does not answer in time. */
 export function sendCommand(
@@ -97,6 +99,7 @@ function exchange(path: string, request: string, timeoutMs: number): Promise<str
     socket.on("data", (chunk: Buffer) => {
       chunks.push(chunk);
       if (socket.bytesRead > outputBytesMax) fail("sent too long an answer");
+      if (chunks.length === 1 && chunk.indexOf(workerHasExited) === 0) socket.destroy();
     });
     socket.once("error", reject);
     socket.once("close", () => {

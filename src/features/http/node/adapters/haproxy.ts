@@ -135,7 +135,8 @@ export class Haproxy {
     // A master that cannot fork exits, and takes the working process with it.
     const mustWait = isBehind && this.#options.countFreeProcessIds() < limits.reloadProcessIdsMin;
     if (isBehind && !mustWait && this.#reload === null) {
-      await this.#startReload(fixedPart, plan);
+      await this.#withWorker((worker) => this.#startReload(worker, fixedPart, plan));
+      await this.#awaitReload();
       isBehind = await this.#isBehind(fixedPart, plan);
     }
     const now = this.#clock.now();
@@ -224,13 +225,13 @@ export class Haproxy {
     });
   }
 
-  /** Repeats `work` if a reload replaces the worker under it. */
+  /** Repeats `work` if a reload replaces the worker under it, also one that an earlier daemon requested. */
   async #withWorker<T>(work: (worker: Worker) => Promise<T>): Promise<T> {
     const worker = await this.#findWorker();
     try {
       return await work(worker);
     } catch (error) {
-      const successor = this.#reload === null ? worker : await this.#findWorker();
+      const successor = await this.#findWorker();
       if (successor.pid === worker.pid) throw error;
       return await work(successor);
     }
@@ -249,35 +250,37 @@ export class Haproxy {
   async #isBehind(fixedPart: string, plan: ProxyPlan): Promise<boolean> {
     if (this.#reload !== null) return true;
     if (this.#failedConfig === fixedPart + plan.slots.count) return false;
-    const worker = await this.#findWorker();
-    const { servers, backends } = await this.#getState(worker);
-    return (
-      !hasLoaded(worker, fixedPart) ||
-      !backends.has(backendName(plan.slots.count - 1)) ||
-      servers.size > plan.servers.size + limits.disabledServersMax
-    );
+    return await this.#withWorker(async (worker) => {
+      const { servers, backends } = await this.#getState(worker);
+      return (
+        !hasLoaded(worker, fixedPart) ||
+        !backends.has(backendName(plan.slots.count - 1)) ||
+        servers.size > plan.servers.size + limits.disabledServersMax
+      );
+    });
   }
 
-  /** Returns when the reload has ended, or has turned out to be a slow one. */
-  async #startReload(fixedPart: string, plan: ProxyPlan): Promise<void> {
+  async #startReload(worker: Worker, fixedPart: string, plan: ProxyPlan): Promise<void> {
     // The master may still be reading the files of a reload that an earlier daemon requested.
     const before = await this.#workers.listProcesses(limits.masterTimeoutMs);
     if (before === null) return;
-    const worker = await this.#findWorker();
     await this.#certificates.apply(worker, plan);
     const socket = await this.#writeFiles(fixedPart, plan, await this.#certificates.list(worker));
     this.#unreported = await this.readTraffic();
     await this.#retained.retain(worker);
-    const requestedAt = this.#clock.now();
     this.#reload = {
       config: fixedPart + plan.slots.count,
       socket,
       before,
-      requestedAt,
+      requestedAt: this.#clock.now(),
       previous: worker,
     };
     this.#workers.requestReload();
-    while (this.#reload !== null && this.#clock.now() - requestedAt < limits.reloadWaitMs) {
+  }
+
+  /** Returns when the reload has ended, or has turned out to be a slow one. */
+  async #awaitReload(): Promise<void> {
+    while (this.#reload && this.#clock.now() - this.#reload.requestedAt < limits.reloadWaitMs) {
       await sleep(this.#clock, startPollMs);
       await this.#settleReload();
     }

@@ -28,6 +28,16 @@ export class Workers {
 
   /** Returns the worker that accepts new connections. */
   async findCurrent(): Promise<Worker> {
+    // The first round misses both workers if one takes over from the other meanwhile.
+    const worker = (await this.#findListener()) ?? (await this.#findListener());
+    if (worker !== null) return worker;
+    // An earlier release has started the worker.
+    const { workers = [] } = (await this.listProcesses(masterTimeoutMs)) ?? {};
+    if (workers[0] === undefined) throw noAnswer();
+    return { pid: workers[0], socket: null };
+  }
+
+  async #findListener(): Promise<Worker | null> {
     const sockets = await this.#listSockets();
     for (const [index, socket] of sockets.entries()) {
       const pid = await this.identify(socket);
@@ -35,10 +45,7 @@ export class Workers {
       await this.#remove(sockets.slice(index + 1));
       return { pid, socket };
     }
-    // An earlier release has started the worker.
-    const { workers = [] } = (await this.listProcesses(masterTimeoutMs)) ?? {};
-    if (workers[0] === undefined) throw noAnswer();
-    return { pid: workers[0], socket: null };
+    return null;
   }
 
   /** Returns the process ID of the worker that listens on the socket, or null if none does. */

@@ -116,6 +116,14 @@ export function testReloads(program: string): void {
     expect([(await earlier.get("a.test")).body, await earlier.countReloads()]).toEqual(["root", 1]);
   });
 
+  test("a worker that has exited is no reason to wait", async () => {
+    await proxy.countReloads();
+    const gone = { pid: 1, socket: null };
+    expect(await new Workers(proxy.directory).send(gone, "show table traffic")).toContain(
+      "Can't find the target PID",
+    );
+  });
+
   test("a reload waits while the node has no free process IDs", async () => {
     proxy.freeProcessIds = 0;
     proxy.settings = { ...proxy.settings, trustedProxies: ["198.51.100.0/24"] };
