@@ -106,7 +106,10 @@ test("while slow passwords load, another site is updated without a failed reques
   );
   const { failures } = await sites.underLoad("shop.test", async () => {
     await protect("team");
-    await sites.served("admin.test", 401);
+    // The site answers 503 until the passwords have loaded, and the update must not wait for that.
+    await expect
+      .poll(async () => (await sites.get(address(), "admin.test")).status)
+      .toBeOneOf([503, 401]);
     await services.update("shop", "--env-add", "VERSION=2", "--update-order", "start-first");
     await expect.poll(() => sites.get(address(), "shop.test")).toMatchObject({ version: "2" });
     const signIn = () => sites.get(address(), "admin.test", { auth: "u7:secret" });
