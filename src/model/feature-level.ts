@@ -52,6 +52,10 @@ export const featureLevels = {
   releases: 16,
   /** Builds on the swarm, and the files and container options of Compose projects. */
   projects: 16,
+  /** Logins with OpenID Connect, for users and for sites. */
+  logins: 16,
+  /** Stacks that expire, volumes that start as a copy, and quotas for a pattern of stacks. */
+  previews: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
