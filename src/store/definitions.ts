@@ -197,6 +197,20 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.swarmBackups,
     name: (row) => row.id,
   },
+  issuers: {
+    noun: "issuer",
+    level: featureLevels.logins,
+    feature: "logins with OpenID Connect",
+    indexes: tableIndexes.issuers,
+    name: specName,
+  },
+  logins: {
+    noun: "login",
+    level: featureLevels.logins,
+    feature: "logins with OpenID Connect",
+    indexes: tableIndexes.logins,
+    name: (row) => row.id,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

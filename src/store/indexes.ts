@@ -247,6 +247,16 @@ export const tableIndexes: TableIndexes = {
       indexValues: ({ certificates }) => certificates.map(({ fingerprint }) => fingerprint),
     },
   },
+  issuers: {
+    name: { unique: "name-taken", indexValues: ({ spec }) => [spec.name] },
+  },
+  logins: {
+    user: { unique: null, indexValues: ({ admission }) => (admission ? [admission.userId] : []) },
+    certificate: {
+      unique: null,
+      indexValues: ({ id, admission }) => [admission?.certificate?.fingerprint ?? id],
+    },
+  },
   registryLogins: {
     key: { unique: "stale", indexValues: ({ host, stack }) => [`${host}/${stack}`] },
     host: { unique: null, indexValues: ({ host }) => [host] },

@@ -5,6 +5,8 @@ import type { User } from "../features/access/model/user.ts";
 import type { Alert, Receiver, Silence } from "../features/alerts/model/alert.ts";
 import type { HttpHost } from "../features/http/model/host.ts";
 import type { HttpState } from "../features/http/model/settings.ts";
+import type { Issuer } from "../features/login/model/issuer.ts";
+import type { Login } from "../features/login/model/login.ts";
 import type { RebootState } from "../features/maintenance/model/reboots.ts";
 import type { ServiceRevision, StackRevision } from "../features/stacks/model/revision.ts";
 import type { SwarmBackupState } from "../features/swarm-backups/model/state.ts";
@@ -45,6 +47,8 @@ export interface Tables {
   alertReceivers: Receiver;
   alertSilences: Silence;
   swarmBackups: SwarmBackupState;
+  issuers: Issuer;
+  logins: Login;
 }
 export type TableName = keyof Tables;
 
@@ -134,6 +138,9 @@ export interface Indexes {
   volumes: "name" | "node" | "state" | "kept-from";
   nodeVolumes: "name";
   users: "name" | "certificate";
+  issuers: "name";
+  /** A session of the dashboard is indexed under `certificate` with the ID of its row. */
+  logins: "user" | "certificate";
   quotas: "stack";
   serviceRevisions: "service";
   stackRevisions: "stack" | "active";

@@ -88,6 +88,8 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "volumes":
     case "nodeVolumes":
     case "users":
+    case "issuers":
+    case "logins":
     case "quotas":
     case "alerts":
     case "alertReceivers":

@@ -1,0 +1,54 @@
+/** The record of one login. It makes a token single-use, and says what the login may do. */
+import type { InstantMs } from "../../../lib/clock.ts";
+import type { Stored } from "../../../model/stored.ts";
+import type { UserCertificate } from "../../access/model/user.ts";
+
+/** The person or the pipeline behind a login, as its issuer describes it. */
+export interface Identity {
+  /** The issuer's name in the swarm. */
+  readonly issuer: string;
+  readonly subject: string;
+  /** A verified email address, a repository or a user name, and otherwise the subject. */
+  readonly name: string;
+}
+
+/** The rights of a user, which a rule has given to an identity. */
+export interface Admission {
+  readonly userId: string;
+  readonly issuerId: string;
+  readonly rule: string;
+  /** The value of `getRuleVersion` at the time of the login. */
+  readonly ruleVersion: number;
+  readonly identity: Identity;
+  readonly expiresAt: InstantMs;
+  /** Null for a session of the dashboard, and until the CLI has collected its certificate. */
+  readonly certificate: UserCertificate | null;
+}
+
+/** The ID is the SHA-256 of what may be used only once: a token, a key or a code. */
+export interface Login extends Stored {
+  /** Null for a visit to a site, and after a revocation. */
+  readonly admission: Admission | null;
+  /** After this time, neither the admission nor what the ID stands for is valid. */
+  readonly keptUntil: InstantMs;
+}
+
+/** @limit Logins: Lifetime of a pipeline's certificate. */
+export const pipelineLifetimeMs: number = 3_600_000;
+/** @limit Logins: Lifetime of a person's login. It applies to the CLI, the dashboard and sites. */
+export const personLifetimeMs: number = 12 * 3_600_000;
+/** @limit Logins: Time in which a person must complete a login. */
+export const flowLifetimeMs: number = 10 * 60_000;
+/** @limit Logins: Unexpired logins of a user. */
+export const userLoginsMax = 5_000;
+/** @limit Logins: Unexpired logins of the swarm. A visit to a site counts for a few minutes. */
+export const loginsMax = 20_000;
+/** @limit Logins: Size of an ID token, in bytes. */
+export const tokenBytesMax: number = 16 * 1024;
+/** The difference that is tolerated between the clocks of an issuer and the managers. */
+export const clockToleranceMs: number = 60_000;
+
+/** Returns the audience that the token of a pipeline must have. */
+export function getAudience(swarmId: string): string {
+  return `shoal:${swarmId}`;
+}
