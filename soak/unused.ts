@@ -17,5 +17,6 @@ export const unusedCommands: Readonly<Record<string, string>> = {
 
 /** The labels that Shoal sets itself need no entry. */
 export const unusedLabels: Readonly<Record<string, string>> = {
+  "shoal.http.login": "It needs an OpenID Connect provider.",
   "shoal.volume.files": "The deployment of a project sets it, and no user writes it.",
 };

@@ -106,11 +106,12 @@ export function nearestLabel(key: string): LabelDefinition {
 export function guessRestriction(key: string): LabelDefinition | null {
   const word =
     routeKeyPattern.exec(key)?.[1] ??
-    /^shoal\.((?:forward.?|basic.?)?auth|allow)$/.exec(key)?.[1] ??
+    /^shoal\.((?:forward.?|basic.?)?auth|allow|login)$/.exec(key)?.[1] ??
     "";
   if (/allow|deny|whitelist|sourcerange/i.test(word)) return shoalLabels.httpAllow;
   if (/forward.?auth|auth.?(request|url)/i.test(word)) return shoalLabels.httpForwardAuth;
-  return /auth|passw|users|login/i.test(word) ? shoalLabels.httpAuth : null;
+  if (/auth|passw|users/i.test(word)) return shoalLabels.httpAuth;
+  return /login/i.test(word) ? shoalLabels.httpLogin : null;
 }
 
 function normalized(key: string): string {

@@ -18,6 +18,14 @@ export interface IgnoredLabel {
   readonly closesRoutes: boolean;
 }
 
+/** The labels that keep clients out of a route. */
+export const restrictingLabels: readonly LabelDefinition[] = [
+  shoalLabels.httpAllow,
+  shoalLabels.httpAuth,
+  shoalLabels.httpForwardAuth,
+  shoalLabels.httpLogin,
+];
+
 const cache = new WeakMap<ServiceSpec, readonly IgnoredLabel[]>();
 
 export function listIgnoredLabels(spec: ServiceSpec): readonly IgnoredLabel[] {
@@ -62,6 +70,5 @@ function findIgnored(spec: ServiceSpec, target: IgnoredLabel["target"], labels: 
 }
 
 function asRestriction(label: LabelDefinition): LabelDefinition | null {
-  const { httpAllow, httpAuth, httpForwardAuth } = shoalLabels;
-  return [httpAllow, httpAuth, httpForwardAuth].find((other) => other === label) ?? null;
+  return restrictingLabels.find((other) => other === label) ?? null;
 }

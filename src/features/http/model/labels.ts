@@ -2,6 +2,7 @@
 import { featureLevels } from "../../../model/feature-level.ts";
 import { type LabelDefinition, label } from "../../../model/label-definition.ts";
 import * as parse from "../../../model/label-parsers.ts";
+import type { LoginRule } from "../../login/model/rule.ts";
 import * as syntax from "./label-parsers.ts";
 import { type Redirects, redirects } from "./redirects.ts";
 import * as site from "./site-parsers.ts";
@@ -164,6 +165,16 @@ export const httpForwardAuth: LabelDefinition<site.ForwardAuth | null> = label({
   default: null,
   values: "SERVICE:PORT/PATH and further headers to copy, such as `sso:4180/oauth2/auth`",
   effect: "[Asks this service](../operate/sites.md#single-sign-on) whether a request may pass.",
+});
+
+export const httpLogin: LabelDefinition<readonly LoginRule[] | null> = label({
+  ...siteRule,
+  key: "shoal.http.login",
+  level: featureLevels.logins,
+  parser: site.loginRules,
+  default: null,
+  values: "rules that semicolons separate, such as `corp:groups=staff`",
+  effect: "Admits only people who [sign in](http.md#logins) and match one of the rules.",
 });
 
 export const httpUnavailablePage: LabelDefinition<string | null> = label({

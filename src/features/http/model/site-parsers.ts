@@ -1,5 +1,7 @@
 /** The grammar of the labels that change the requests and responses of a service's routes. */
+import { ShoalError } from "../../../lib/errors.ts";
 import { boolean, durationMs, type LabelParser } from "../../../model/label-parsers.ts";
+import { type LoginRule, parseRules } from "../../login/model/rule.ts";
 import { findCorsViolation } from "./cors.ts";
 import { objectName, readPath, readPort } from "./label-parsers.ts";
 import {
@@ -162,6 +164,18 @@ function readCopiedName(text: string): string | Violation {
     ? new Violation("Host cannot be copied")
     : readHeaderName(text);
 }
+
+export const loginRules: LabelParser<readonly LoginRule[]> = explained(
+  "rules of the form ISSUER:CLAIM=VALUE, separated by semicolons",
+  (text) => {
+    try {
+      return parseRules(text);
+    } catch (error) {
+      if (!(error instanceof ShoalError)) throw error;
+      return new Violation(error.message);
+    }
+  },
+);
 
 /** @limit HTTP routes: Page of `shoal.http.unavailable-page`, in bytes. */
 export const pageBytesMax = 8_192;
