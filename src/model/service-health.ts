@@ -21,7 +21,7 @@ export type HealthState =
   | "not-ready"
   /** The tasks run, but the network policy refuses their proxy. */
   | "unreachable"
-  /** The tasks run, but a route keeps answering with server errors. */
+  /** The tasks run, but a route keeps answering with server errors, or nobody can sign in to it. */
   | "degraded"
   | "crash-loop"
   /** The restart policy does not replace a failed task. */

@@ -4,6 +4,7 @@ import type { BuiltInTarget, HttpSettings } from "../features/http/model/setting
 import type { TcpScheme } from "../features/http/model/site-parsers.ts";
 import type { SiteRules } from "../features/http/model/site-rules.ts";
 import type { RouteTraffic } from "../features/http/model/traffic.ts";
+import type { SiteLogin } from "../features/login/model/site-login.ts";
 
 export interface ProxySettings
   extends Pick<HttpSettings, "httpPort" | "httpsPort" | "trustedProxies" | "usesProxyProtocol"> {
@@ -63,6 +64,7 @@ export interface ProxyService {
   readonly isMeasured?: true;
   readonly isSticky: boolean;
   readonly timeoutMs: number;
+  /** It is empty if the service has `login`, so that a proxy that ignores that field admits nobody. */
   readonly allowedSubnets: readonly string[] | null;
   /** Null if no password is required. An empty list admits nobody. */
   readonly passwords: readonly PasswordEntry[] | null;
@@ -70,6 +72,13 @@ export interface ProxyService {
   readonly rules?: SiteRules;
   /** The ID of the service that `rules.forwardAuth` names. Without it, the routes admit no client. */
   readonly authServiceId?: string;
+  /** Present if the service has the label `shoal.http.login`. */
+  readonly login?: {
+    /** Null if nobody can sign in. */
+    readonly site: SiteLogin | null;
+    /** It replaces the service's field of this name. */
+    readonly allowedSubnets: readonly string[] | null;
+  };
 }
 
 /** The node keeps all of this only in memory. */

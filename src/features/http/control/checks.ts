@@ -31,6 +31,7 @@ import { listHttpSecrets } from "../model/secrets.ts";
 import type { HttpSettings } from "../model/settings.ts";
 import { checkCertificate, findReplacementProblem } from "./certificate-checks.ts";
 import { chooseSource, getOwner, listClaimants } from "./hosts.ts";
+import { describeLoginProblem } from "./login.ts";
 import {
   decodeSecret,
   findBuiltInTarget,
@@ -65,14 +66,17 @@ export function checkServiceRoutes(view: View, spec: ServiceSpec, current: Servi
   if (!hasRoutes) return;
   const before = current?.spec.labels ?? {};
   const isMoved = current !== null && getOwner(current) !== getOwner({ spec });
-  const differs = (key: "http" | "httpRedirect" | "httpTls" | "httpAuth" | "httpScheme") =>
-    isMoved || spec.labels[shoalLabels[key].key] !== before[shoalLabels[key].key];
+  const differs = (
+    key: "http" | "httpRedirect" | "httpTls" | "httpAuth" | "httpLogin" | "httpScheme",
+  ) => isMoved || spec.labels[shoalLabels[key].key] !== before[shoalLabels[key].key];
   if (differs("http")) checkProxy(view, spec, current, isNeeded);
   if (differs("http") || differs("httpRedirect") || differs("httpTls") || differs("httpScheme")) {
     checkHosts(view, spec, current);
     checkCertificate(view, spec);
   }
   if (differs("httpAuth")) checkPasswords(view, spec, current);
+  const loginProblem = differs("httpLogin") ? describeLoginProblem(view, spec.labels) : null;
+  if (loginProblem !== null) throw refuse(spec, loginProblem);
   checkSiteRules(view, spec, current);
 }
 

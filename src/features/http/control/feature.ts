@@ -13,6 +13,7 @@ import { withHttpErrors } from "./error-verdict.ts";
 import { HttpErrorWatch } from "./error-watch.ts";
 import { checkAuthService } from "./forward-auth.ts";
 import { httpHostController } from "./hosts.ts";
+import { withLoginProblem } from "./login.ts";
 import { httpProxyController } from "./proxy-tasks.ts";
 import { HttpSessions } from "./sessions.ts";
 import { warnAboutRoutes } from "./spec-warnings.ts";
@@ -44,6 +45,7 @@ export const httpFeature: ControlFeature = {
   verdicts: {
     warnAboutSwarm: listHttpWarnings,
     warnAboutSpec: warnAboutRoutes,
-    refineVerdict: withHttpErrors,
+    refineVerdict: (verdict, context) =>
+      withLoginProblem(withHttpErrors(verdict, context), context),
   },
 };

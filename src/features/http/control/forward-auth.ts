@@ -33,7 +33,7 @@ export function findAuthService(
     // A deployer must not learn from this message what another stack has.
     return service !== undefined && isPublic(service.spec, address)
       ? service
-      : `service ${address.service} does not exist, or is in another stack and does not serve the path ${path || "/"} on port ${port} to everyone; correct the label, or deploy that service with such a route, which has no password and strips no prefix`;
+      : `service ${address.service} does not exist, or is in another stack and does not serve the path ${path || "/"} on port ${port} to everyone; correct the label, or deploy that service with such a route, which has no password or login and strips no prefix`;
   }
   const { name, labels } = own.spec;
   if (name === spec.name) return "a service cannot decide about its own requests; name another one";
@@ -72,6 +72,7 @@ function isPublic(spec: ServiceSpec, { port, path }: ForwardAuth): boolean {
   const isRestricted =
     readLabel(shoalLabels.httpAuth, spec.labels) !== null ||
     rules.forwardAuth !== undefined ||
+    rules.needsLogin === true ||
     findClosingLabel(spec) !== undefined;
   if (isRestricted || !servesHttp(spec, port)) return false;
   return readRouting(spec.labels).routes.some(

@@ -15,6 +15,7 @@ import { isBelow } from "../model/label-parsers.ts";
 import { readSiteRules } from "../model/site-rules.ts";
 import { findAuthService } from "./forward-auth.ts";
 import { decideClaim, getOwner, listClaimants } from "./hosts.ts";
+import { findLoginState } from "./login.ts";
 import { findBuiltInTarget, findPasswords, getHttpSettings, getHttpState } from "./lookup.ts";
 import { describeTls } from "./served-certificate.ts";
 
@@ -101,6 +102,10 @@ export function toProxyService(view: View, id: string): ProxyService | null {
   const passwords = findPasswords(view, labels);
   const rules = readSiteRules(labels);
   const authService = findAuthService(view, service.spec, asServed);
+  const login = findLoginState(view, labels);
+  const allowedSubnets = findClosingLabel(service.spec)
+    ? []
+    : readLabel(shoalLabels.httpAllow, labels);
   return {
     id,
     name,
@@ -112,7 +117,8 @@ export function toProxyService(view: View, id: string): ProxyService | null {
     ...(readScalePolicy(service.spec) !== null && { isMeasured: true }),
     isSticky: readLabel(shoalLabels.httpSticky, labels),
     timeoutMs: Math.ceil(readLabel(shoalLabels.httpTimeout, labels)),
-    allowedSubnets: findClosingLabel(service.spec) ? [] : readLabel(shoalLabels.httpAllow, labels),
+    allowedSubnets: login === null ? allowedSubnets : [],
+    ...(login !== null && { login: { site: login.site, allowedSubnets } }),
     passwords: typeof passwords === "string" ? [] : passwords,
     ...(rules !== null && { rules }),
     ...(authService !== null &&
@@ -122,7 +128,8 @@ export function toProxyService(view: View, id: string): ProxyService | null {
 
 /** A proxy of an earlier release would ignore the rules, so it must refuse the service's requests. */
 export function closeIfRuled(service: ProxyService): ProxyService {
-  return service.rules === undefined ? service : { ...service, allowedSubnets: [] };
+  const { login: _, ...known } = service;
+  return service.rules === undefined ? service : { ...known, allowedSubnets: [] };
 }
 
 /** `hasActiveEntry` is true if some entry node serves and is not drained. */

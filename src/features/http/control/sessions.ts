@@ -151,13 +151,25 @@ export class HttpSessions implements SessionPart {
             if (host !== null) this.#hosts.stale.add(host);
           }
         }
+        if (before?.settings.builtInHosts.dashboard !== after?.settings.builtInHosts.dashboard) {
+          this.#markLoginsStale();
+        }
         return true;
+      case "issuers":
+        this.#markLoginsStale();
+        return this.#services.stale.size > 0;
       case "tasks":
         return isProxyTask(after ?? before ?? {});
       case "nodes":
         return after !== null && findProxyTask(view, after.id) !== undefined;
       default:
         return false;
+    }
+  }
+
+  #markLoginsStale(): void {
+    for (const { id, login } of this.#services.items.values()) {
+      if (login !== undefined) this.#services.stale.add(id);
     }
   }
 }

@@ -5,8 +5,10 @@ import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { parseSubnet, toWildcard } from "../model/label-parsers.ts";
 import { quote, splitList } from "../model/list-parser.ts";
+import { hasRestriction, restrictingKeys } from "../model/site-rules.ts";
 import { describeClosure, findAuthService } from "./forward-auth.ts";
 import { getOwner, listClaimants } from "./hosts.ts";
+import { describeLoginProblem } from "./login.ts";
 
 const warningsMax = 10;
 
@@ -14,7 +16,9 @@ export function warnAboutRoutes(spec: ServiceSpec, view: View): readonly string[
   const { routes } = readRouting(spec.labels);
   if (routes.length === 0) return [];
   const authService = findAuthService(view, spec);
+  const loginProblem = describeLoginProblem(view, spec.labels);
   return [
+    ...(loginProblem === null ? [] : [loginProblem]),
     ...(typeof authService === "string" ? [describeClosure(authService)] : []),
     ...listForeignRestrictions(spec),
     ...listWideSubnets(spec),
@@ -27,11 +31,7 @@ const foreignRestriction = /auth(?!or)|allowlist|whitelist|remote_ip/i;
 
 /** A service that moves from Traefik or Caddy easily keeps the labels that protected it there. */
 function listForeignRestrictions({ labels }: ServiceSpec): readonly string[] {
-  const { httpAllow, httpAuth, httpForwardAuth } = shoalLabels;
-  if (
-    [httpAllow, httpAuth, httpForwardAuth].some((label) => labelText(label, labels) !== undefined)
-  )
-    return [];
+  if (hasRestriction(labels)) return [];
   const [key] =
     Object.entries(labels).find(([key, text]) => {
       const [, setting = ""] = /^(?:traefik\.\w+\.\w+\.[^.]+|caddy\w*)\.(.*)/.exec(key) ?? [];
@@ -40,7 +40,7 @@ function listForeignRestrictions({ labels }: ServiceSpec): readonly string[] {
   return key === undefined
     ? []
     : [
-        `its routes in shoal.http are open to everyone, because Shoal's proxy ignores the label ${quote(key)}; to restrict them, set ${httpAllow.key}, ${httpAuth.key} or ${httpForwardAuth.key}`,
+        `its routes in shoal.http are open to everyone, because Shoal's proxy ignores the label ${quote(key)}; to restrict them, set ${restrictingKeys}`,
       ];
 }
 

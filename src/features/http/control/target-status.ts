@@ -12,6 +12,7 @@ import { readSiteRules } from "../model/site-rules.ts";
 import type { RouteStatus } from "../model/status.ts";
 import { findAuthService } from "./forward-auth.ts";
 import { getOwner } from "./hosts.ts";
+import { findLoginState } from "./login.ts";
 import { findPasswords } from "./lookup.ts";
 import type { Problem } from "./problem.ts";
 import type { ResolvedRoute } from "./routes.ts";
@@ -53,6 +54,7 @@ const restrictions = [
   ["allow", shoalLabels.httpAllow],
   ["auth", shoalLabels.httpAuth],
   ["forward-auth", shoalLabels.httpForwardAuth],
+  ["login", shoalLabels.httpLogin],
   ["rate-limit", shoalLabels.httpRateLimit],
 ] as const;
 
@@ -70,6 +72,11 @@ export function findClosure(view: View, service: Service): Problem | null {
   if (closing !== undefined) {
     const Message = `the route refuses all requests, because ${describeIgnoredLabel(closing)}`;
     return { isFatal: true, Summary: "unknown restriction", Message };
+  }
+  const login = findLoginState(view, spec.labels);
+  if (login?.site === null) {
+    const Message = `the route refuses all requests, because of its label shoal.http.login: ${login.problem}`;
+    return { isFatal: true, Summary: "no login", Message };
   }
   const passwords = findPasswords(view, spec.labels);
   if (typeof passwords === "string") {
@@ -91,9 +98,19 @@ export function findServiceProblem(
   const { spec } = service;
   const problem = findClosure(view, service) ?? findAuthProblem(view, service);
   if (problem !== null) return problem;
-  if (readyCount > 0 || isAsleep(service)) return findReleaseProblem(view, service);
+  if (readyCount > 0 || isAsleep(service)) {
+    return findReleaseProblem(view, service) ?? findRuleProblem(view, service);
+  }
   const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
   return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
+}
+
+/** The other rules of the label still admit their visitors. */
+function findRuleProblem(view: View, { spec }: Service): Problem | null {
+  const problem = findLoginState(view, spec.labels)?.problem ?? null;
+  if (problem === null) return null;
+  const Message = `a rule of its label shoal.http.login admits nobody: ${problem}`;
+  return { isFatal: false, Summary: "unusable login rule", Message };
 }
 
 function findReleaseProblem(view: View, { spec }: Service): Problem | null {

@@ -7,9 +7,10 @@ import {
   resemblesShoalKey,
   routeKeyPattern,
 } from "../../../model/label-warnings.ts";
-import { findLabel, type LabelDefinition, readLabel, shoalLabels } from "../../../model/labels.ts";
+import { findLabel, type LabelDefinition, readLabel } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
+import { restrictingLabels } from "./site-rules.ts";
 
 export interface IgnoredLabel {
   readonly target: "service" | "container";
@@ -17,14 +18,6 @@ export interface IgnoredLabel {
   /** True if it asks for a restriction that the service lacks. Its routes then admit nobody. */
   readonly closesRoutes: boolean;
 }
-
-/** The labels that keep clients out of a route. */
-export const restrictingLabels: readonly LabelDefinition[] = [
-  shoalLabels.httpAllow,
-  shoalLabels.httpAuth,
-  shoalLabels.httpForwardAuth,
-  shoalLabels.httpLogin,
-];
 
 const cache = new WeakMap<ServiceSpec, readonly IgnoredLabel[]>();
 
@@ -54,7 +47,10 @@ function findIgnored(spec: ServiceSpec, target: IgnoredLabel["target"], labels: 
     .filter(resemblesShoalKey)
     .flatMap((key): IgnoredLabel[] => {
       const known = findLabel(key);
-      const intended = known ?? corrections.get(key);
+      // These words are as close to `login` as a typing error, but ask for no restriction.
+      const intended =
+        known ??
+        (/[\W_]logs?$/i.test(key) && routeKeyPattern.test(key) ? undefined : corrections.get(key));
       const restriction = intended === undefined ? guessRestriction(key) : asRestriction(intended);
       const closesRoutes = restriction !== null && readLabel(restriction, spec.labels) === null;
       const isForRoutes =

@@ -30,6 +30,7 @@ export interface SiteRules {
   readonly compresses?: true;
   readonly rateLimit?: RateLimit;
   readonly forwardAuth?: ForwardAuth;
+  readonly needsLogin?: true;
   readonly unavailablePage?: string;
   readonly schemes?: Schemes;
 }
@@ -40,6 +41,24 @@ export interface SiteRules {
  * Every entry node receives them in one message, and keeps them in memory.
  */
 export const ruleTextsLengthMax: number = 4 * 1024 * 1024;
+
+/** The labels that keep clients out of a route. */
+export const restrictingLabels: readonly LabelDefinition[] = [
+  shoalLabels.httpAllow,
+  shoalLabels.httpAuth,
+  shoalLabels.httpForwardAuth,
+  shoalLabels.httpLogin,
+];
+
+/** Their keys as a list in a sentence. */
+export const restrictingKeys: string = restrictingLabels
+  .map(({ key }) => key)
+  .join(", ")
+  .replace(/,(?=[^,]*$)/, " or");
+
+export function hasRestriction(labels: Labels): boolean {
+  return restrictingLabels.some((label) => labelText(label, labels) !== undefined);
+}
 
 const cache = new WeakMap<Labels, SiteRules | null>();
 
@@ -63,6 +82,7 @@ function parseSiteRules(labels: Labels): SiteRules | null {
     compresses: read(shoalLabels.httpCompress),
     rateLimit: read(shoalLabels.httpRateLimit),
     forwardAuth: read(shoalLabels.httpForwardAuth),
+    needsLogin: read(shoalLabels.httpLogin) !== null,
     unavailablePage: read(shoalLabels.httpUnavailablePage),
     schemes: schemes !== "http" && schemes,
   };
@@ -86,12 +106,13 @@ export function findStrippedPrefix({ strippedPrefixes = [] }: SiteRules, path: s
 export function measureRuleTexts(labels: Labels): number {
   if (readSiteRules(labels) === null) return 0;
   const { httpRequestHeaders, httpResponseHeaders, httpRedirect } = shoalLabels;
-  const { httpForwardAuth, httpPublic, httpUnavailablePage } = shoalLabels;
+  const { httpForwardAuth, httpLogin, httpPublic, httpUnavailablePage } = shoalLabels;
   return [
     httpRequestHeaders,
     httpResponseHeaders,
     httpRedirect,
     httpForwardAuth,
+    httpLogin,
     httpPublic,
     httpUnavailablePage,
   ]
@@ -109,6 +130,8 @@ export function findRuleConflict(labels: Labels, routes: readonly HttpRoute[]): 
   if (isPlain && rules.hsts !== undefined) {
     return [shoalLabels.httpHsts, "browsers ignore it without HTTPS, and shoal.http.tls is off"];
   }
+  const loginConflict = rules.needsLogin ? findLoginConflict(labels, routes) : null;
+  if (loginConflict !== null) return [shoalLabels.httpLogin, loginConflict];
   const httpRoutes = routes.filter(({ port }) => asTcpScheme(readScheme(labels, port)) === null);
   return (
     findSchemeConflict(labels, routes) ??
@@ -116,6 +139,22 @@ export function findRuleConflict(labels: Labels, routes: readonly HttpRoute[]): 
     findPublicConflict(labels, httpRoutes) ??
     findRedirectConflict(rules.redirects ?? [], httpRoutes)
   );
+}
+
+/** Returns why these routes cannot have `shoal.http.login`, or null. */
+export function findLoginConflict(labels: Labels, routes: readonly HttpRoute[]): string | null {
+  const { httpTls, httpAuth, httpForwardAuth } = shoalLabels;
+  if (readLabel(httpTls, labels)?.kind === "off") {
+    return `a login needs HTTPS, and ${httpTls.key} is off; remove one of the two labels`;
+  }
+  const tcpRoute = routes.find(({ port }) => asTcpScheme(readScheme(labels, port)) !== null);
+  if (tcpRoute !== undefined) {
+    return `it applies to HTTP requests, and ${tcpRoute.host} is a TCP route`;
+  }
+  const other = [httpAuth, httpForwardAuth].find((item) => labelText(item, labels) !== undefined);
+  return other === undefined
+    ? null
+    : `${other.key} also decides who may use the routes; remove one of the two labels`;
 }
 
 function findSchemeConflict(labels: Labels, routes: readonly HttpRoute[]): Conflict {
@@ -175,16 +214,13 @@ function findPrefixConflict(
 }
 
 function findPublicConflict(labels: Labels, routes: readonly HttpRoute[]): Conflict {
-  const { httpPublic, httpAllow, httpAuth, httpForwardAuth } = shoalLabels;
+  const { httpPublic } = shoalLabels;
   const paths = readLabel(httpPublic, labels);
   if (paths === null) return null;
-  if (
-    [httpAllow, httpAuth, httpForwardAuth].every((item) => labelText(item, labels) === undefined)
-  ) {
-    const keys = `${httpAllow.key}, ${httpAuth.key} or ${httpForwardAuth.key}`;
+  if (!hasRestriction(labels)) {
     return [
       httpPublic,
-      `all paths are public without ${keys}; add one of those, or remove this label`,
+      `all paths are public without ${restrictingKeys}; add one of those, or remove this label`,
     ];
   }
   const unused = paths.find(

@@ -18,7 +18,14 @@ export interface RouteStatus {
   /** `dashboard`, `registry` or empty. */
   readonly BuiltIn: string;
   /** A `closed` route admits no client. The other words stand for their labels. */
-  readonly Restrictions: readonly ("allow" | "auth" | "forward-auth" | "rate-limit" | "closed")[];
+  readonly Restrictions: readonly (
+    | "allow"
+    | "auth"
+    | "forward-auth"
+    | "login"
+    | "rate-limit"
+    | "closed"
+  )[];
   /** Null unless the route leads to a service. */
   readonly Tasks: { readonly Ready: number; readonly Desired: number } | null;
   /** Where the certificate comes from. It is empty if another stack has the name. */

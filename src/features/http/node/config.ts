@@ -10,6 +10,7 @@ import * as limits from "./limits.ts";
 import type { ProxyPlan } from "./plan.ts";
 import { accessTables } from "./rules/access.ts";
 import { buildRules } from "./rules/index.ts";
+import { renderLoginBackends } from "./rules/login.ts";
 import { sleepTables, waitForTask } from "./rules/sleep.ts";
 import { loadScript } from "./script.ts";
 import {
@@ -150,6 +151,7 @@ export function renderFixedPart(
     ...builtInTargets.map((name) =>
       section(`backend ${name} from common`, [`server shoald unix@${name}.sock`]),
     ),
+    renderLoginBackends(),
     section("defaults tasks from common", [
       ...taskConnections,
       "http-reuse always",

@@ -107,6 +107,11 @@ export const forwardAuthMsMax = 30_000;
  * passed on without its body.
  */
 export const forwardAuthBytesMax: number = 28 * 1024;
+/**
+ * @limit Logins: Path and query to which a visitor returns after signing in to a site, in characters
+ * after URL encoding. With a longer one, the visitor returns to the route's path.
+ */
+export const loginReturnLengthMax = 2_048;
 /** @limit HTTP routes: Clients that a node's rate limits remember, for each period. The oldest are forgotten. */
 export const ratedClientsMax = 200_000;
 /** Only this much of a User-Agent is searched for the words of `shoal.sleep.ignore`. */

@@ -13,6 +13,9 @@ export const mapNames = [
 ] as const;
 export type MapName = (typeof mapNames)[number];
 
+/** With a host name and a slash, it is the key of that host's login path in routes.map. No request has such a host. */
+export const loginRoutePrefix = "?login/";
+
 export const siteFields = ["name", "https", "acme", "paths", "shares", "fallback"] as const;
 export type SiteField = (typeof siteFields)[number];
 
@@ -52,6 +55,9 @@ export const routeFields = [
   "sleep",
   "ignores",
   "agents",
+  // These apply to a route with a login, unless it admits nobody.
+  "loginCookie",
+  "loginKey",
 ] as const;
 export type RouteField = (typeof routeFields)[number];
 

@@ -1,13 +1,22 @@
 /** Computes the maps from which the proxy's rules read everything about a route. */
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { parseCidr } from "../../../lib/ipv4.ts";
 import { parseCidr6 } from "../../../lib/ipv6.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
+import { siteLoginPath } from "../../login/model/site-login.ts";
+import { deriveCookieKey } from "../../login/node/site-cookie.ts";
 import { answersPreflights } from "../model/cors.ts";
 import { toWildcard } from "../model/label-parsers.ts";
 import { preflightEntry } from "../model/site-parsers.ts";
 import { findStrippedPrefix } from "../model/site-rules.ts";
 import { formatHopValue } from "./hop.ts";
-import { formatRoute, formatSite, type MapName, type RouteValue } from "./map-fields.ts";
+import {
+  formatRoute,
+  formatSite,
+  loginRoutePrefix,
+  type MapName,
+  type RouteValue,
+} from "./map-fields.ts";
 import { type AuthRoute, listScriptInputs } from "./script.ts";
 import type { Sleeper } from "./sleepers.ts";
 
@@ -40,6 +49,8 @@ export function planMaps(
       if (value === null) continue;
       routes.set(`${host.name}${path}/`, formatRoute({ ...value, path: path || "/" }));
     }
+    const login = planLoginRoute(host, table);
+    if (login !== null) routes.set(`${loginRoutePrefix}${host.name}/`, formatRoute(login));
   }
   const texts = new Map<string, string>();
   for (const service of services.values()) {
@@ -85,11 +96,17 @@ function findAuthRoute(
   return { host: route.host.replace(/^\*\./, ""), hopValue };
 }
 
-function planSite(host: ProxyHost, { hosts, services }: RouteTable): string {
-  const { name, stack, routes } = host;
+/** Returns the wildcard that gets the paths which the host does not route. */
+function findFallback({ name, stack, routes }: ProxyHost, { hosts }: RouteTable): ProxyHost | null {
   const isWhole = routes.some(({ path }) => path === "");
   const wildcard = isWhole || toWildcard(name) === name ? undefined : hosts.get(toWildcard(name));
-  const fallback = stack !== undefined && wildcard?.stack === stack ? wildcard.name : null;
+  return stack !== undefined && wildcard?.stack === stack ? wildcard : null;
+}
+
+function planSite(host: ProxyHost, table: RouteTable): string {
+  const { name, routes } = host;
+  const { services } = table;
+  const fallback = findFallback(host, table)?.name ?? null;
   const readsPaths = ({ target }: ProxyHost["routes"][number]) => {
     const rules = target.kind === "service" ? services.get(target.serviceId)?.rules : undefined;
     return (rules?.strippedPrefixes ?? rules?.redirects ?? rules?.publicPaths) !== undefined;
@@ -102,6 +119,43 @@ function planSite(host: ProxyHost, { hosts, services }: RouteTable): string {
     shares: host.sharesChallenges === true,
     fallback,
   });
+}
+
+/** Returns the route of the login path, or null if the host has no route to which anyone can sign in. */
+function planLoginRoute(host: ProxyHost, table: RouteTable): RouteValue | null {
+  const [first, ...others] = [...host.routes, ...(findFallback(host, table)?.routes ?? [])]
+    .flatMap(
+      ({ target }) => (target.kind === "service" && table.services.get(target.serviceId)) || [],
+    )
+    .filter(({ login }) => login?.site);
+  if (first === undefined) return null;
+  const subnets = getAllowedSubnets(first);
+  // The services share the path, so the subnets of one must not keep out the visitors of another.
+  const allow =
+    subnets !== null && others.every((other) => isDeepEqual(getAllowedSubnets(other), subnets));
+  return { kind: "login", path: siteLoginPath, name: first.name, service: first.id, allow };
+}
+
+function getAllowedSubnets(service: ProxyService): readonly string[] | null {
+  return (service.login ?? service).allowedSubnets;
+}
+
+/** A worker of an earlier release refuses all requests for a value that it does not know. */
+function chooseAuth({ login, passwords, rules }: ProxyService): string | null {
+  if (login !== undefined) return "login";
+  if (passwords !== null) return passwords.length > 0 ? "auth" : "nobody";
+  return rules?.forwardAuth ? "forward" : null;
+}
+
+const loginFields = new WeakMap<ProxyService, RouteValue>();
+
+function planLogin(service: ProxyService): RouteValue | undefined {
+  const site = service.login?.site;
+  if (site && !loginFields.has(service)) {
+    const { name, key } = deriveCookieKey(site);
+    loginFields.set(service, { loginCookie: name, loginKey: key.toString("base64") });
+  }
+  return loginFields.get(service);
 }
 
 function planOwnRoute(
@@ -125,7 +179,8 @@ function planServiceRoute(
 ): RouteValue | null {
   const [service, tasks] = [services.get(serviceId), findTasks(serviceId, port)];
   if (service === undefined || tasks === undefined) return null;
-  const { rules = {}, passwords, allowedSubnets } = service;
+  const { rules = {} } = service;
+  const allowedSubnets = getAllowedSubnets(service);
   const hasOtherPath = index.get(serviceId)?.some((route) => route.path !== path) === true;
   const authService = services.get(service.authServiceId ?? "");
   const stripped = findStrippedPrefix(rules, path);
@@ -141,20 +196,14 @@ function planServiceRoute(
     port: service.isSticky && service.ports.length > 1 && port,
     timeout: service.timeoutMs,
     plain: service.isPlainHttp,
-    // A worker of an earlier release refuses all requests for a value that it does not know.
-    auth: passwords
-      ? passwords.length > 0
-        ? "auth"
-        : "nobody"
-      : rules.forwardAuth
-        ? "forward"
-        : tcp,
+    auth: chooseAuth(service) ?? tcp,
+    ...planLogin(service),
     allow: allowedSubnets !== null,
     rules: service.rules !== undefined,
     // A route that was closed has no public path.
     public: rules.publicPaths !== undefined && allowedSubnets?.length !== 0,
     gate: rules.forwardAuth !== undefined,
-    gateAllow: authService?.allowedSubnets ? authService.id : null,
+    gateAllow: authService && getAllowedSubnets(authService) ? authService.id : null,
     rate: rules.rateLimit?.requests,
     period: rules.rateLimit?.period,
     moves: rules.redirects !== undefined,
@@ -184,13 +233,14 @@ function planFlags({ thumbprint, isDraining }: ProxySettings): ReadonlyMap<strin
 /** A map has one type of key, so the subnets and the paths of all services become text prefixes. */
 function planClients({ services, sleepers }: RouteTable): ReadonlyMap<string, string> {
   const clients = new Map<string, string>();
-  for (const { id, allowedSubnets, rules } of services.values()) {
+  for (const service of services.values()) {
+    const { id, rules } = service;
     const { ignore = [], ignoredRequests } = sleepers?.get(id) ?? {};
     for (const prefix of ignore.flatMap(listHexPrefixes))
       clients.set(`${id}/ignore/${prefix}`, "yes");
     for (const path of ignoredRequests?.paths ?? [])
       clients.set(`${id}/ignore-path${path}/`, "yes");
-    for (const prefix of (allowedSubnets ?? []).flatMap(listHexPrefixes)) {
+    for (const prefix of (getAllowedSubnets(service) ?? []).flatMap(listHexPrefixes)) {
       clients.set(`${id}/${prefix}`, "yes");
     }
     for (const path of rules?.publicPaths ?? []) {

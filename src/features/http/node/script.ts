@@ -21,21 +21,26 @@ export interface AuthRoute {
 }
 
 /** The headers in which oauth2-proxy, Authelia, authentik and Tinyauth name the user. */
+export const identityPrefixes: readonly string[] = ["remote-", "x-auth-request-", "x-authentik-"];
 const identityHeaders = [
-  ...["remote-", "x-auth-request-", "x-authentik-"],
+  ...identityPrefixes,
   ...["user", "email", "groups", "preferred-username"].map((name) => `x-forwarded-${name}`),
 ];
 
 /** Returns the entries of a service in texts.map. All but the page have lines with fields that tabs separate. */
 export function listScriptInputs(
-  { requestHeaders, responseHeaders, redirects, forwardAuth, unavailablePage }: SiteRules,
+  rules: SiteRules,
   authRoute: AuthRoute | null,
 ): Readonly<Record<string, string | undefined>> {
+  const { requestHeaders, responseHeaders, redirects, forwardAuth, unavailablePage } = rules;
   const join = (rows: readonly (readonly unknown[])[]) =>
     rows.map((row) => `${row.join("\t")}\n`).join("");
   const joinHeaders = (headers: readonly Header[] = []) =>
     join(headers.map(({ name, value }) => [name, value]));
-  const identity = forwardAuth ? [...identityHeaders, ...forwardAuth.headers] : [];
+  const identity = [
+    ...(forwardAuth ? [...identityHeaders, ...forwardAuth.headers] : []),
+    ...(rules.needsLogin ? identityPrefixes : []),
+  ];
   return {
     page: unavailablePage,
     request: joinHeaders(requestHeaders),

@@ -2,7 +2,7 @@
  * The cookie of a visitor to a protected site. A manager signs it, and the HTTP proxy verifies it.
  *
  * Its value is `EXPIRY.EMAIL.SIGNATURE`. EXPIRY is in seconds since 1970. EMAIL is the verified address
- * in hexadecimal, or empty. SIGNATURE is the HMAC-SHA256 of `HOST.EXPIRY.EMAIL` in uppercase hexadecimal.
+ * in base64url, or empty. SIGNATURE is the HMAC-SHA256 of `EXPIRY.EMAIL.HOST` in uppercase hexadecimal.
  */
 import { createHmac } from "node:crypto";
 import { loginCookiePrefix, type SiteLogin } from "../model/site-login.ts";
@@ -30,7 +30,7 @@ export function signSiteCookie(
 ): string {
   // The address becomes the value of a header.
   const safeEmail = email !== null && /^[^\p{Cc}\s]{1,254}$/u.test(email) ? email : "";
-  const fields = `${Math.floor(expiresAtMs / 1000)}.${Buffer.from(safeEmail).toString("hex")}`;
-  const signature = createHmac("sha256", key).update(`${host}.${fields}`).digest("hex");
+  const fields = `${Math.floor(expiresAtMs / 1000)}.${Buffer.from(safeEmail).toString("base64url")}`;
+  const signature = createHmac("sha256", key).update(`${fields}.${host}`).digest("hex");
   return `${fields}.${signature.toUpperCase()}`;
 }

@@ -1,8 +1,9 @@
-/** Applies the restrictions of a route: subnets, rate limits, passwords and forward authentication. */
+/** Applies the restrictions of a route: subnets, rate limits, logins, passwords and forward authentication. */
 import { ratePeriods } from "../../model/site-parsers.ts";
 import { passwordCacheMs, ratedClientsMax, wrongPasswordsMax } from "../limits.ts";
 import { runScript } from "../script.ts";
 import { field, has, is, reply, routeHas, set, when } from "../syntax.ts";
+import { checkLogin, divertAnonymous } from "./login.ts";
 
 /** An IPv6 client has a whole /64. */
 const clientKey = "var(txn.client),ipmask(32,64)";
@@ -21,7 +22,7 @@ export const accessTables: Readonly<Record<string, string>> = {
   ),
 };
 
-/** `redirects` precede the passwords, so that none is sent over plain HTTP. */
+/** `redirects` precede the logins and passwords, so that none is sent over plain HTTP. */
 export function admitClient(
   userLists: ReadonlyMap<string, string>,
   redirects: readonly string[],
@@ -52,6 +53,7 @@ export function admitClient(
       routeHas("preflight"),
       isPreflight,
     ),
+    ...checkLogin(isOpen, isPrivate),
     ...checkPassword(userLists),
     set("gate", "bool(1)", has("rules"), isOpen, isPrivate, routeHas("gate")),
     // Only the script's success removes this answer.
@@ -108,7 +110,14 @@ function limitRate(): string[] {
 function checkPassword(userLists: ReadonlyMap<string, string>): string[] {
   const isChecked = `${has("credentials")} !${has("admitted")} ${isOpen}`;
   return [
-    set("asks", field("auth"), `!{ ${field("auth")} -m str -- - forward }`, isOpen, isPrivate),
+    set(
+      "asks",
+      field("auth"),
+      `!{ ${field("auth")} -m str -- - forward }`,
+      isOpen,
+      isPrivate,
+      `!${has("email")}`,
+    ),
     // The users arrive with a reload. Until then, a correct password must not count as a wrong one.
     ...[...userLists.keys()].map((id) => `acl has-users var(txn.service) -m str ${id}`),
     set(
@@ -156,6 +165,7 @@ export function refuseClient(): string[] {
   const later = (status: number, text: string, seconds: number, ...conditions: string[]) =>
     when(`${reply(status, text)} hdr Retry-After ${seconds}`, ...conditions);
   return [
+    divertAnonymous(),
     reply(403, "This address may not use this site.", is("answer", "forbidden")),
     reply(421, "This name needs a connection of its own.", is("answer", "misdirected")),
     reply(429, "Too many wrong passwords. Try again in a minute.", is("answer", "limited")),

@@ -10,6 +10,7 @@ import { admitClient, refuseClient } from "./access.ts";
 import { answerChallenge, answerChallengeForTask } from "./challenges.ts";
 import { describeClient, identifyClient, listTrustRules } from "./client.ts";
 import { countResponses, trackRequest } from "./counting.ts";
+import { chooseLoginBackend, describeVisitor } from "./login.ts";
 import { chooseRedirect, redirect } from "./redirects.ts";
 import { answerHealthCheck, findRoute, findSite, refuseUnknownRoute } from "./route.ts";
 import {
@@ -46,6 +47,7 @@ export function buildRules(
     ...refuseRepeatedUploads(),
     ...findIgnoredRequest(),
     ...describeClient(),
+    ...describeVisitor(),
     ...editRequest(),
     detectGrpc(),
     enterHop(),
@@ -60,6 +62,7 @@ export function buildRules(
     answerStarting(),
     ...answerFailures(),
     when("use_backend %[var(txn.successor)]", has("successor")),
+    ...chooseLoginBackend(),
     ...chooseHopBackend(),
   ];
 }

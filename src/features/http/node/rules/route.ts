@@ -1,6 +1,7 @@
 /** Finds the route of a request. */
 import { healthPath } from "../../model/proxy.ts";
 import { field, has, reply, routeHas, set, siteField, siteHas, when } from "../syntax.ts";
+import { findLoginRoute } from "./login.ts";
 
 export function answerHealthCheck(): string[] {
   return [
@@ -46,6 +47,7 @@ export function findRoute(): string[] {
       "{ var(txn.path) -m reg '/[.][.]?(/|$)' }",
     ),
     set("route", lookUp),
+    findLoginRoute(),
     // The paths that a name does not route belong to the wildcard of its stack.
     set(
       "fallback",

@@ -4,6 +4,7 @@ import { testClients } from "./client-suite.ts";
 import { testFailures } from "./failure-suite.ts";
 import { testForwardAuth } from "./forward-auth-suite.ts";
 import { testGrpc } from "./grpc-suite.ts";
+import { testLogins } from "./login-suite.ts";
 import { testReloads } from "./reload-suite.ts";
 import { testRoutes } from "./route-suite.ts";
 import { testSchemes } from "./scheme-suite.ts";
@@ -16,6 +17,7 @@ export function testProxy(program: string): void {
   describe("clients", () => testClients(program));
   describe("site rules", () => testSiteRules(program));
   describe("forward authentication", () => testForwardAuth(program));
+  describe("logins", () => testLogins(program));
   describe("schemes", () => testSchemes(program));
   describe("tasks that fail", () => testFailures(program));
   describe("gRPC", () => testGrpc(program));
