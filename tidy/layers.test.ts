@@ -50,6 +50,8 @@ const packageOwners: Readonly<Record<string, string>> = {
   nodemailer: "features/alerts/notifier/adapters",
   pino: "io",
   preact: "dashboard",
+  jose: "features/login/node/adapters",
+  "openid-client": "features/login/node/adapters",
   re2js: "patterns",
   "reflect-metadata":
     "io features/access/node/adapters features/http/node/adapters features/http/issuer/adapters",

@@ -9,6 +9,9 @@ import type { Caller, Operation, Principal } from "../backend/requests.ts";
 import type { InheritedSocket, TcpSocket, UnixSocket, UserSocket } from "./listen.ts";
 import type { RouteTable } from "./route-table.ts";
 
+/** Returns true if it answers the request itself. It serves the logins, which need no certificate. */
+export type Intercept = (request: IncomingMessage, response: ServerResponse) => boolean;
+
 export interface ApiServer {
   /**
    * Adds a listener. Throws ShoalError("unavailable") if the address cannot be bound.
@@ -23,6 +26,7 @@ export interface ApiServer {
     endpoint: UserSocket,
     identify: (socket: TLSSocket) => Caller,
     limitConnections: (server: Server) => void,
+    intercept?: Intercept,
   ): Promise<TlsServer>;
   /** Serves a connection whose caller has been identified, such as a manager that forwards requests. */
   serveConnection(connection: Duplex, caller: Caller): void;

@@ -6,6 +6,7 @@ import type { ServerBackend } from "../backend/backend.ts";
 import { type Caller, getCredential, type Principal } from "../backend/requests.ts";
 import type { AuditEntry, AuditNotes } from "../features/access/model/audit.ts";
 import { AccessDenied, discoveryUser, getStack } from "../features/access/model/user.ts";
+import { writeIdentity } from "../features/login/model/identity.ts";
 import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode } from "../lib/errors.ts";
 import type { Labels } from "../model/stored.ts";
@@ -273,7 +274,7 @@ function getVerb({ route, params }: RouteMatch, url: string): string {
 function describeCaller(
   caller: Caller,
   principal: Principal | null,
-): Pick<AuditEntry, "User" | "Serial" | "Source" | "Via"> {
+): Pick<AuditEntry, "User" | "Identity" | "Serial" | "Source" | "Via"> {
   const credential = getCredential(caller);
   const certificate = credential?.kind === "certificate" ? credential : null;
   const serial = principal?.certificate?.serial ?? certificate?.serial;
@@ -283,6 +284,7 @@ function describeCaller(
       principal?.user.spec.name ??
       certificate?.userName ??
       (credential === null ? adminName : "anonymous"),
+    ...(principal?.identity && { Identity: writeIdentity(principal.identity) }),
     ...(serial !== undefined && { Serial: serial }),
     Source: "address" in caller ? caller.address : "unix",
     Via: caller.kind,

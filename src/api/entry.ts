@@ -18,6 +18,7 @@ import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { setTakeovers } from "./api-request.ts";
+import type { Intercept } from "./api-server.ts";
 import { type AuditedRequest, AuditRecord } from "./audit-record.ts";
 import { hasFormBody, moveFormToQuery } from "./form-body.ts";
 import { setScope } from "./request-scope.ts";
@@ -52,7 +53,11 @@ export class RequestEntry {
   }
 
   /** Handles all requests of `server`. `identifyConnection` returns the caller of a connection. */
-  attach(server: Server, identifyConnection: (socket: Socket) => Caller): void {
+  attach(
+    server: Server,
+    identifyConnection: (socket: Socket) => Caller,
+    intercept: Intercept = () => false,
+  ): void {
     // Parsing a client certificate takes longer than most requests, so do it once.
     const callers = new WeakMap<Socket, Caller>();
     const identify = (socket: Socket): Caller => {
@@ -61,9 +66,9 @@ export class RequestEntry {
       return caller;
     };
     setTakeovers(server, (method, url) => getTakeover(this.#options.routes.match(method, url)));
-    server.on("request", (request, response) =>
-      this.handle(request, response, identify(request.socket)),
-    );
+    server.on("request", (request, response) => {
+      if (!intercept(request, response)) this.handle(request, response, identify(request.socket));
+    });
     // Go ignores an empty Expect header, with which some clients turn off `100 Continue`.
     server.on("checkExpectation", (request, response) => {
       if (request.headers.expect === "") server.emit("request", request, response);

@@ -63,7 +63,7 @@ export function pathParameter(request: FastifyRequest, name: string): string {
  */
 export function versionParameter(
   query: Query,
-  noun: "swarm" | "node" | "service" | "secret" | "config" | "user",
+  noun: "swarm" | "node" | "service" | "secret" | "config" | "user" | "issuer",
 ): number {
   const raw = query.get("version");
   const version = Number(raw);

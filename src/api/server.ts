@@ -18,6 +18,7 @@ import { alertRoutes } from "../features/alerts/api/alerts.ts";
 import { sourceImageRoutes } from "../features/builds/api/source-images.ts";
 import { consoleRoutes } from "../features/console/api/console.ts";
 import { httpRoutes } from "../features/http/api/http.ts";
+import { issuerRoutes } from "../features/login/api/issuers.ts";
 import { logRoutes } from "../features/logs/api/logs.ts";
 import { rebootRoutes } from "../features/maintenance/api/reboots.ts";
 import { meshRoutes } from "../features/mesh/api/mesh.ts";
@@ -76,6 +77,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   joinTokenRoutes,
   userRoutes,
   userAuthorityRoutes,
+  issuerRoutes,
   quotaRoutes,
   alertRoutes,
   auditRoutes,
@@ -171,10 +173,10 @@ export function createApiServer(options: {
       };
       servers.push(await openListener(endpoint, prepare, log, "lenient"));
     },
-    async listenForUsers(endpoint, identify, limitConnections) {
+    async listenForUsers(endpoint, identify, limitConnections, intercept) {
       await app.ready();
       const prepare = (server: Server): void => {
-        entry.attach(server, (socket) => identify(socket as TLSSocket));
+        entry.attach(server, (socket) => identify(socket as TLSSocket), intercept);
         limitConnections(server);
       };
       return await openUserListener(endpoint, prepare, log);

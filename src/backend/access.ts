@@ -3,6 +3,7 @@
 import type { AuditEntry, AuditPage, AuditQuery } from "../features/access/model/audit.ts";
 import type { Quota, QuotaLimits, QuotaUsage } from "../features/access/model/quota.ts";
 import type { Role, User, UserSpec } from "../features/access/model/user.ts";
+import type { Admission } from "../features/login/model/login.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { RegistryLogin, RegistryLoginSpec } from "../model/registry-login.ts";
 import type { Stored } from "../model/stored.ts";
@@ -54,6 +55,8 @@ export interface UserBackend {
   listServices(
     name: string,
   ): Promise<readonly { readonly name: string; readonly hasRights: boolean }[]>;
+  /** Returns the valid logins of people and pipelines as this user. */
+  listLogins(name: string): Promise<readonly Admission[]>;
   inspectAuthority(): Promise<AuthorityStatus>;
   startRotation(): Promise<void>;
   /** Returns the valid certificates that it has revoked, which requires `isForced`. */

@@ -16,6 +16,7 @@ import type { ConsoleBackend, PortForwarder } from "./console.ts";
 import type { ContainerBackend } from "./containers.ts";
 import type { HttpBackend } from "./http.ts";
 import type { ImageBackend } from "./images.ts";
+import type { IssuerBackend } from "./issuers.ts";
 import type { LogBackend } from "./logs.ts";
 import type { ManagedVolumeBackend } from "./managed-volumes.ts";
 import type { MeshBackend } from "./mesh.ts";
@@ -73,6 +74,7 @@ export interface Backend {
   readonly plugins: PluginBackend;
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;
+  readonly issuers: IssuerBackend;
   readonly quotas: QuotaBackend;
   readonly alerts: AlertBackend;
   /** Returns the IDs of this node's images that services use and could not pull again. */

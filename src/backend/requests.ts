@@ -1,6 +1,7 @@
 /** The attributes of an API request that access rules evaluate: its caller and its operation. */
 
 import type { User, UserCertificate } from "../features/access/model/user.ts";
+import type { Identity } from "../features/login/model/identity.ts";
 import type { InstantMs } from "../lib/clock.ts";
 
 /** A task's socket. `nodeId` comes from the node's certificate, and `taskId` is the node's claim. */
@@ -20,7 +21,7 @@ export type UserCredential =
       readonly serial: string;
       readonly expiresAt: InstantMs;
     }
-  /** A dashboard session, which is valid for as long as the certificate that requested its link. */
+  /** A dashboard session, which is valid for as long as the certificate that requested its link, or its login. */
   | { readonly kind: "sign-in"; readonly fingerprint: string }
   | TaskCredential
   /** A client without a user's certificate. */
@@ -32,6 +33,8 @@ export interface Principal {
   readonly credential: UserCredential;
   /** Null for a credential that does not depend on a certificate. */
   readonly certificate: UserCertificate | null;
+  /** The person or the pipeline, if the credential comes from a login with OpenID Connect. */
+  readonly identity?: Identity;
 }
 
 /** The origin of a request, as established by the listener that accepted it. */
@@ -70,6 +73,8 @@ export type Resource =
   | "user"
   /** The caller's own identity. */
   | "self"
+  /** A provider of ID tokens. */
+  | "issuer"
   | "quota"
   | "alert"
   /** A receiver of alerts. */

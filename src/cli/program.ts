@@ -5,6 +5,7 @@ import { type Command, CommanderError } from "commander";
 import { audit } from "../features/access/cli/audit.ts";
 import { quotaCommands } from "../features/access/cli/quota.ts";
 import { userCommands, whoami } from "../features/access/cli/user.ts";
+import { login } from "../features/login/cli/login-command.ts";
 import { withLogSearch } from "../features/logs/cli/logs.ts";
 import { shoalVersion } from "../lib/version.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
@@ -98,6 +99,11 @@ const alertGroup: LazyGroup = {
   summary: "Manage alerts, their receivers and silences",
   load: async () => (await import("../features/alerts/cli/alert.ts")).alertCommands,
 };
+const issuerGroup: LazyGroup = {
+  name: "issuer",
+  summary: "Manage the OpenID Connect providers that people and pipelines log in with",
+  load: async () => (await import("../features/login/cli/issuer.ts")).issuerCommands,
+};
 const httpGroup: LazyGroup = {
   name: "http",
   summary: "Manage HTTP routes and their certificates",
@@ -114,6 +120,7 @@ const groups: readonly (GroupSpec | LazyGroup)[] = [
   contextGroup,
   httpGroup,
   imageGroup,
+  issuerGroup,
   machineGroup,
   networkGroup,
   nodeGroup,
@@ -139,6 +146,7 @@ const commands: readonly CommandSpec[] = [
   audit,
   dashboard,
   doctor,
+  login,
   simulate,
   whoami,
   // The completion module is rarely needed, so it is loaded on demand.

@@ -78,6 +78,7 @@ import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./op
 import { openFollowedTags } from "./open-followed-tags.ts";
 import { shutDownProxy } from "./open-http-proxy.ts";
 import { followWithIssuer } from "./open-issuer.ts";
+import { openLogins } from "./open-logins.ts";
 import { openLogs } from "./open-logs.ts";
 import { removeLeftoverMesh } from "./open-mesh.ts";
 import { openRegistry } from "./open-registry.ts";
@@ -154,8 +155,10 @@ export async function startDaemon(
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
   const removeSocketLink = await openApiSockets(api, config, tcpLimit, log);
-  await node.userListener.start(api, tcpLimit);
-  await dashboard.open(config, backend, api);
+  await node.userListener.start(api, tcpLimit, (...exchange) =>
+    node.logins.server.handleClient(...exchange),
+  );
+  await dashboard.open(config, backend, api, node.logins.server);
   await metrics?.open(backend, node.audit);
   const registry = await openRegistry({
     config,
@@ -189,6 +192,7 @@ export async function startDaemon(
       await metrics?.close();
       await node.userListener.close();
       await api.close();
+      await node.logins.close();
       node.audit.close();
       nodeEngine.http.address.close();
       nodeEngine.http.proxy.close();
@@ -359,7 +363,9 @@ async function openNode(
   const dashboard = new NodeDashboard(swarm, clock, log);
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
+  const loginParts = { clock: corrected(clock), listener: userListener, audit, log };
   return {
+    logins: openLogins(swarm, config.proxies, loginParts),
     restoreHost: openSwarmBackups({ config, swarm, images, sources, clock, random, log }),
     alerts: openAlerts({ swarm, config, clock: corrected(clock), random, log }),
     imageHost: createImageHost(config, images),
@@ -425,6 +431,7 @@ async function createBackend(
   const clusterOptions = {
     swarm,
     userListener,
+    providers: node.logins.providers,
     alerts: node.alerts,
     restoreHost: node.restoreHost,
     buildHost: node.builds.host,

@@ -55,6 +55,7 @@ export class NodeDashboard implements DashboardBackend {
     { dashboard: address, tls }: Pick<Config, "dashboard" | "tls">,
     backend: Backend,
     engineApi: DashboardOptions["engineApi"],
+    logins: NonNullable<DashboardOptions["logins"]>,
   ): Promise<void> {
     this.#local = { backend, sampler: new UsageSampler(backend.containers, this.#clock) };
     const nodes = createNodeQueries(this.#swarm, this);
@@ -64,6 +65,7 @@ export class NodeDashboard implements DashboardBackend {
         recoveryPreview: () => backend.swarm.recoveryPreview(),
       },
       signIns: this.#signIns,
+      logins,
       limitConnections: (server) => this.#limit.guardHttp(server),
       engineApi,
       acceptWebSocket,

@@ -10,6 +10,7 @@ import type { Backend } from "../backend/backend.ts";
 import type { Action, Caller, Operation, Principal, Resource } from "../backend/requests.ts";
 import type { SwarmBackend } from "../backend/swarm.ts";
 import type { SystemBackend } from "../backend/system.ts";
+import type { LoginServer } from "../features/login/node/login-server.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { getHost, joinAddress } from "../lib/host-port.ts";
@@ -54,6 +55,8 @@ export interface DashboardOptions {
   /** What the server needs before a caller is known. All other data comes from `engineApi`. */
   readonly node: Pick<SystemBackend, "swarm"> & Pick<SwarmBackend, "recoveryPreview">;
   readonly signIns: SignInStore;
+  /** Serves the logins with OpenID Connect. */
+  readonly logins?: Pick<LoginServer, "handleInfo" | "handleBrowser">;
   /** Applies the connection limit to the server before it listens. */
   readonly limitConnections: (server: Server) => void;
   /** The Engine API's entry point, which applies the access rules to every signed-in request. */
@@ -217,6 +220,7 @@ class DashboardHandler {
     response.setHeader("x-content-type-options", "nosniff");
     response.setHeader("referrer-policy", "no-referrer");
     this.#site.requireHost(request);
+    if (this.#handleLogin(request, response)) return;
     if (method === "GET" && !path.startsWith("/api/") && !sessionPaths.includes(path)) {
       const origins = this.#otherManagers().map(({ origin }) => origin);
       return await servePageFile(path, response, this.#options.folders, origins);
@@ -252,6 +256,15 @@ class DashboardHandler {
     connectShell(acceptWebSocket(request, socket), execId, (connection) =>
       engineApi.serveConnection(connection, caller),
     );
+  }
+
+  /** A manager's own port only refers to the route, whose name the providers redirect to. */
+  #handleLogin(request: IncomingMessage, response: ServerResponse): boolean {
+    const { logins } = this.#options;
+    if (logins === undefined) return false;
+    if (!this.#site.isRoute) return logins.handleInfo(request, response);
+    const source = this.#site.getClientAddress(request);
+    return logins.handleBrowser(request, response, source, (loginId) => this.link(loginId));
   }
 
   /** Handles the requests that have no route in the Engine API. Each passes the API's access check. */

@@ -59,7 +59,7 @@ export interface Session extends Credentials {
 
 /**
  * Creates the ID of a new session. A user's session ID contains the fingerprint of the user's
- * certificate, and is covered by the signatures of the link and the cookie.
+ * certificate or the ID of a login, and is covered by the signatures of the link and the cookie.
  */
 export function createSessionId(fingerprint?: string): string {
   return fingerprint === undefined ? randomId() : `${randomId()}~${fingerprint}`;

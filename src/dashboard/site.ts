@@ -7,6 +7,8 @@ import { requireAllowedHost } from "./request-origin.ts";
 
 export interface Site {
   readonly isSecure: boolean;
+  /** True if the HTTP proxies relay the requests. */
+  readonly isRoute: boolean;
   readonly cookieName: string;
   /** Throws if the dashboard is not served under the request's host name. */
   requireHost(request: IncomingMessage): void;
@@ -29,6 +31,7 @@ export function createListenerSite(host: string, port: number, isSecure: boolean
   };
   return {
     isSecure,
+    isRoute: false,
     // Browsers share cookies across all ports of a host.
     cookieName: `shoal-${port}`,
     requireHost(request) {
@@ -46,6 +49,7 @@ export function createListenerSite(host: string, port: number, isSecure: boolean
 export function createRoutedSite(getOrigin: () => string): Site {
   return {
     isSecure: true,
+    isRoute: true,
     // The prefix keeps the other sites of the domain from setting the cookie.
     cookieName: "__Host-shoal",
     requireHost() {},

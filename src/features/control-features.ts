@@ -6,6 +6,7 @@ import { alertsFeature } from "./alerts/control/feature.ts";
 import { distanceFeature } from "./distance/control/feature.ts";
 import { followedTagsFeature } from "./followed-tags/control/feature.ts";
 import { httpFeature } from "./http/control/feature.ts";
+import { loginFeature } from "./login/control/feature.ts";
 import { logsFeature } from "./logs/control/feature.ts";
 import { maintenanceFeature } from "./maintenance/control/feature.ts";
 import { meshFeature } from "./mesh/control/feature.ts";
@@ -18,6 +19,7 @@ import { volumesFeature } from "./volumes/control/feature.ts";
 
 export const controlFeatures: readonly ControlFeature[] = [
   accessFeature,
+  loginFeature,
   swarmBackupsFeature,
   volumesFeature,
   policyFeature,

@@ -4,13 +4,15 @@ import { failure } from "../../lib/errors.ts";
 
 export function fakeAccessControl(): Pick<
   ServerBackend,
-  "users" | "quotas" | "alerts" | "registryLogins" | "audit" | "access"
+  "users" | "issuers" | "quotas" | "alerts" | "registryLogins" | "audit" | "access"
 > {
   const refuse = (): never => {
     throw failure("not-found", "the fake backend has no users or quotas");
   };
   return {
+    issuers: { list: async () => [], create: refuse, update: refuse, remove: refuse },
     users: {
+      listLogins: refuse,
       list: async () => [],
       get: refuse,
       create: refuse,

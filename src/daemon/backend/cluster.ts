@@ -15,6 +15,8 @@ import { createConsoleBackend } from "../../features/console/backend/console.ts"
 import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
 import { reviewCertificates } from "../../features/http/backend/certificate-renewal.ts";
 import { createHttpBackend } from "../../features/http/backend/http.ts";
+import { createIssuerBackend } from "../../features/login/backend/issuers.ts";
+import type { LoadProviders } from "../../features/login/backend/providers.ts";
 import type { ArchiveConnector } from "../../features/logs/backend/archives.ts";
 import { createLogBackend } from "../../features/logs/backend/logs.ts";
 import type { ShownTasks } from "../../features/logs/backend/service-logs.ts";
@@ -79,6 +81,7 @@ export interface ClusterBackendOptions {
   readonly localNetworks: LocalNetworks;
   readonly userListener: Pick<UserListener, "requireAddress">;
   readonly alerts: NodeAlerts;
+  readonly providers?: LoadProviders;
   readonly restoreHost?: RestoreHost;
   readonly buildHost?: BuildHost;
   readonly listSnapshots?: SnapshotLister;
@@ -114,6 +117,7 @@ export function createClusterBackend(
   | "secrets"
   | "configs"
   | "users"
+  | "issuers"
   | "quotas"
   | "alerts"
   | "registryLogins"
@@ -278,6 +282,7 @@ export function createClusterBackend(
     networks,
     ...secretAndConfigBackends,
     users: createUserBackend({ clock, random, change, view }, options.userListener),
+    issuers: createIssuerBackend({ clock, random, change, view }, options.providers),
     quotas: createQuotaBackend({ clock, random, change, view }),
     registryLogins: createRegistryLoginBackend({ clock, random, change, view }, swarm),
   };

@@ -1,4 +1,5 @@
 /** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
+
 import type { RowChange } from "../../backend/access.ts";
 import { enforceQuotas } from "../../features/access/control/quotas.ts";
 import { withAccessRecords } from "../../features/access/control/service-records.ts";
@@ -6,6 +7,7 @@ import {
   recordRevisions,
   removeEmptyStackHistory,
 } from "../../features/stacks/control/service-revisions.ts";
+import type { Author } from "../../features/stacks/model/revision.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { commit } from "../../manager/control/commit.ts";
@@ -19,17 +21,24 @@ import type { RequestHooks, StoreAccess, StoreChange } from "../common/store-acc
 export function createStoreAccess(
   swarm: Pick<SwarmNode, "manager">,
   clock: Clock,
-  { user, isSynchronized = false, restrict = (view) => view, review, onCommit }: RequestHooks,
+  {
+    user,
+    identity,
+    isSynchronized = false,
+    restrict = (view) => view,
+    review,
+    onCommit,
+  }: RequestHooks,
 ): StoreAccess {
   const linearize = async (): Promise<Manager> => {
     const manager = swarm.manager();
     if (!isSynchronized) await manager.raft.linearize();
     return manager;
   };
-  const userName = user?.name ?? "root";
+  const author = { user: user?.name ?? "root", ...(identity && { identity }) };
   const restrictedUser = user === undefined || user.role === "admin" ? null : user;
   return {
-    userName,
+    author,
     restrictedUser,
     async readAll(steps, signal) {
       const { view, release } = (await linearize()).store.pin();
@@ -52,7 +61,7 @@ export function createStoreAccess(
           // The stack backend has checked that the user owns the stack of a revision.
           const reviewed = group.filter(({ table }) => table !== "stackRevisions");
           const checks = review?.(view, reviewed) ?? [];
-          const history = updateHistory(view, decision, userName, clock.now());
+          const history = updateHistory(view, decision, author, clock.now());
           const quotas = enforceQuotas(view, group, decision.revisionSource !== undefined);
           const actions = [...checks, ...group, ...quotas, ...history];
           return { decision, actions };
@@ -70,10 +79,10 @@ export function createStoreAccess(
 function updateHistory(
   view: View,
   { group, revisionSource }: StoreChange,
-  user: string,
+  author: Author,
   now: InstantMs,
 ): ActionGroup {
-  const source = { user, message: "", rollbackTo: null, ...revisionSource };
+  const source = { ...author, message: "", rollbackTo: null, ...revisionSource };
   // A deployment may prune all services of a stack before it creates the new ones.
   const removals = revisionSource === undefined ? removeEmptyStackHistory(view, group) : [];
   return [...recordRevisions(view, group, source, now), ...removals];

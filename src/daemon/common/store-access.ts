@@ -2,7 +2,8 @@
 
 import type { OnCommit } from "../../backend/access.ts";
 import type { UserSpec } from "../../features/access/model/user.ts";
-import type { RevisionSource } from "../../features/stacks/model/revision.ts";
+import type { Identity } from "../../features/login/model/identity.ts";
+import type { Author, RevisionSource } from "../../features/stacks/model/revision.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
@@ -13,6 +14,8 @@ import type { ActionGroup, View } from "../../store/types.ts";
 export interface RequestHooks {
   /** The user who sent the request. It is absent for a caller with full access. */
   readonly user?: UserSpec;
+  /** The person or the pipeline that has logged in as the user. */
+  readonly identity?: Identity;
   /** True if the store has caught up with the leader since the request arrived. */
   readonly isSynchronized?: boolean;
   /** Returns the view that the request reads. Changes are still computed from all rows. */
@@ -25,12 +28,12 @@ export interface RequestHooks {
 export interface StoreChange {
   readonly group: ActionGroup;
   /** Set if the change is a step of a deployment or a rollback. */
-  readonly revisionSource?: Omit<RevisionSource, "user">;
+  readonly revisionSource?: Omit<RevisionSource, keyof Author>;
 }
 
 export interface StoreAccess {
-  /** The caller's name, which revisions record. */
-  readonly userName: string;
+  /** The caller, as revisions record it. */
+  readonly author: Author;
   /** The user whose rights limit the request, or null for an admin. */
   readonly restrictedUser: UserSpec | null;
   /** Like `read`, but on all rows. The caller must filter the result for `restrictedUser`. */

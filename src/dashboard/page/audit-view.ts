@@ -1,6 +1,8 @@
 /** The audit log of all managers, newest first. Its filters are in the URL. */
+
 import { type ComponentChild, h } from "preact";
 import type { AuditEntry, AuditPage } from "../../features/access/model/audit.ts";
+import { formatUser } from "../../features/login/model/identity.ts";
 import { apiRequest } from "./engine.ts";
 import { field, linkWithQuery, QueryForm } from "./forms.ts";
 import { loader, reloadPolledData } from "./loader.ts";
@@ -65,7 +67,8 @@ function listWarnings({ Entries, Truncated, Unreachable }: AuditPage): readonly 
 }
 
 function toRow(entry: AuditEntry, index: number): SearchableRow {
-  const { Time, User, Source, Via, Verb, Kind, Stack, Result } = entry;
+  const User = formatUser(entry.User, entry.Identity);
+  const { Time, Source, Via, Verb, Kind, Stack, Result } = entry;
   const request = `${Verb} ${Kind} ${entry.Object}`;
   const details = describeEntry(entry);
   return {

@@ -1,5 +1,7 @@
 /** The revisions of a stack or a service, newest first. */
+
 import { type ComponentChild, h } from "preact";
+import { formatUser } from "../../features/login/model/identity.ts";
 import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { formatAge, withoutDigest } from "./format.ts";
 import { table } from "./table.ts";
@@ -18,7 +20,7 @@ export function historyTable(
       cells: [
         `Revision ${Revision}`,
         h("span", { class: "when", title: CreatedAt }, `${formatAge(CreatedAt)} ago`),
-        User,
+        formatUser(User, revision.Identity),
         Details ? `${Outcome} (${Details})` : Outcome,
         notes.filter((note) => note !== "").join(": "),
         h("code", null, [...images].join(", ")),

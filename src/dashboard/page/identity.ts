@@ -8,6 +8,8 @@ interface Identity {
   readonly Name: string;
   readonly Role: Role;
   readonly Stacks: readonly string[];
+  /** The person who has logged in as the user. */
+  readonly Identity?: { readonly Name: string };
 }
 
 let identity: Identity | null = null;
@@ -23,4 +25,8 @@ export function getIdentity(): Identity | null {
 
 export function hasRole(required: Role): boolean {
   return identity !== null && roles.indexOf(identity.Role) >= roles.indexOf(required);
+}
+
+export function describeIdentity({ Name, Role, Identity }: Identity): string {
+  return `${Identity === undefined ? "" : `${Identity.Name} as `}${Name} (${Role})`;
 }

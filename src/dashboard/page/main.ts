@@ -11,11 +11,12 @@ import type { FeedMessage } from "../feed.ts";
 import { alertCount, noAlerts, type OpenAlerts, watchAlerts } from "./alerts.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
 import { plural } from "./format.ts";
-import { getIdentity, hasRole } from "./identity.ts";
+import { describeIdentity, getIdentity, hasRole } from "./identity.ts";
 import { outageBanner } from "./outage-banner.ts";
 import type { Outage, Overview } from "./overview.ts";
 import { route } from "./router.ts";
 import { onSessionChange, signIn, signOut } from "./session.ts";
+import { SignInView } from "./sign-in-view.ts";
 import { ClusterState } from "./state.ts";
 import { type Connection, subscribe } from "./stream.ts";
 import { findUnsavedText, proposeDiscard } from "./unsaved-edits.ts";
@@ -119,7 +120,7 @@ class Page extends Component<object, State> {
     const { connection, outage, staleSince, signOutError, proposal, path, alerts } = state;
     if (connection === "signed-out") {
       this.#unsavedText ??= findUnsavedText();
-      return signedOutView(this.#unsavedText);
+      return h(SignInView, { path, unsavedText: this.#unsavedText });
     }
     const { overview } = this.#cluster;
     const isStale = staleSince !== null;
@@ -141,7 +142,7 @@ class Page extends Component<object, State> {
         h("a", { href: "#/", class: "logo" }, "Shoal"),
         h("nav", { "aria-label": "Views" }, links),
         h("p", { class: "summary" }, isStale ? "state unknown" : overview && summarize(overview)),
-        identity !== null && h("span", { class: "chip" }, `${identity.Name} (${identity.Role})`),
+        identity !== null && h("span", { class: "chip" }, describeIdentity(identity)),
         h(
           "button",
           { class: "sign-out", onClick: () => this.#leave(() => this.#signOut()) },
@@ -182,22 +183,6 @@ function summarize(overview: Overview): string {
   const sum = (field: "running" | "wanted") =>
     Object.values(overview.health).reduce((total, health) => total + health[field], 0);
   return `${ready}/${plural(nodes.length, "node")} · ${sum("running")}/${plural(sum("wanted"), "task")}`;
-}
-
-function signedOutView(unsavedText: string | null): ComponentChild {
-  return h("main", { class: "signed-out" }, [
-    h("h1", null, "Not signed in"),
-    h("p", null, [
-      "Run ",
-      h("code", null, "shoal dashboard"),
-      " on a manager and open the link that it prints. Each link can be used once and expires after ten minutes.",
-    ]),
-    unsavedText !== null &&
-      h("details", null, [
-        h("summary", null, "Your edits were not deployed. Copy them before you sign in again."),
-        h("pre", { class: "file" }, unsavedText),
-      ]),
-  ]);
 }
 
 function currentPath(): string {

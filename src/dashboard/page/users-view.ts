@@ -16,6 +16,7 @@ interface UserSpecJson {
   readonly Shares: readonly string[];
   readonly Ports: readonly string[];
   readonly Grants: readonly string[];
+  readonly Trust?: readonly string[];
 }
 interface UserJson {
   readonly ID: string;
@@ -45,11 +46,12 @@ export function usersSection(propose: Propose): ComponentChild {
   ];
 }
 
-function listRights({ Shares, Ports, Grants }: UserSpecJson): readonly string[] {
+function listRights({ Shares, Ports, Grants, Trust = [] }: UserSpecJson): readonly string[] {
   return [
     ...Grants.map((grant) => `grant ${grant}`),
     ...Shares.map((share) => `share ${share}`),
     ...Ports.map((ports) => `ports ${ports}`),
+    ...Trust.map((rule) => `trust ${rule}`),
   ];
 }
 
@@ -74,7 +76,7 @@ function toRow(user: UserJson, propose: Propose) {
       certificates.length === 0 ? "none" : certificates,
       h("span", { class: "actions" }, [
         h("a", { href: linkWithQuery("#/access/audit-log", { user: Spec.Name }) }, "Activity"),
-        certificates.length > 0 &&
+        (certificates.length > 0 || Spec.Trust !== undefined) &&
           h("button", { onClick: () => propose(proposeRevocation(user)) }, "Revoke"),
         h("button", { class: "bad", onClick: () => propose(proposeUserRemoval(user)) }, "Remove"),
       ]),

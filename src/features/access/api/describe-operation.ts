@@ -9,6 +9,7 @@ const objects: Readonly<Record<Resource, string>> = {
   dashboard: "the dashboard",
   user: "users",
   self: "their own rights",
+  issuer: "issuers",
   quota: "quotas",
   alert: "alerts",
   receiver: "the receivers of alerts",

@@ -12,6 +12,7 @@ import type { RouteTable } from "../../../api/route-table.ts";
 import { type AuthorityStatus, auditPath } from "../../../backend/access.ts";
 import { nsPerMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { writeIdentity } from "../../login/model/identity.ts";
 import type { QuotaLimits } from "../model/quota.ts";
 import {
   certificateLifetimeMsDefault,
@@ -32,7 +33,7 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
   const resource = "user";
   const writeUser = (user: User) => ({
     ...writeMeta(user),
-    Spec: writeUserSpec(user.spec),
+    Spec: { ...writeUserSpec(user.spec), ...(user.spec.trust && { Trust: user.spec.trust }) },
     Certificates: user.certificates
       .filter(({ expiresAt }) => expiresAt > clock.now())
       .map(({ serial, expiresAt }) => ({ Serial: serial, ExpiresAt: formatTime(expiresAt) })),
@@ -55,6 +56,7 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
       const certificate = principal?.certificate;
       return sendJson(reply, {
         ...writeUserSpec(principal?.user.spec ?? admin),
+        ...(principal?.identity && { Identity: writeIdentity(principal.identity) }),
         ...(certificate && {
           Serial: certificate.serial,
           ExpiresAt: formatTime(certificate.expiresAt),
@@ -77,7 +79,13 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
         Name: name,
         HasRights: hasRights,
       }));
-      return sendJson(reply, { ...writeUser(user), Services });
+      const Logins = (await users.listLogins(user.id)).map((login) => ({
+        ...writeIdentity(login.identity),
+        Rule: login.rule,
+        Serial: login.certificate?.serial ?? "",
+        ExpiresAt: formatTime(login.expiresAt),
+      }));
+      return sendJson(reply, { ...writeUser(user), Services, ...(user.spec.trust && { Logins }) });
     },
   );
 
@@ -253,6 +261,7 @@ function readUserSpec(body: unknown, operation: string): UserSpec {
     shares: readList("Shares"),
     ports: readList("Ports").map(parsePortRange),
     grants: readList("Grants"),
+    ...(fields.has("Trust") && { trust: readList("Trust") }),
   };
   fields.rejectUnknownFields();
   return spec;

@@ -92,7 +92,9 @@ export class AccessControl implements AccessBackend<Backend> {
       this.#swarmDiscovery ??= createSwarmDiscovery(this.#createReadOnlyBackend());
       return this.#swarmDiscovery;
     }
-    if (onCommit !== null) return this.#createUserBackend(principal, onCommit);
+    // Logins do not replace the user's row, so the cache would keep a backend for each one.
+    if (onCommit !== null || principal.identity)
+      return this.#createUserBackend(principal, onCommit);
     // A backend issues tokens for its certificate.
     const backends = this.#readOnlyBackends.get(principal.user) ?? new Map<string, Backend>();
     const key = principal.certificate?.fingerprint ?? "";
@@ -161,11 +163,12 @@ export class AccessControl implements AccessBackend<Backend> {
   }
 
   #createUserBackend(principal: Principal, onCommit: OnCommit | null): Backend {
-    const { user, credential } = principal;
+    const { user, credential, identity } = principal;
     const { clock, createBackend, imageHost: host } = this.#options;
     const isAdmin = user.spec.role === "admin";
     const backend = createBackend({
       user: user.spec,
+      ...(identity && { identity }),
       isSynchronized: true,
       ...(onCommit && { onCommit }),
       ...(!isAdmin && { restrict: (view: View) => restrictView(view, user.spec) }),

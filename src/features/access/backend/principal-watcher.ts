@@ -26,7 +26,8 @@ export class PrincipalWatcher {
       unwatch();
       unwatch =
         manager?.store.watch(({ changes }) => {
-          if (changes.some(({ table }) => table === "users")) this.#notifyInvalid();
+          if (changes.some(({ table }) => table === "users" || table === "issuers"))
+            this.#notifyInvalid();
         }) ?? (() => {});
       if (manager === null) this.#notify([...this.#watches]);
     });

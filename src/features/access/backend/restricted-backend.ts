@@ -93,6 +93,7 @@ export function restrictBackend(
     sourceImages: reserveForAdmins(user, "builds", backend.sourceImages, ["find", "accept"]),
     plugins: reserveForAdmins(user, "plugins", backend.plugins),
     users: reserveForAdmins(user, "users", backend.users),
+    issuers: reserveForAdmins(user, "issuers", backend.issuers),
     audit: reserveForAdmins(user, "the audit log", backend.audit),
     ...restrictImageParts(backend, scope, imageAccess, nodeObjects.containers),
     listRetainedImages: async () => new Set(),

@@ -3,11 +3,13 @@
 import { isIP } from "node:net";
 import type { QuotaBackend, UserBackend } from "../../../backend/access.ts";
 import type { SwarmAccess } from "../../../daemon/common/store-access.ts";
+import { abbreviate } from "../../../lib/abbreviate.ts";
 import { type InstantMs, isTrusted } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { joinAddress } from "../../../lib/host-port.ts";
 import { requireSigningTime } from "../../../model/clock-doubt.ts";
 import { hasDelegation, listDelegates } from "../control/delegation.ts";
+import { listValidLogins } from "../control/logins.ts";
 import { computeStackUsage, listQuotaWarnings, removeQuota, setQuota } from "../control/quotas.ts";
 import {
   describeAuthority,
@@ -29,6 +31,15 @@ import { createUserAuthority, issueClientCertificate } from "../node/adapters/us
 import type { UserListener } from "../node/user-listener.ts";
 
 const hostNamePattern = /^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,251}[a-zA-Z0-9])?$/;
+
+/** Throws unless the managers' server certificates can contain this name. */
+export function validateHost(host: string): void {
+  if (hostNamePattern.test(host) || (isIP(host) !== 0 && !host.includes("%"))) return;
+  throw failure(
+    "invalid",
+    `invalid host ${JSON.stringify(abbreviate(host))}: expected a DNS name or an IP address`,
+  );
+}
 
 export function createUserBackend(
   { clock, random, view, change }: SwarmAccess,
@@ -53,16 +64,7 @@ export function createUserBackend(
       if (!(lifetimeMs > 0 && lifetimeMs <= certificateLifetimeMsMax)) {
         throw failure("invalid", "a certificate's lifetime must be positive and at most 90 days");
       }
-      if (
-        host !== null &&
-        !hostNamePattern.test(host) &&
-        (isIP(host) === 0 || host.includes("%"))
-      ) {
-        throw failure(
-          "invalid",
-          `invalid host ${JSON.stringify(host)}: expected a DNS name or an IP address`,
-        );
-      }
+      if (host !== null) validateHost(host);
       const current = await view();
       const user = findUser(current, name);
       const authority = requireUserAuthority(current);
@@ -101,6 +103,11 @@ export function createUserBackend(
         name: service.spec.name,
         hasRights: hasDelegation(service, user),
       }));
+    },
+    async listLogins(name) {
+      const rows = await view();
+      const logins = listValidLogins(rows, findUser(rows, name), clock.now());
+      return logins.map(({ admission }) => admission);
     },
     inspectAuthority: async () => describeAuthority(await view(), clock.now()),
     async startRotation() {

@@ -5,6 +5,7 @@ import type { CommandSpec } from "../../../cli/command.ts";
 import { listFormatFlag } from "../../../cli/common-flags.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { parseTimestamp } from "../../../specs/values.ts";
+import { formatUser } from "../../login/model/identity.ts";
 import { type AuditEntry, type AuditPage, auditEntriesMax } from "../model/audit.ts";
 
 export const audit: CommandSpec = {
@@ -79,6 +80,7 @@ const layout: ListLayout<AuditEntry> = {
         { header: field.toUpperCase(), value: (entry: AuditEntry) => String(entry[field] ?? "") },
       ]),
     ),
+    User: { header: "USER", value: ({ User, Identity }) => formatUser(User, Identity) },
     Stack: { header: "STACK", value: ({ Stack, Stacks }) => Stacks?.join(",") ?? Stack },
     Changes: { header: "CHANGES", value: formatChanges },
     Details: {

@@ -3,6 +3,7 @@
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { failure } from "../../../lib/errors.ts";
+import { getFingerprint } from "../node/adapters/fingerprint.ts";
 
 interface OldCertificateJson {
   readonly User: string;
@@ -62,6 +63,10 @@ export const userCa: CommandSpec = {
         `User ${old.User} (${old.Role}) has the old certificate ${old.Serial}, which expires at ${old.ExpiresAt}.`,
       );
     }
+    warn(
+      cli,
+      `If a pipeline runs \`shoal login --ca\`, add --ca ${getFingerprint(authority.NextCertificate)} to that command before you finish.`,
+    );
     const replace = "Replace these contexts with `shoal user context NAME`. ";
     warn(
       cli,

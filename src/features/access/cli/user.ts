@@ -10,12 +10,17 @@ import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { readUserFile } from "../../../cli/user-file.ts";
 import { failure } from "../../../lib/errors.ts";
 import { parseHostName } from "../../http/model/label-parsers.ts";
+import type { IdentityJson } from "../../login/model/identity.ts";
+import { formatRule, parseRule } from "../../login/model/rule.ts";
+import { printLoginHints } from "./login-hints.ts";
 import { userCa } from "./user-ca.ts";
 
 type ListField = "Stacks" | "Shares" | "Ports" | "Grants";
 interface UserSpecJson extends Readonly<Record<ListField, readonly string[]>> {
   readonly Name: string;
   readonly Role: string;
+  /** Absent if the user has no rules, because an earlier release refuses the field. */
+  readonly Trust?: readonly string[];
 }
 interface CertificateJson {
   readonly Serial: string;
@@ -52,6 +57,12 @@ const listFlags: readonly { field: ListField; name: string; help: string }[] = [
     help: "Additional right (bind:PATH, build, capability:NAME, devices, discover, domain:NAME, host-network, managers, priority, unconfined, volume-options)",
   },
 ];
+const trustFlag = {
+  field: "Trust",
+  name: "trust",
+  help: "Rule by which people or pipelines log in as the user (ISSUER:CLAIM=VALUE[,CLAIM=VALUE...])",
+} as const;
+const specFlags = [...listFlags, trustFlag];
 
 const create: CommandSpec = {
   name: "create",
@@ -60,7 +71,7 @@ const create: CommandSpec = {
   arguments: [1, 1],
   flags: [
     { ...roleFlag, default: "viewer" },
-    ...listFlags.map(({ name, help }) => ({ name, help, kind: "list" as const })),
+    ...specFlags.map(({ name, help }) => ({ name, help, kind: "list" as const })),
   ],
   run: async ({ cli, args: [name = ""], flags }) => {
     const empty = { Name: name, Role: "viewer", Stacks: [], Shares: [], Ports: [], Grants: [] };
@@ -73,6 +84,7 @@ const create: CommandSpec = {
       );
     }
     printLine(cli, name);
+    await printLoginHints(cli, name, flags.list("trust"));
     return 0;
   },
 };
@@ -80,11 +92,11 @@ const create: CommandSpec = {
 const update: CommandSpec = {
   name: "update",
   usage: "[OPTIONS] NAME",
-  summary: "Change the role, stacks or grants of a user",
+  summary: "Change the role, stacks, grants or login rules of a user",
   arguments: [1, 1],
   flags: [
     roleFlag,
-    ...listFlags.flatMap(({ name, help }): FlagSpec[] => [
+    ...specFlags.flatMap(({ name, help }): FlagSpec[] => [
       { name, kind: "list", help: `${help}; replaces the current list` },
       { name: `${name}-add`, kind: "list", help: `Add an entry to the list of --${name}` },
       { name: `${name}-rm`, kind: "list", help: `Remove an entry from the list of --${name}` },
@@ -104,6 +116,7 @@ const update: CommandSpec = {
       body: applyFlags({ ...user.Spec, ...cleared }, flags),
     });
     printLine(cli, name);
+    await printLoginHints(cli, name, [...flags.list("trust"), ...flags.list("trust-add")]);
     return 0;
   },
 };
@@ -119,7 +132,8 @@ const ls: CommandSpec = {
     const users = await cli.engine().json<UserJson[]>("GET", usersPath);
     users.sort((a, b) => (a.Spec.Name < b.Spec.Name ? -1 : 1));
     const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
-    cli.out.write(renderList(layout, users, format));
+    const table = [...layout.table, ...(users.some(({ Spec }) => Spec.Trust) ? ["Trust"] : [])];
+    cli.out.write(renderList({ ...layout, table }, users, format));
     return 0;
   },
 };
@@ -127,7 +141,7 @@ const ls: CommandSpec = {
 const inspect: CommandSpec = {
   name: "inspect",
   usage: "[OPTIONS] NAME [NAME...]",
-  summary: "Display the rights, certificates and services of one or more users",
+  summary: "Display the rights, certificates, logins and services of one or more users",
   arguments: [1, null],
   flags: [inspectFormatFlag],
   run: ({ cli, args, flags }) =>
@@ -238,8 +252,12 @@ export const whoami: CommandSpec = {
   run: async ({ cli }) => {
     const self = await cli
       .engine()
-      .json<UserSpecJson & Partial<CertificateJson>>("GET", "/shoal/v1/whoami");
+      .json<UserSpecJson & Partial<CertificateJson> & { Identity?: IdentityJson }>(
+        "GET",
+        "/shoal/v1/whoami",
+      );
     printField(cli, "User", self.Name);
+    if (self.Identity) printField(cli, "Login", `${self.Identity.Name} at ${self.Identity.Issuer}`);
     printField(cli, "Role", self.Role);
     for (const { field } of listFlags) printField(cli, field, self[field].join(", "));
     printField(cli, "Serial", self.Serial ?? "");
@@ -257,8 +275,10 @@ function userPath(name: string): string {
 }
 
 function applyFlags(spec: UserSpecJson, flags: Flags): UserSpecJson {
-  const lists = listFlags.map(({ field, name }) => {
-    const current = flags.has(name) ? flags.list(name) : spec[field];
+  const changesTrust = ["trust", "trust-add", "trust-rm"].some((name) => flags.has(name));
+  const lists = (changesTrust ? specFlags : listFlags).map(({ field, name }) => {
+    const current = flags.has(name) ? flags.list(name) : (spec[field] ?? []);
+    const hasEntry = field === "Trust" ? hasRule : hasRight;
     const removed = flags.list(`${name}-rm`);
     const missing = removed.find((entry) => !hasEntry(current, entry));
     if (missing !== undefined) {
@@ -270,8 +290,13 @@ function applyFlags(spec: UserSpecJson, flags: Flags): UserSpecJson {
   return { ...spec, Role: flags.text("role") ?? spec.Role, ...Object.fromEntries(lists) };
 }
 
+function hasRule(list: readonly string[], entry: string): boolean {
+  const normalize = (text: string) => formatRule(parseRule(text));
+  return list.some((other) => normalize(other) === normalize(entry));
+}
+
 /** The grant of a domain has several spellings, such as `domain:Example.com.`. */
-function hasEntry(list: readonly string[], entry: string): boolean {
+function hasRight(list: readonly string[], entry: string): boolean {
   const normalize = (text: string) =>
     text.startsWith("domain:") ? `domain:${parseHostName(text.slice(7)) ?? text}` : text;
   return list.some((other) => normalize(other) === normalize(entry));
@@ -286,6 +311,7 @@ const layout: ListLayout<UserJson> = {
     Shares: { header: "SHARES", value: ({ Spec }) => Spec.Shares.join(",") },
     Ports: { header: "PORTS", value: ({ Spec }) => Spec.Ports.join(",") },
     Grants: { header: "GRANTS", value: ({ Spec }) => Spec.Grants.join(",") },
+    Trust: { header: "TRUST", value: ({ Spec }) => Spec.Trust?.join(" ") ?? "" },
     Certificates: {
       header: "CERTIFICATES",
       value: ({ Certificates }) => Certificates.map(({ Serial }) => Serial).join(","),

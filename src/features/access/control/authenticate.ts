@@ -5,8 +5,10 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import type { View } from "../../../store/types.ts";
 import { AccessDenied } from "../model/user.ts";
 import { authenticateTask } from "./authenticate-task.ts";
+import { findAdmittedUser } from "./logins.ts";
 
-const advice = "ask an admin for a new one, which `shoal user context NAME` creates";
+const adminAdvice = "ask an admin for a new one, which `shoal user context NAME` creates";
+const loginAdvice = "log in again with `shoal login HOST`";
 
 /** Throws AccessDenied unless the credential is currently valid. */
 export function authenticate(view: View, credential: UserCredential, now: InstantMs): Principal {
@@ -20,24 +22,41 @@ export function authenticate(view: View, credential: UserCredential, now: Instan
     if (certificate.expiresAt > now) return { user, credential, certificate };
     throw expired(user.spec.name, certificate.expiresAt);
   }
+  for (const { admission } of view.table("logins").by("certificate", credential.fingerprint)) {
+    const user = admission && findAdmittedUser(view, admission);
+    if (admission === null || user === null) {
+      throw loginEnded("unrevoked login", "has been revoked, or its rule or issuer was removed");
+    }
+    const { identity, certificate, expiresAt } = admission;
+    if (expiresAt > now) return { user, credential, certificate, identity };
+    throw loginEnded("unexpired login", `expired at ${new Date(expiresAt).toISOString()}`);
+  }
   if (credential.kind === "sign-in") {
     throw unauthorized("valid certificate", "the certificate of this sign-in is no longer valid");
   }
-  // Expired certificates are eventually removed from the row.
-  if (credential.expiresAt <= now) throw expired(credential.userName, credential.expiresAt);
+  // Expired certificates and logins are eventually removed.
+  if (credential.expiresAt <= now) {
+    const [user] = view.table("users").by("name", credential.userName);
+    throw expired(credential.userName, credential.expiresAt, Boolean(user?.spec.trust?.length));
+  }
   throw unauthorized(
     "unrevoked certificate",
     `the certificate of user ${credential.userName} has been revoked`,
   );
 }
 
-function expired(userName: string, expiresAt: InstantMs): AccessDenied {
+function expired(userName: string, expiresAt: InstantMs, hasLogins = false): AccessDenied {
   return unauthorized(
     "unexpired certificate",
     `the certificate of user ${userName} expired at ${new Date(expiresAt).toISOString()}`,
+    hasLogins ? `${loginAdvice}, or ${adminAdvice}` : adminAdvice,
   );
 }
 
-function unauthorized(missing: string, reason: string): AccessDenied {
+function loginEnded(missing: string, reason: string): AccessDenied {
+  return unauthorized(missing, `this login ${reason}`, loginAdvice);
+}
+
+function unauthorized(missing: string, reason: string, advice = adminAdvice): AccessDenied {
   return new AccessDenied("unauthorized", missing, `authentication failed: ${reason}; ${advice}`);
 }

@@ -12,6 +12,7 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import type { UserCertificate } from "../model/user.ts";
+import { listValidLogins } from "./logins.ts";
 
 const rotation = "rotating the certificate authority for users";
 
@@ -26,12 +27,15 @@ export function requireUserAuthority(view: View): UserAuthority {
 
 export function describeAuthority(view: View, now: InstantMs): AuthorityStatus {
   const { certificatePem, next } = requireUserAuthority(view);
-  const oldCertificates = [...view.table("users").all()].flatMap(({ spec, certificates }) =>
-    certificates
+  const oldCertificates = [...view.table("users").all()].flatMap((user) =>
+    [
+      ...user.certificates,
+      ...listValidLogins(view, user, now).flatMap(({ admission }) => admission.certificate ?? []),
+    ]
       .filter((entry) => next !== undefined && isOlder(entry, next) && entry.expiresAt > now)
       .map(({ serial, expiresAt }) => ({
-        userName: spec.name,
-        role: spec.role,
+        userName: user.spec.name,
+        role: user.spec.role,
         serial,
         expiresAt,
       })),

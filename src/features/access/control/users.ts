@@ -1,8 +1,10 @@
 /** Creates, updates and removes users, and records and revokes their certificates. */
+
 import type { Revocation } from "../../../backend/access.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
+import { shellQuote } from "../../../lib/shell-quote.ts";
 import {
   managerBelowLevel,
   managersHaveLevel,
@@ -12,7 +14,7 @@ import { requireCluster } from "../../../manager/common/lookup.ts";
 import type { UserAuthority } from "../../../model/cluster.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../../store/actions.ts";
-import type { ActionGroup, View } from "../../../store/types.ts";
+import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import {
   type User,
   type UserCertificate,
@@ -22,6 +24,7 @@ import {
   validateUserSpec,
 } from "../model/user.ts";
 import { hasDelegation, listDelegates } from "./delegation.ts";
+import { listRuleVersions, listValidLogins, withTrust } from "./logins.ts";
 
 /** The audit log uses these names for callers that are not users. */
 const reservedNames: readonly string[] = ["root", "anonymous"];
@@ -60,7 +63,7 @@ export function createUser(
       : [];
   // A manager of an earlier release would write services without the record of this ID.
   const delegation = managersHaveLevel(view, featureLevels.teams) && { delegationId: random.id() };
-  const row = { id, spec, certificates: [], ...delegation };
+  const row = { id, spec: withTrust(view, spec, []), certificates: [], ...delegation };
   return { id, group: [insertRow("users", row), ...authorityActions] };
 }
 
@@ -80,7 +83,9 @@ export function updateUser(
       ? (user.addedStacks?.find((added) => added.name === name) ?? [])
       : { name, addedAt: now },
   );
-  return [updateRow("users", user, { spec, addedStacks })];
+  const changed = withTrust(view, spec, user.spec.trust ?? []);
+  const ruleVersions = listRuleVersions(user, changed.trust ?? []);
+  return [updateRow("users", user, { spec: changed, addedStacks, ...ruleVersions })];
 }
 
 export function removeUser(view: View, reference: string): ActionGroup {
@@ -106,7 +111,22 @@ export function addCertificate(
       `user ${user.spec.name} already has ${userCertificatesMax} certificates; revoke some with \`shoal user revoke\``,
     );
   }
-  const group = [updateRow("users", user, { certificates: [...unexpired, certificate] })];
+  return [
+    updateRow("users", user, { certificates: [...unexpired, certificate] }),
+    confirmSigner(view, certificate, host, userListEntriesMax),
+  ];
+}
+
+/**
+ * Returns the action that fails if the certificate's authority is replaced, and that adds `host` to
+ * the names in the managers' server certificates, unless they have `hostsMax` names.
+ */
+export function confirmSigner(
+  view: View,
+  certificate: UserCertificate,
+  host: string | null,
+  hostsMax: number,
+): Action {
   const cluster = requireCluster(view);
   const { userAuthority } = cluster;
   const signer = userAuthority?.next ?? userAuthority;
@@ -117,16 +137,16 @@ export function addCertificate(
     );
   }
   if (host === null || userAuthority === undefined || userAuthority.hosts.includes(host)) {
-    return [...group, checkRow("clusters", cluster)];
+    return checkRow("clusters", cluster);
   }
-  if (userAuthority.hosts.length >= userListEntriesMax) {
+  if (userAuthority.hosts.length >= hostsMax) {
     throw failure(
       "failed-precondition",
-      `the managers' certificates already contain ${userListEntriesMax} host names; use one of them`,
+      `the managers' certificates already contain ${userAuthority.hosts.length} host names; use one of them`,
     );
   }
   const hosts = [...userAuthority.hosts, host];
-  return [...group, updateRow("clusters", cluster, { userAuthority: { ...userAuthority, hosts } })];
+  return updateRow("clusters", cluster, { userAuthority: { ...userAuthority, hosts } });
 }
 
 /**
@@ -143,19 +163,42 @@ export function revokeCertificates(
   const user = findUser(view, reference);
   const wanted = serial?.toLowerCase().replaceAll(":", "") ?? null;
   const revoked = user.certificates.filter((entry) => wanted === null || entry.serial === wanted);
-  if (serial !== null && revoked.length === 0) {
+  const logins = listValidLogins(view, user, now);
+  const ended = logins.filter(
+    ({ admission }) => wanted === null || admission.certificate?.serial === wanted,
+  );
+  if (serial !== null && revoked.length + ended.length === 0) {
     throw failure(
       "not-found",
       `user ${user.spec.name} has no certificate with the serial number ${serial}`,
     );
   }
   const certificates = user.certificates.filter((entry) => !revoked.includes(entry));
-  const isComplete = certificates.every(({ expiresAt }) => expiresAt <= now);
-  const changes = { certificates, ...(isComplete && { delegationId: random.id() }) };
+  const isComplete =
+    certificates.every(({ expiresAt }) => expiresAt <= now) && ended.length === logins.length;
+  const { trust = [], name } = user.spec;
+  const changes = {
+    certificates,
+    ...(isComplete && { delegationId: random.id() }),
+    ...(wanted === null && listRuleVersions(user, trust, true)),
+  };
+  const endedRows = wanted === null ? [] : ended;
+  const rules = new Set(wanted === null ? trust : ended.map(({ admission }) => admission.rule));
   return {
-    serials: revoked.map((entry) => entry.serial),
-    warnings: describeDelegates(view, user, isComplete),
-    group: [updateRow("users", user, changes)],
+    serials: [...revoked, ...ended.flatMap(({ admission }) => admission.certificate ?? [])].map(
+      (entry) => entry.serial,
+    ),
+    warnings: [
+      ...describeDelegates(view, user, isComplete),
+      ...[...rules].map(
+        (rule) =>
+          `whoever matches ${rule} can log in again; to prevent that, run \`shoal user update ${name} --trust-rm ${shellQuote(rule)}\``,
+      ),
+    ],
+    group: [
+      updateRow("users", user, changes),
+      ...endedRows.map((login) => updateRow("logins", login, { admission: null })),
+    ],
   };
 }
 

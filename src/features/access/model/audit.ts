@@ -1,5 +1,7 @@
 /** The entries of the audit log. An entry names objects and fields, but never contains their values. */
 
+import type { IdentityJson } from "../../login/model/identity.ts";
+
 /** One line of the audit log, as it is stored and as the API returns it. */
 export interface AuditEntry {
   /** The time in RFC 3339 format, in UTC with milliseconds, so that entries sort by this text. */
@@ -8,6 +10,8 @@ export interface AuditEntry {
   readonly Node: string;
   /** The user's name, `root` for the Unix socket, or `anonymous` if authentication failed. */
   readonly User: string;
+  /** The person or the pipeline that has logged in as the user. */
+  readonly Identity?: IdentityJson;
   /** The serial number of the client certificate. */
   readonly Serial?: string;
   /** The client's IP address, `unix`, or the name of the task that used its socket. */

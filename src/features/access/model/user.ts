@@ -49,6 +49,8 @@ export interface UserSpec {
   /** The ports that the user's services may publish. */
   readonly ports: readonly PortRange[];
   readonly grants: readonly string[];
+  /** The rules by which people and pipelines log in as the user. In an update, absent means unchanged. */
+  readonly trust?: readonly string[];
 }
 export interface UserCertificate {
   /** The serial number, in hexadecimal. */
@@ -70,6 +72,8 @@ export interface User extends Stored {
   readonly delegationId?: string;
   /** The entries of `spec.stacks` that were added after the user's creation. */
   readonly addedStacks?: readonly { readonly name: string; readonly addedAt: InstantMs }[];
+  /** The row's version before a rule was last added, or before its logins were revoked. */
+  readonly ruleVersions?: readonly { readonly rule: string; readonly version: number }[];
 }
 
 /** Returns the authorities whose certificates are accepted, with the current one first. */
@@ -84,7 +88,7 @@ export const certificateLifetimeMsMax: number = 90 * 24 * 3_600_000;
 /** @limit Services and the swarm: Unexpired certificates of a user. */
 export const userCertificatesMax = 100;
 /**
- * @limit Services and the swarm: Stacks, shares, port ranges or grants of a user.
+ * @limit Services and the swarm: Stacks, shares, port ranges, grants or login rules of a user.
  *
  * The maximum number of entries in each list of a user's spec, and of the authority's hosts.
  */
@@ -313,4 +317,10 @@ export function checkVolumeRemoval(user: UserSpec, stack: string | undefined): v
 /** Returns when the user was given an entry of `spec.stacks`. Older records are not the user's. */
 export function getGrantTime({ addedStacks, meta }: User, pattern: string): InstantMs {
   return addedStacks?.find(({ name }) => name === pattern)?.addedAt ?? meta.createdAt;
+}
+
+/** A login is valid only while its rule has the version that it had then. Returns null for a removed rule. */
+export function getRuleVersion({ spec, ruleVersions }: User, rule: string): number | null {
+  if (spec.trust?.includes(rule) !== true) return null;
+  return ruleVersions?.find((entry) => entry.rule === rule)?.version ?? 0;
 }

@@ -51,7 +51,8 @@ export class AuditLog implements AuditBackend {
   }
 
   write({ Time, ...fields }: Omit<AuditEntry, "Node">): void {
-    const isUntrusted = fields.Missing && (fields.Status === 401 || fields.Via === "task");
+    const isUntrusted =
+      fields.Missing && (fields.Status === 401 || ["task", "login"].includes(fields.Via));
     const file = isUntrusted ? this.#unauthenticatedFile : this.#file;
     try {
       file.append({ Time, Node: this.#options.hostname, ...fields });

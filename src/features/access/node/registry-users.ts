@@ -1,4 +1,5 @@
 /** Admits the swarm's users to the built-in registry, and audits their requests. */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AccessBackend, AuditBackend } from "../../../backend/access.ts";
 import type { Principal } from "../../../backend/requests.ts";
@@ -10,6 +11,7 @@ import {
 } from "../../../image/registry-server/users.ts";
 import { withRoomChecks } from "../../../image/store/guarded-archive.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import { writeIdentity } from "../../login/model/identity.ts";
 import { type ImageHost, requireRoom, requireShare } from "../backend/image-host.ts";
 import { isRegistryToken } from "../backend/registry-tokens.ts";
 import { getImageStack, requireBuildGrant } from "../control/image-names.ts";
@@ -135,6 +137,7 @@ function writeEntry(
   audit.write({
     Time: new Date(clock.now()).toISOString(),
     User: principal?.user.spec.name ?? "anonymous",
+    ...(principal?.identity && { Identity: writeIdentity(principal.identity) }),
     ...(principal?.certificate && { Serial: principal.certificate.serial }),
     Source: source,
     Via: "registry",

@@ -6,7 +6,7 @@
 import { createPublicKey, type KeyObject } from "node:crypto";
 import type { Server as TlsServer } from "node:https";
 import type { TLSSocket } from "node:tls";
-import type { ApiServer } from "../../../api/api-server.ts";
+import type { ApiServer, Intercept } from "../../../api/api-server.ts";
 import type { Caller } from "../../../backend/requests.ts";
 import type { ConnectionLimit } from "../../../io/connections/connection-limit.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
@@ -35,6 +35,7 @@ export class UserListener {
   readonly #changes = new SerialQueue();
   #api: Pick<ApiServer, "listenForUsers"> | null = null;
   #limit: ConnectionLimit | null = null;
+  #intercept: Intercept | undefined;
   #listener: OpenListener | null = null;
   #trustedKeys: readonly KeyObject[] = [];
   #problem: string | null = null;
@@ -55,7 +56,12 @@ export class UserListener {
     });
   }
 
-  async start(api: Pick<ApiServer, "listenForUsers">, limit: ConnectionLimit): Promise<void> {
+  async start(
+    api: Pick<ApiServer, "listenForUsers">,
+    limit: ConnectionLimit,
+    intercept?: Intercept,
+  ): Promise<void> {
+    this.#intercept = intercept;
     this.#api = api;
     this.#limit = limit;
     await this.#reconcile();
@@ -130,6 +136,7 @@ export class UserListener {
       { ...address, ...identity },
       (socket) => identifyUser(socket, this.#trustedKeys),
       (opened) => this.#limit?.guardHttp(opened),
+      this.#intercept,
     );
     this.#listener = { server, subject };
     this.#log.info({ ...address }, "API listening for users");

@@ -5,9 +5,9 @@ import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { getServedSpec } from "../../../model/served-spec.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { View } from "../../../store/types.ts";
-import { findSiteLogin, findSiteProblem } from "../../login/control/site-rules.ts";
 import type { SiteLogin } from "../../login/model/site-login.ts";
 import { findLoginConflict } from "../model/site-rules.ts";
+import { findSiteLogin, findSiteProblem } from "./login-issuers.ts";
 import { getHttpSettings } from "./lookup.ts";
 
 export interface LoginState {

@@ -174,7 +174,8 @@ export const httpLogin: LabelDefinition<readonly LoginRule[] | null> = label({
   parser: site.loginRules,
   default: null,
   values: "rules that semicolons separate, such as `corp:groups=staff`",
-  effect: "Admits only people who [sign in](http.md#logins) and match one of the rules.",
+  effect:
+    "Admits only people who [sign in](../operate/login.md#protect-a-site) and match one of the rules.",
 });
 
 export const httpUnavailablePage: LabelDefinition<string | null> = label({

@@ -107,10 +107,7 @@ export const forwardAuthMsMax = 30_000;
  * passed on without its body.
  */
 export const forwardAuthBytesMax: number = 28 * 1024;
-/**
- * @limit Logins: Path and query to which a visitor returns after signing in to a site, in characters
- * after URL encoding. With a longer one, the visitor returns to the route's path.
- */
+/** A longer path would not fit into the redirect to the login. The manager applies a lower limit. */
 export const loginReturnLengthMax = 2_048;
 /** @limit HTTP routes: Clients that a node's rate limits remember, for each period. The oldest are forgotten. */
 export const ratedClientsMax = 200_000;

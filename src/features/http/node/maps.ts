@@ -4,12 +4,12 @@ import { parseCidr } from "../../../lib/ipv4.ts";
 import { parseCidr6 } from "../../../lib/ipv6.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../../wire/http.ts";
 import { siteLoginPath } from "../../login/model/site-login.ts";
-import { deriveCookieKey } from "../../login/node/site-cookie.ts";
 import { answersPreflights } from "../model/cors.ts";
 import { toWildcard } from "../model/label-parsers.ts";
 import { preflightEntry } from "../model/site-parsers.ts";
 import { findStrippedPrefix } from "../model/site-rules.ts";
 import { formatHopValue } from "./hop.ts";
+import { deriveCookieKey } from "./login-cookie.ts";
 import {
   formatRoute,
   formatSite,

@@ -2,15 +2,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Stored } from "../../../model/stored.ts";
 import type { UserCertificate } from "../../access/model/user.ts";
-
-/** The person or the pipeline behind a login, as its issuer describes it. */
-export interface Identity {
-  /** The issuer's name in the swarm. */
-  readonly issuer: string;
-  readonly subject: string;
-  /** A verified email address, a repository or a user name, and otherwise the subject. */
-  readonly name: string;
-}
+import type { Identity } from "./identity.ts";
 
 /** The rights of a user, which a rule has given to an identity. */
 export interface Admission {
@@ -21,6 +13,8 @@ export interface Admission {
   readonly ruleVersion: number;
   readonly identity: Identity;
   readonly expiresAt: InstantMs;
+  /** The SHA-256 of the only public key that can get the certificate. Null for a session of the dashboard. */
+  readonly keyId: string | null;
   /** Null for a session of the dashboard, and until the CLI has collected its certificate. */
   readonly certificate: UserCertificate | null;
 }
@@ -33,11 +27,11 @@ export interface Login extends Stored {
   readonly keptUntil: InstantMs;
 }
 
-/** @limit Logins: Lifetime of a pipeline's certificate. */
+/** @limit Logins: Lifetime of a pipeline's certificate, in milliseconds. */
 export const pipelineLifetimeMs: number = 3_600_000;
-/** @limit Logins: Lifetime of a person's login. It applies to the CLI, the dashboard and sites. */
+/** @limit Logins: Lifetime of a person's login, in milliseconds. It applies to the CLI, the dashboard and sites. */
 export const personLifetimeMs: number = 12 * 3_600_000;
-/** @limit Logins: Time in which a person must complete a login. */
+/** @limit Logins: Time in which a person must complete a login, in milliseconds. */
 export const flowLifetimeMs: number = 10 * 60_000;
 /** @limit Logins: Unexpired logins of a user. */
 export const userLoginsMax = 5_000;

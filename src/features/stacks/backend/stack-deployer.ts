@@ -152,7 +152,7 @@ export class StackDeployer {
     }
     const number = (latestRevision ?? 0) + 1;
     const source = {
-      user: store.userName,
+      ...store.author,
       message,
       rollbackTo,
       ...(isAbort && { isAbort }),

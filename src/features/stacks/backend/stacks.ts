@@ -11,6 +11,7 @@ import { withScale } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
 import { restrictView } from "../../access/control/visibility.ts";
 import { notFoundError, ownsStack } from "../../access/model/user.ts";
+import { writeIdentity } from "../../login/model/identity.ts";
 import { decideStep, listSteps, visibleRows } from "../control/deployment-steps.ts";
 import { adviseOnStack } from "../control/left-behind.ts";
 import { describeStepError } from "../control/rehearsal.ts";
@@ -206,6 +207,7 @@ function writeRevision(
     Revision: revision.number,
     CreatedAt: formatTime(revision.meta.createdAt),
     User: revision.user,
+    ...(revision.identity && { Identity: writeIdentity(revision.identity) }),
     Message: revision.message,
     Outcome: outcome,
     Details: "",

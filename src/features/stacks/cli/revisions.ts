@@ -9,6 +9,7 @@ import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
 import { timeAgo } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
+import { formatUser } from "../../login/model/identity.ts";
 import { describeSnapshots } from "../model/rollout-text.ts";
 import type {
   DeploymentJson,
@@ -219,7 +220,7 @@ async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Servi
       Revision: { header: "REVISION", value: ({ Revision }) => String(Revision) },
       CreatedAt: { header: "CREATED AT", value: ({ CreatedAt }) => CreatedAt },
       Created: { header: "CREATED", value: ({ CreatedAt }) => timeAgo(CreatedAt, cli.now()) },
-      User: { header: "USER", value: ({ User }) => User },
+      User: { header: "USER", value: ({ User, Identity }) => formatUser(User, Identity) },
       Outcome: { header: "OUTCOME", value: ({ Outcome }) => Outcome },
       Details: { header: "DETAILS", value: ({ Details = "" }) => Details },
       [detail]: detailColumns[detail],

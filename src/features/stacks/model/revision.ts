@@ -2,6 +2,7 @@
 
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
+import type { Identity } from "../../login/model/identity.ts";
 import type { Rollout } from "./rollout.ts";
 
 /** @limit Stacks and revisions: Revisions of a service or a stack. The oldest one is removed. */
@@ -28,9 +29,14 @@ export const stackRevisionBytesMax: number = 1024 * 1024;
  */
 export const stackFileBytesMax: number = 256 * 1024;
 
-/** The origin of a change. */
-export interface RevisionSource {
+export interface Author {
   readonly user: string;
+  /** The person or the pipeline that had logged in as the user. */
+  readonly identity?: Identity;
+}
+
+/** The origin of a change. */
+export interface RevisionSource extends Author {
   readonly message: string;
   /** The revision that the change restores, if it is a rollback to one. */
   readonly rollbackTo: number | null;

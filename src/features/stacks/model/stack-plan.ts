@@ -1,4 +1,5 @@
 /** The JSON responses of the API's routes for plans, deployments and revisions. */
+import type { IdentityJson } from "../../login/model/identity.ts";
 import type { RolloutPhase } from "./rollout.ts";
 
 export type PlanAction = "create" | "update" | "remove" | "none";
@@ -120,6 +121,8 @@ export interface RevisionJson {
   readonly Revision: number;
   readonly CreatedAt: string;
   readonly User: string;
+  /** The person or the pipeline that had logged in as the user. */
+  readonly Identity?: IdentityJson;
   readonly Message: string;
   readonly Outcome: string;
   /** The services of a stack by their outcome, such as `rolled back: web; deployed: db`. It can be empty. */

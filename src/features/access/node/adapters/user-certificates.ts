@@ -67,6 +67,22 @@ export async function issueClientCertificate(
   };
 }
 
+/** Returns the SHA-256 of the request's public key. Throws ShoalError("invalid") unless that key has signed it. */
+export async function readKeyId(csrPem: string): Promise<string> {
+  return sha256(Buffer.from((await readPublicKey(csrPem)).rawData));
+}
+
+/** Creates a key, and a request for a certificate that proves its possession. */
+export async function createSigningRequest(): Promise<{ keyPem: string; csrPem: string }> {
+  const keys = await generateKeys();
+  const request = await x509.Pkcs10CertificateRequestGenerator.create({
+    name: "CN=shoal login",
+    keys,
+    signingAlgorithm: algorithm,
+  });
+  return { keyPem: exportKey(keys), csrPem: request.toString("pem") };
+}
+
 /** Issues a manager's server certificate. Its key exists only in memory, until the daemon stops. */
 export async function issueServerCertificate(
   authority: AuthorityKeys,

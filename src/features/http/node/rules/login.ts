@@ -1,6 +1,6 @@
 /**
  * Applies `shoal.http.login`: verifies the visitor's cookie, hides it from the tasks, and sends the
- * others to a manager. login/node/site-cookie.ts describes the cookie.
+ * others to a manager. ../login-cookie.ts describes the cookie.
  */
 import { loginCookiePrefix, siteLoginPath } from "../../../login/model/site-login.ts";
 import { hopHeader } from "../hop.ts";

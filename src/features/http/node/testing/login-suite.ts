@@ -8,8 +8,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
 import type { ProxyHost, ProxyService } from "../../../../wire/http.ts";
 import { loginCookiePrefix, siteLoginPath } from "../../../login/model/site-login.ts";
-import { deriveCookieKey, signSiteCookie } from "../../../login/node/site-cookie.ts";
 import { loginReturnLengthMax } from "../limits.ts";
+import { deriveCookieKey, signSiteCookie } from "../login-cookie.ts";
 import { createEchoServer, echo, readEcho, withRules } from "./echo.ts";
 import { LoopbackProxy } from "./loopback-proxy.ts";
 

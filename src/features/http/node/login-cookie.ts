@@ -5,7 +5,7 @@
  * in base64url, or empty. SIGNATURE is the HMAC-SHA256 of `EXPIRY.EMAIL.HOST` in uppercase hexadecimal.
  */
 import { createHmac } from "node:crypto";
-import { loginCookiePrefix, type SiteLogin } from "../model/site-login.ts";
+import { loginCookiePrefix, type SiteLogin } from "../../login/model/site-login.ts";
 
 export interface SiteCookieKey {
   /** The routes of one host can have different rules, so each set of rules has its own cookie. */

@@ -1,8 +1,8 @@
 /** Decides whom the rules of a protected site can admit. */
 import type { View } from "../../../store/types.ts";
-import type { Issuer } from "../model/issuer.ts";
-import { formatRule, type LoginRule } from "../model/rule.ts";
-import type { SiteLogin } from "../model/site-login.ts";
+import type { Issuer } from "../../login/model/issuer.ts";
+import { formatRule, type LoginRule } from "../../login/model/rule.ts";
+import type { SiteLogin } from "../../login/model/site-login.ts";
 
 /** Returns the issuers of the rules at which people can sign in. */
 export function listSiteIssuers(view: View, rules: readonly LoginRule[]): readonly Issuer[] {

@@ -1,0 +1,23 @@
+/** Tells an admin who has given a user a rule how to log in with it. */
+import { type Cli, warn } from "../../../cli/cli.ts";
+import { type IssuerJson, issuersPath } from "../../login/model/issuer-json.ts";
+
+export async function printLoginHints(
+  cli: Cli,
+  userName: string,
+  rules: readonly string[],
+): Promise<void> {
+  if (rules.length === 0) return;
+  const issuers = await cli.engine().json<IssuerJson[]>("GET", issuersPath);
+  const hints = issuers
+    .filter(({ Spec }) => rules.some((rule) => rule.trim().startsWith(`${Spec.Name}:`)))
+    .map(({ Spec, CAFingerprint, RedirectURI }) => {
+      if (Spec.ClientID === "") {
+        return `A pipeline logs in with "shoal login --ca ${CAFingerprint} --user ${userName} MANAGER".`;
+      }
+      return RedirectURI === ""
+        ? `WARNING: people cannot sign in until the dashboard has a host name. Run "shoal swarm update --http-dashboard NAME".`
+        : `People log in with "shoal login ${new URL(RedirectURI).host}", or on ${new URL(RedirectURI).origin}.`;
+    });
+  for (const hint of new Set(hints)) warn(cli, hint);
+}
