@@ -38,6 +38,8 @@ client_programs=(
   /usr/bin/fusermount3:fuse3 /usr/bin/etcd:etcd-server /usr/bin/etcdctl:etcd-client
   /usr/bin/pg_ctlcluster:postgresql /usr/sbin/rsyslogd:rsyslog /usr/bin/redis-server:redis-server
   /usr/lib/python3/dist-packages/django:python3-django /usr/lib/python3/dist-packages/psycopg2:python3-psycopg2 "${tutorial_programs[@]}"
+  # The pages of Glewlwyd, an OpenID Connect provider. script/setup unpacks its server.
+  /usr/share/glewlwyd/webapp:glewlwyd-common
   /usr/bin/sudo:sudo /usr/bin/curl:curl zsh:zsh fish:fish xz:xz-utils bzip2:bzip2 zstd:zstd "${release_programs[@]}"
 )
 

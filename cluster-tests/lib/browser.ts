@@ -51,7 +51,7 @@ export class Browser {
   }
 
   /** Opens an empty page. Rejects when `program` is missing. */
-  static async open(program = "chromium"): Promise<Browser> {
+  static async open(program = "chromium", extraFlags: readonly string[] = []): Promise<Browser> {
     const folder = await mkdtemp(join(tmpdir(), "shoal-browser-"));
     const flags = [
       "--headless=new",
@@ -62,6 +62,7 @@ export class Browser {
       "--disable-component-update",
       "--disable-sync",
       "--no-first-run",
+      ...extraFlags,
     ];
     const own = [`--user-data-dir=${folder}`, "--remote-debugging-port=0", "about:blank"];
     const child = spawn(program, [...flags, ...own], { stdio: ["ignore", "ignore", "pipe"] });
@@ -192,6 +193,13 @@ export class Browser {
     }`);
   }
 
+  /** Waits for the field that matches `selector`, and types the text into it. */
+  async type(selector: string, text: string): Promise<void> {
+    const field = `document.querySelector(${JSON.stringify(selector)})`;
+    await this.until(`(${field}?.focus(), document.activeElement === ${field})`);
+    await this.#send("Input.insertText", { text });
+  }
+
   /** Types the text into the focused element, and presses Enter. */
   async typeLine(text: string): Promise<void> {
     await this.#send("Input.insertText", { text });
@@ -202,6 +210,10 @@ export class Browser {
     const enter = { key: "Enter", code: "Enter", windowsVirtualKeyCode: 13 };
     await this.#send("Input.dispatchKeyEvent", { type: "keyDown", text: "\r", ...enter });
     await this.#send("Input.dispatchKeyEvent", { type: "keyUp", ...enter });
+  }
+
+  async deleteCookie(name: string, url: string): Promise<void> {
+    await this.#send("Network.deleteCookies", { name, url });
   }
 
   /** Saves the files that the page downloads in `directory`. */

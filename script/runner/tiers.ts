@@ -31,7 +31,7 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
   "other versions of HAProxy": ["/haproxy-versions.test.ts"],
   "oauth2-proxy": ["/oauth2-proxy.test.ts"],
   "nginx and Traefik": ["/http-proxy/seeds.test.ts"],
-  Chromium: ["/dashboard/page.test.ts"],
+  Chromium: ["/dashboard/page.test.ts", "/login-forms.test.ts"],
   Prometheus: ["/api/prometheus.test.ts"],
   "a registry": ["/registry-client/debian.test.ts", "/transfer/push.test.ts"],
   "a mail server": ["/notifier/adapters/sender.test.ts"],
