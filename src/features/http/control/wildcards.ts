@@ -2,10 +2,12 @@
  * Decides when a name uses the certificate of the wildcard above it. Its row then has a copy, so the
  * name keeps a certificate when the wildcard's route is removed.
  */
+
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { View } from "../../../store/types.ts";
+import { ownsStack } from "../../access/model/user.ts";
 import { type Certificate, type HttpHost, isPubliclyTrusted, isServed } from "../model/host.ts";
 import { isWildcard, toWildcard } from "../model/label-parsers.ts";
 import { followsDirectory } from "./hosts.ts";
@@ -61,5 +63,12 @@ function isAsGood(
       origin.directory === getHttpSettings(view).acme.directory || isPubliclyTrusted(certificate)
     );
   }
-  return stack === host.stack && isPubliclyTrusted(certificate);
+  return isPubliclyTrusted(certificate) && (stack === host.stack || !hasDeployer(view, stack));
+}
+
+/** A deployer must not supply the key for the names of another stack. */
+function hasDeployer(view: View, stack: string | null): boolean {
+  return [...view.table("users").all()].some(
+    ({ spec }) => spec.role === "deployer" && ownsStack(spec, stack ?? ""),
+  );
 }

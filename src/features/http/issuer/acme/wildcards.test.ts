@@ -32,6 +32,8 @@ interface Case {
   readonly stack?: string;
   readonly name?: string;
   readonly isStaged?: true;
+  /** True if a deployer works on the stack of the wildcard. */
+  readonly hasDeployer?: true;
 }
 
 /** No issuer runs in this swarm. */
@@ -43,6 +45,7 @@ function arrange({
   stack = "shop",
   name = "a.w.test",
   isStaged,
+  hasDeployer,
 }: Case) {
   const fixture = new IssuerFixture();
   const now = fixture.clock.now();
@@ -53,6 +56,9 @@ function arrange({
   });
   fixture.setAcme({ directory: isStaged ? staging : directory });
   fixture.addHost("*.w.test", dns, "shop");
+  const rights = { stacks: [hasDeployer ? "shop" : stack], shares: [], ports: [], grants: [] };
+  const spec = { name: "ana", role: "deployer", ...rights } as const;
+  fixture.proposer.commit([insertRow("users", { id: "ana", spec, certificates: [] })]);
   fixture.update("*.w.test", { certificate: create(wildcard, "WILDCARD", wildcardDays) });
   fixture.addHost(name, http, stack);
   if (own) fixture.update(name, { certificate: create(own, "OWN", ownDays) });
@@ -72,7 +78,10 @@ test.for<[Case, boolean]>([
   [{ wildcard: "acme", own: "acme", ownDays: 29 }, true],
   [{ wildcard: "acme", own: "staging" }, true],
   [{ wildcard: "public" }, true],
-  [{ wildcard: "public", stack: "preview" }, false],
+  [{ wildcard: "public", stack: "preview" }, true],
+  [{ wildcard: "public", stack: "preview", hasDeployer: true }, false],
+  [{ wildcard: "acme", stack: "preview", hasDeployer: true }, true],
+  [{ wildcard: "private", stack: "preview" }, false],
   [{ wildcard: "private" }, false],
   [{ wildcard: "internal" }, false],
   [{ wildcard: "staging" }, false],
@@ -129,6 +138,21 @@ describe.skipIf(!hasPebble)("with Pebble", () => {
     expect([second.wildcard, fixture.orderCount]).toEqual(["*.follow.test", 2]);
     fixture.proposer.commit([removeRow("httpHosts", fixture.host("*.follow.test"))]);
     expect((await fixture.certificate("a.follow.test", second)).wildcard).toBeUndefined();
+  });
+
+  test("the names of other stacks wait for a wildcard whose order is pending, and order nothing", async () => {
+    const fixture = createSwarm();
+    const names = [1, 2, 3].map((number) => `pr-${number}.wait.test`);
+    for (const name of names) {
+      sites.set(name, fixture);
+      fixture.addHost(name, http, name);
+    }
+    addJob(fixture);
+    fixture.addHost("*.wait.test", dns, "");
+    fixture.start();
+    for (const name of names)
+      expect((await fixture.certificate(name)).wildcard).toBe("*.wait.test");
+    expect(fixture.orderCount).toBe(1);
   });
 
   test("a name orders its own certificate if its wildcard gets none, or is about to expire", async () => {

@@ -36,11 +36,12 @@ function mayReplace(host: HttpHost, offered: Certificate, now: InstantMs): boole
   return !isOwn || getRenewalTime(current, now) <= now;
 }
 
-/** A stack that is deployed with a wildcard and its names waits for the wildcard's first attempt. */
+/** A new name waits for the first attempt of a wildcard whose certificate it could then use. */
 function decideWait(view: View, host: HttpHost): WildcardStep | null {
   if (host.certificate !== null || host.source.kind !== "acme-http") return null;
   const wildcard = findWildcard(view, host);
-  if (wildcard?.stack !== host.stack || wildcard.certificate !== null) return null;
+  if (wildcard === undefined || wildcard.certificate !== null) return null;
+  if (wildcard.stack !== host.stack && wildcard.source.kind !== "acme-dns") return null;
   const { reason, failureCount, order } = wildcard.issuance ?? noIssuance;
   if (failureCount > 0 || (reason !== null && order === undefined)) return null;
   const issuance = {
