@@ -4,6 +4,8 @@ export const promises = {
   writes: "An acknowledged write is never lost, except by a command that said so.",
   "one-writer": "A volume with one writer never has two.",
   backups: "A backup that succeeded restores.",
+  copies:
+    "A copy starts with the data of its source's backup, and no write to it reaches the source.",
   recovery:
     "Within 2 minutes after the last fault, each service is as specified, or `shoal service explain` names a cause and a command that helps.",
   disasters:

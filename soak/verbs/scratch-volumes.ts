@@ -1,9 +1,11 @@
 /** The verbs that work on a short-lived managed volume beside the data of a stack. */
+
 import { confirm, outputOf } from "../judges/commands.ts";
+import { checkCopy, copyRows } from "../judges/copies.ts";
 import { BrokenPromise } from "../promises.ts";
-import { backupSecret, images, memoryLimitBytes } from "../stack-file.ts";
+import { backupSecret, images, memoryLimitBytes, type Team, teams } from "../stack-file.ts";
 import { hasEnded, type SwarmState } from "../state.ts";
-import { atRest, settled, type Turn, type Verb, when } from "./verb.ts";
+import { atRest, pickOne, settled, type Turn, type Verb, when } from "./verb.ts";
 
 const waitMsMax = 30_000;
 
@@ -13,7 +15,7 @@ class Scratch {
   readonly createLine: string;
   readonly #turn: Turn;
 
-  constructor(turn: Turn, volumeLabels: readonly string[]) {
+  constructor(turn: Turn, volumeLabels: readonly string[], port?: number) {
     const { operator, stack } = turn;
     this.#turn = turn;
     this.name = `${stack}_scratch${operator.nextRelease()}`;
@@ -22,6 +24,7 @@ class Scratch {
       `--detach --no-resolve-image --name ${this.name} --label com.docker.stack.namespace=${stack}`,
       `--limit-memory ${memoryLimitBytes} --label shoal.ready=tcp://:80 --label shoal.ready.interval=300ms`,
       `--mount source=${this.name},target=/data,${labels.join()}`,
+      ...(port === undefined ? [] : [`--publish ${port}:80`]),
     ];
     this.createLine = `shoal service create ${flags.join(" ")} ${images.server} /server database`;
   }
@@ -130,4 +133,59 @@ const shareBackup: Verb = {
   },
 };
 
-export const scratchVolumeVerbs: readonly Verb[] = [forget, shareBackup];
+/** The last port of a team, which no stack file uses. */
+const sparePort = ({ basePort }: Team) => basePort + 9;
+
+async function addRow({ operator }: Turn, port: number, row: string): Promise<void> {
+  const add = () =>
+    operator.site.request(operator.manager(), port, `/add/${row}`).then(() => null, String);
+  await operator.expect("recovery", "a new database accepts no row", add, waitMsMax);
+}
+
+const copyVolume: Verb = {
+  name: "copy-volume",
+  theme: "volumes",
+  weight: (situation) =>
+    when(
+      situation.book.team.user !== "root" && !situation.operator.site.isEarlierBuild,
+      atRest(situation, 1),
+    ),
+  async run(first) {
+    const turn = await settled(first);
+    const {
+      operator,
+      book: { team },
+    } = turn;
+    const owner = pickOne(
+      turn,
+      teams.filter((other) => other !== team),
+    );
+    const backupLabels = [`shoal.backup=${backupSecret}`, "shoal.backup.schedule=off"];
+    const source = new Scratch({ ...turn, stack: owner.stack }, backupLabels, sparePort(owner));
+    const copy = new Scratch(turn, [`shoal.volume.from=${source.name}`], sparePort(team));
+    const share = `copy:${source.name} ${team.user}`;
+    await outputOf(operator, "root", `shoal user update --share-add ${share}`);
+    try {
+      const sourceNode = await source.start("root");
+      await addRow(turn, sparePort(owner), copyRows.backedUp);
+      const early = await operator.run(team.user, copy.createLine);
+      confirm(early.code !== 0, "a volume without a backup was accepted as a source");
+      await outputOf(operator, "root", `shoal volume backup ${source.name}`);
+      await addRow(turn, sparePort(owner), copyRows.later);
+      const copyNode = await copy.start(team.user);
+      await addRow(turn, sparePort(team), copyRows.inCopy);
+      const read = async (node: string, { name }: Scratch) =>
+        (await operator.site.readVolume(node, name, "rows")).out;
+      checkCopy(await read(sourceNode, source), await read(copyNode, copy));
+      await copy.remove();
+      await outputOf(operator, "root", `shoal user update --share-rm ${share}`);
+      if ((await operator.run(team.user, copy.createLine)).code === 0)
+        throw new BrokenPromise("isolation", "a deployer copies a volume without its share");
+    } finally {
+      for (const scratch of [copy, source]) await scratch.remove();
+      await operator.run("root", `shoal user update --share-rm ${share}`);
+    }
+  },
+};
+
+export const scratchVolumeVerbs: readonly Verb[] = [forget, shareBackup, copyVolume];

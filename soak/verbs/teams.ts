@@ -1,8 +1,9 @@
 /** The verbs for users, quotas and network policy, and the slips that reach into another stack. */
+import { confirm, outputOf } from "../judges/commands.ts";
 import { BrokenPromise } from "../promises.ts";
 import { images, memoryLimitBytes, teams, volumeOf } from "../stack-file.ts";
 import { hasEnded, replicasOf, type Service, stackOf } from "../state.ts";
-import { isDeployed, pickOne, type Situation, type Verb, when } from "./verb.ts";
+import { atRest, isDeployed, pickOne, type Situation, settled, type Verb, when } from "./verb.ts";
 
 const hasDeployer = ({ book }: Situation) => book.team.user !== "root";
 const listOtherTeams = ({ book }: Situation) => teams.filter((team) => team !== book.team);
@@ -24,6 +25,44 @@ const setQuota: Verb = {
       : `--tasks unlimited --memory ${tasksMax * memoryLimitBytes}`;
     if ((await operator.must("root", `shoal quota set ${limit} ${stack}`)) !== null)
       book.tasksMax = tasksMax;
+  },
+};
+
+/** The stacks exist only during the step, so that the other verbs need not know of the quota. */
+const shareQuota: Verb = {
+  name: "share-quota",
+  theme: "teams",
+  weight: (situation) => when(!situation.operator.site.isEarlierBuild, atRest(situation, 0.7)),
+  async run(first) {
+    const { operator, random } = await settled(first);
+    const prefix = `spare${operator.nextRelease()}-`;
+    const tasksMax = random.between(2, 4);
+    await outputOf(operator, "root", `shoal quota set --tasks ${tasksMax} '${prefix}*'`);
+    const names: string[] = [];
+    let used = 0;
+    try {
+      for (const stack of [1, 2, 3].map((number) => `${prefix}${number}`)) {
+        const replicas = random.between(1, 2);
+        const flags = `--detach --no-resolve-image --name ${stack}_web --replicas ${replicas} --label com.docker.stack.namespace=${stack}`;
+        const line = `shoal service create ${flags} ${images.server} /server idle`;
+        const fits = used + replicas <= tasksMax;
+        if (fits) await outputOf(operator, "root", line);
+        else if ((await operator.run("root", line)).code !== 0) continue;
+        names.push(`${stack}_web`);
+        used += replicas;
+        if (!fits) throw new BrokenPromise("quotas", "stacks exceeded the quota of their pattern");
+      }
+      const listed = await outputOf(
+        operator,
+        "root",
+        "shoal quota ls --format {{.Stack}}={{.Tasks}}",
+      );
+      const isListed = listed.includes(`${prefix}*=${used}/${tasksMax}`);
+      confirm(isListed, "quota ls has another sum than the stacks of a pattern", listed);
+    } finally {
+      for (const name of names) await operator.must("root", `shoal service rm ${name}`);
+      await operator.must("root", `shoal quota rm '${prefix}*'`);
+    }
   },
 };
 
@@ -163,6 +202,7 @@ const connect: Verb = {
 
 export const teamVerbs: readonly Verb[] = [
   setQuota,
+  shareQuota,
   reachIntoStack,
   mountOtherVolume,
   renewCertificate,

@@ -45,6 +45,19 @@ export function declaredWriters(labels: Labels): "one" | "many" | null {
   return readLabel(shoalLabels.volumeWriters, labels);
 }
 
+/** Returns the name of the volume from whose backup a new volume is filled. */
+export function readCopySource(labels: Labels): string | null {
+  return readLabel(shoalLabels.volumeFrom, labels);
+}
+
+/** Throws if a node is asked to create a volume that only the managers can fill. */
+export function refuseCopySource(labels: Labels): void {
+  const text = labelText(shoalLabels.volumeFrom, labels);
+  if (text === undefined) return;
+  const reason = `it applies only to the mount of a service; to copy a volume by hand, run "shoal volume restore SOURCE --as NAME"`;
+  throw invalidLabel(shoalLabels.volumeFrom.key, text, reason);
+}
+
 export function followsTasks(labels: Labels): boolean {
   return readLabel(shoalLabels.volume, labels) === "follow";
 }

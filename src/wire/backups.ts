@@ -33,6 +33,8 @@ export interface AssignedBackup extends Pick<BackupJob, "id" | "kind" | "mode" |
 export interface AssignedRestore {
   readonly secret: RepositorySecret;
   readonly snapshot: BackupSnapshot;
+  /** The restore recovers no data, so it must leave as much of the disk free as a move does. */
+  readonly needsRoom?: true;
 }
 
 /** The state of a job. Each report replaces the previous one. */

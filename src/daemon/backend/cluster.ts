@@ -283,7 +283,7 @@ export function createClusterBackend(
     ...secretAndConfigBackends,
     users: createUserBackend({ clock, random, change, view }, options.userListener),
     issuers: createIssuerBackend({ clock, random, change, view }, options.providers),
-    quotas: createQuotaBackend({ clock, random, change, view }),
+    quotas: createQuotaBackend(store, random),
     registryLogins: createRegistryLoginBackend({ clock, random, change, view }, swarm),
   };
 }

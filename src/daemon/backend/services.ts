@@ -4,6 +4,7 @@ import type { ServiceBackend, TaskExplanation } from "../../backend/services.ts"
 import { policyWarnings } from "../../features/policy/control/refused-clients.ts";
 import { ignoredCountWarnings } from "../../features/scaling/model/count.ts";
 import { requestWake } from "../../features/sleep/control/wake.ts";
+import { describeInitialCopies } from "../../features/volumes/control/initial-copies/admission.ts";
 import {
   labelChangeWarnings,
   missingSecretWarnings,
@@ -95,6 +96,7 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
           warnings: [
             ...(omitsReplicas ? [] : ignoredCountWarnings(spec, updated.service)),
             ...collectWarnings(view, spec, updated.group),
+            ...describeInitialCopies(spec, view, clock.now()),
           ],
         };
       });
@@ -156,6 +158,7 @@ export function decideCreation(
   const warnings = [
     ...ignoredCountWarnings(spec, null),
     ...collectWarnings(view, spec, created.group),
+    ...describeInitialCopies(spec, view, clock.now()),
   ];
   return { ...created, warnings };
 }

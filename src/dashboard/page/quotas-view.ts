@@ -48,7 +48,9 @@ export function quotasSection(propose: Propose): ComponentChild {
   const toRow = (quota: QuotaJson) => {
     const onClick = () => propose(proposeQuotaRemoval(quota.Stack));
     const cells = [
-      h("a", { href: stackLink(quota.Stack) }, quota.Stack),
+      quota.Stack.endsWith("*")
+        ? quota.Stack
+        : h("a", { href: stackLink(quota.Stack) }, quota.Stack),
       ...usageCells(quota),
       isAdmin && h("button", { class: "bad", onClick }, "Remove"),
     ];
@@ -64,24 +66,22 @@ export function quotasSection(propose: Propose): ComponentChild {
   ];
 }
 
-/** Renders the quota of one stack, if it has one. */
+/** Renders the stack's own quota and those of the patterns that it matches, if there are any. */
 export function stackQuota(name: string): ComponentChild {
-  return loadQuotas(
-    (quotas) =>
-      quotas
-        .filter(({ Stack }) => Stack === name)
-        .map((quota) => [
-          h("h2", null, "Quota"),
-          table(["Stack", ...labels], [{ key: name, cells: [name, ...usageCells(quota)] }]),
-        ]),
-    true,
-  );
+  return loadQuotas((quotas) => {
+    const rows = quotas
+      .filter(({ Stack }) =>
+        Stack.endsWith("*") ? name.startsWith(Stack.slice(0, -1)) : Stack === name,
+      )
+      .map((quota) => ({ key: quota.Stack, cells: [quota.Stack, ...usageCells(quota)] }));
+    return rows.length > 0 && [h("h2", null, "Quota"), table(["Stack", ...labels], rows)];
+  }, true);
 }
 
 function quotaForm(propose: Propose): ComponentChild {
   const submit = onSubmit((values, form) => propose(proposeQuota(values, () => form.reset())));
   return h("form", { class: "fields", onSubmit: submit }, [
-    field("Stack", h("input", { name: "stack", required: true })),
+    field("Stack", h("input", { name: "stack", required: true, placeholder: "shop or shop-pr-*" })),
     resources.map(({ key, label, unit, scale }) =>
       field(
         label + unit,
@@ -129,7 +129,7 @@ function proposeQuotaRemoval(stack: string): Proposal {
     title: `Remove the quota of ${stack}`,
     prepare: async () => ({
       preview:
-        "The stack's services can then use any amount of CPU and memory, and any number of tasks.",
+        "Unless another quota applies, the services can then use any amount of CPU and memory, and any number of tasks.",
       action: "Remove",
       isDangerous: true,
       async run() {

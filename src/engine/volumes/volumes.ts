@@ -17,7 +17,7 @@ import {
   validateVolume,
   volumeSpecForMount,
 } from "../../model/volume.ts";
-import { validateManagedVolume } from "../../model/volume-declarations.ts";
+import { refuseCopySource, validateManagedVolume } from "../../model/volume-declarations.ts";
 import { isLocalDriver } from "../../model/volume-driver.ts";
 import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
@@ -135,6 +135,7 @@ export class Volumes {
         : spec;
     validateVolume(driver, namedSpec);
     validateManagedVolume(namedSpec.labels, driver, namedSpec.options);
+    refuseCopySource(namedSpec.labels);
     if (this.plugins && (await this.plugins.handles(driver, namedSpec.name, spec.name === ""))) {
       return await this.plugins.create(driver, namedSpec);
     }
@@ -379,6 +380,7 @@ export class Volumes {
     if (!this.#volumes.has(spec.name)) {
       validateMountedVolume(driver, spec);
       validateManagedVolume(spec.labels, driver, spec.options);
+      refuseCopySource(spec.labels);
     }
     const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
     // A task that only borrows a name, such as a backup agent, does not become the owner.

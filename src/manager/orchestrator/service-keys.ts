@@ -130,7 +130,11 @@ function* servicesAffectedByVolume(
   view: View,
   mode: ServiceMode["kind"],
 ): Iterable<string> {
-  if (before?.nodeId == null) return;
+  if (before?.nodeId == null) {
+    // An update may have kept its old tasks until the volume had its initial copy.
+    if (after?.nodeId != null) yield* updatingServiceIds(view, mode);
+    return;
+  }
   const isSameCopy = after?.copyId === before.copyId;
   if (isSameCopy && isClosed(after) === isClosed(before)) return;
   for (const { serviceId, spec } of view.table("tasks").by("node", before.nodeId)) {

@@ -61,6 +61,10 @@ function isRelevantChange(change: Change, view: View): boolean {
     (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
     change.table === "volumes" ||
     change.table === "quotas" ||
+    // A sleeping stack may wait for the room that another one has in the quota of their pattern.
+    (change.table === "services" &&
+      change.before?.specVersion !== change.after?.specVersion &&
+      view.table("quotas").size > 0) ||
     (change.table === "services" && change.before?.diskHold != null) ||
     change.table === "swarmBackups" ||
     (change.table === "services" && priorityDiffers(change.before, change.after)) ||

@@ -2,15 +2,18 @@
 
 import { isIP } from "node:net";
 import type { QuotaBackend, UserBackend } from "../../../backend/access.ts";
-import type { SwarmAccess } from "../../../daemon/common/store-access.ts";
+import type { StoreAccess, SwarmAccess } from "../../../daemon/common/store-access.ts";
 import { abbreviate } from "../../../lib/abbreviate.ts";
 import { type InstantMs, isTrusted } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { joinAddress } from "../../../lib/host-port.ts";
+import type { Random } from "../../../lib/random.ts";
+import { mapInSteps } from "../../../lib/steps.ts";
 import { requireSigningTime } from "../../../model/clock-doubt.ts";
 import { hasDelegation, listDelegates } from "../control/delegation.ts";
 import { listValidLogins } from "../control/logins.ts";
-import { computeStackUsage, listQuotaWarnings, removeQuota, setQuota } from "../control/quotas.ts";
+import { computeQuotaUsage } from "../control/quota-usage.ts";
+import { listQuotaWarnings, removeQuota, setQuota } from "../control/quotas.ts";
 import {
   describeAuthority,
   finishRotation,
@@ -25,6 +28,7 @@ import {
   revokeCertificates,
   updateUser,
 } from "../control/users.ts";
+import { restrictView } from "../control/visibility.ts";
 import { certificateLifetimeMsMax, listTrustedAuthorities } from "../model/user.ts";
 import { createContextArchive } from "../node/adapters/docker-context.ts";
 import { createUserAuthority, issueClientCertificate } from "../node/adapters/user-certificates.ts";
@@ -120,13 +124,15 @@ export function createUserBackend(
   };
 }
 
-export function createQuotaBackend({ random, view, change }: SwarmAccess): QuotaBackend {
+export function createQuotaBackend(store: StoreAccess, random: Random): QuotaBackend {
+  const { view, change, restrictedUser: user } = store;
   return {
-    async list() {
-      const rows = await view();
-      const quotas = [...rows.table("quotas").all()];
-      return quotas.map((quota) => ({ quota, usage: computeStackUsage(rows, quota.stack) }));
-    },
+    // The usage of a pattern includes the stacks that the user cannot see.
+    list: () =>
+      store.readAll((rows) => {
+        const quotas = (user === null ? rows : restrictView(rows, user)).table("quotas").all();
+        return mapInSteps(quotas, (quota) => ({ quota, usage: computeQuotaUsage(rows, quota) }));
+      }),
     async set(stack, limits) {
       await change(stack, (rows) => ({ group: setQuota(rows, stack, limits, random) }));
       return listQuotaWarnings(await view(), stack);

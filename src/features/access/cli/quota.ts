@@ -1,4 +1,4 @@
-/** `shoal quota` limits the CPUs, memory and tasks of a stack. */
+/** `shoal quota` limits the CPUs, memory and tasks of a stack, or of all stacks that match a pattern. */
 
 import { printLine, warn } from "../../../cli/cli.ts";
 import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
@@ -22,7 +22,8 @@ const quotasPath = "/shoal/v1/quotas";
 const set: CommandSpec = {
   name: "set",
   usage: "[OPTIONS] STACK",
-  summary: "Set the quota of a stack; omitted limits stay as they are",
+  summary:
+    "Set the quota of a stack, or one that all stacks matching PREFIX* share; omitted limits stay as they are",
   arguments: [1, 1],
   flags: [
     { name: "cpus", kind: "string", help: 'Total CPU limits of all tasks, or "unlimited"' },

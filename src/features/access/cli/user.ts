@@ -48,7 +48,7 @@ const listFlags: readonly { field: ListField; name: string; help: string }[] = [
   {
     field: "Shares",
     name: "share",
-    help: "Network, secret, config, volume or backup destination that the user may use (KIND:NAME)",
+    help: "Network, secret, config, volume, backup destination or volume to copy that the user may use (KIND:NAME)",
   },
   { field: "Ports", name: "ports", help: "Ports that the user may publish (PORT or FIRST-LAST)" },
   {

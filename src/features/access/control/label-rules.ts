@@ -1,14 +1,25 @@
 /** Classifies the `shoal.` labels for users who are limited to some stacks. */
 
+import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { findCheckJob } from "../../../model/canary.ts";
 import { nearestLabel } from "../../../model/label-warnings.ts";
 import { findLabel, type LabelDefinition, shoalLabels } from "../../../model/labels.ts";
 import { nvidiaRuntime } from "../../../model/runtimes.ts";
 import { isJob } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
-import { deny, formatStacks, getStack, ownsLabels, ownsStack, stackLabel } from "../model/user.ts";
+import { mayCopyVolume } from "../../volumes/control/initial-copies/source.ts";
+import {
+  deny,
+  describeSharing,
+  formatStacks,
+  getStack,
+  ownsLabels,
+  ownsStack,
+  stackLabel,
+} from "../model/user.ts";
 import { checkContainerOptions } from "./container-option-rules.ts";
 import { checkPasswordSecret, checkRedirects, checkRoutes, checkTlsChoice } from "./http-rules.ts";
+import { isOwnVolumeName } from "./names.ts";
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
 
 /** The rules of the labels that are declared as `checked`. */
@@ -33,6 +44,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]?: Rule<string> } = 
   // The runtime decides how a container is isolated, and the nvidia runtime adds GPUs.
   runtime: (name, context) =>
     requireGrant(context, name === nvidiaRuntime ? "devices" : "unconfined", "select a runtime"),
+  volumeFrom: checkCopySource,
 };
 
 const rulesByLabel: ReadonlyMap<LabelDefinition, Rule<string>> = new Map(
@@ -78,6 +90,21 @@ function checkTaskApi(text: string, context: RuleContext): void {
   else if (text !== `user:${context.user.name}`) {
     requireAdmin(context, "use the label shoal.api with the rights of another user");
   }
+}
+
+/** The refusal is the same whether or not the volume exists. */
+function checkCopySource(text: string, context: RuleContext): void {
+  const { user, view, name } = context;
+  // The validation of the spec refuses a value that does not parse.
+  if (shoalLabels.volumeFrom.parser.parse(text) === undefined) return;
+  const isOwnName = findVolume(view, text) === undefined && isOwnVolumeName(text, context);
+  if (isOwnName || mayCopyVolume(user, view, text)) return;
+  const advice = describeSharing(user, "copy", text);
+  throw deny(
+    user,
+    "share copy",
+    `copy volume ${text} in ${name}: it is not in the user's stacks; ${advice}`,
+  );
 }
 
 /** Anti-affinity works in both directions, so it would keep the named service off nodes. */

@@ -6,6 +6,7 @@ import type { Service } from "../../../model/service.ts";
 import { readTaskApiAccess } from "../../../model/task-api.ts";
 import type { TableName, Tables, TableView, View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
+import { isPattern, overlaps } from "../model/quota.ts";
 import { isShared, ownsLabels, ownsStack, type UserSpec } from "../model/user.ts";
 
 type VisibilityRule<T extends TableName> = (user: UserSpec, row: Tables[T], view: View) => boolean;
@@ -21,7 +22,8 @@ const rules: { readonly [T in TableName]?: VisibilityRule<T> } = {
   configs: (user, row) => isFileVisible(user, "config", row),
   volumes: (user, volume, view) =>
     ownsStack(user, getVolumeStack(view, volume)) || isShared(user, "volume", volume.name),
-  quotas: (user, { stack }) => ownsStack(user, stack),
+  quotas: (user, { stack }) =>
+    isPattern(stack) ? user.stacks.some((own) => overlaps(own, stack)) : ownsStack(user, stack),
   // The services of every stack use the logins of the whole swarm.
   registryLogins: (user, { stack }) => stack === "" || ownsStack(user, stack),
 };

@@ -1,4 +1,4 @@
-/** Quotas, which limit the total resources that the services of a stack may use. */
+/** Quotas, which limit the total resources of a stack, or of all stacks that match a pattern. */
 
 import { readCanaryPolicy } from "../../../model/canary.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
@@ -13,6 +13,7 @@ export type QuotaUsage = Readonly<Record<QuotaResource, number>>;
 export type QuotaLimits = Readonly<Record<QuotaResource, number | null>>;
 
 export interface Quota extends Stored {
+  /** The name of a stack, or a pattern that ends in `*`. */
   readonly stack: string;
   readonly limits: QuotaLimits;
 }
@@ -22,6 +23,20 @@ export interface CountedService {
   readonly spec: ServiceSpec;
   /** The earlier task specs with which its replicas may run while canaries hold an update. */
   readonly heldTasks: readonly TaskSpec[];
+}
+
+export function isPattern(name: string): boolean {
+  return name.endsWith("*");
+}
+
+/** Returns true if a stack has the name or matches the pattern `name`. */
+export function coversStack(name: string, stack: string): boolean {
+  return isPattern(name) ? stack !== "" && stack.startsWith(name.slice(0, -1)) : stack === name;
+}
+
+/** Returns true if some stack matches both names, each of which can be a pattern. */
+export function overlaps(a: string, b: string): boolean {
+  return coversStack(a, b) || coversStack(b, a);
 }
 
 /** Returns the amount of a resource that one task uses. */

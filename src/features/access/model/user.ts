@@ -13,8 +13,11 @@ export type Role = (typeof roles)[number];
 /** The label that assigns an object to a stack. Objects without it belong to the admins. */
 export const stackLabel = "com.docker.stack.namespace";
 
-/** `backup` names a secret that may be the destination of backups, without being readable. */
-export const sharedKinds = ["network", "secret", "config", "volume", "backup"] as const;
+/**
+ * `backup` names a secret that may be the destination of backups, without being readable. `copy`
+ * names a volume that may be the source in `shoal.volume.from`, without being visible.
+ */
+export const sharedKinds = ["network", "secret", "config", "volume", "backup", "copy"] as const;
 export type SharedKind = (typeof sharedKinds)[number];
 
 /** The grants that have no argument. */

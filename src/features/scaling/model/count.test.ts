@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
 import { updateRow } from "../../../store/actions.ts";
-import { computeSpecUsage } from "../../access/control/quotas.ts";
+import { computeSpecUsage } from "../../access/control/quota-usage.ts";
 import { noOptions, StackFixture } from "../../stacks/backend/testing/stack-fixture.ts";
 import { getReplicas, withReplicas } from "./count.ts";
 
@@ -115,5 +115,5 @@ test("a decision does not make a user's update out of sequence, even after a rol
 
 test("a quota counts the maximum, and the canaries of the maximum", async () => {
   const { swarm } = await start({ labels: ", shoal.canary=50%" });
-  expect(computeSpecUsage(swarm.cluster.store.view(), "st").tasks).toBe(8 + 4);
+  expect(computeSpecUsage(swarm.cluster.store.view(), [swarm.service("st_web")]).tasks).toBe(8 + 4);
 });

@@ -16,6 +16,7 @@ import { managersHaveLevel, requireLevel } from "../../../manager/common/feature
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
+import { findQuotas } from "../../access/control/quota-usage.ts";
 import { AccessDenied } from "../../access/model/user.ts";
 import { holdForRollout, planRollout } from "../control/atomic/begin.ts";
 import {
@@ -202,7 +203,7 @@ export class StackDeployer {
     if (message !== "") requireLevel(view, featureLevels.delivery, "revisions");
     const context = this.createContext(stack);
     // Only quotas depend on the tasks.
-    const hasQuota = view.table("quotas").by("stack", stack).next().done !== true;
+    const hasQuota = findQuotas(view, stack).length > 0;
     const scratch = yield* ScratchStore.copy(view, context.now, hasQuota);
     const rehearsed = yield* (atomic ? rehearseAtomically : rehearseSteps)(scratch, steps, context);
     const names = listServiceNames(steps);
@@ -254,7 +255,7 @@ export class StackDeployer {
       warnings: [
         ...(planned?.warnings ?? []),
         ...(selection.warnings ?? []),
-        ...(yield* collectWarnings(view, scratch.view(), rehearsed)),
+        ...(yield* collectWarnings(view, scratch.view(), rehearsed, context.now)),
       ],
     };
   }

@@ -1,9 +1,13 @@
 /** Reads the services and tasks of a stack, for the commands that wait for it. */
+
 import type { Cli } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import { parseDependencies } from "../../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
+import type { Labels } from "../../../model/stored.ts";
+import { readCopySource } from "../../../model/volume-declarations.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
+import type { ManagedVolumeJson } from "../../volumes/model/volume-types.ts";
 import { stackLabel } from "../files/stack.ts";
 import type { RevisionJson } from "../model/stack-plan.ts";
 import { stackPath } from "./deploy.ts";
@@ -11,6 +15,8 @@ import { stackPath } from "./deploy.ts";
 export interface StackState {
   /** They are sorted by name. */
   readonly services: readonly ServiceJson[];
+  /** The volumes with the label `shoal.volume.from` that have no data yet. */
+  readonly copies: readonly ManagedVolumeJson[];
   /** `current` have the service's spec, and `outdated` have an earlier one and should still run. */
   getTasks(service: ServiceJson): { current: TaskJson[]; outdated: TaskJson[] };
 }
@@ -31,7 +37,15 @@ export async function fetchStack(cli: Cli, stack: string): Promise<StackState> {
     ),
   });
   services.sort((a, b) => ((a.Spec.Name ?? "") < (b.Spec.Name ?? "") ? -1 : 1));
-  return { services, getTasks };
+  return { services, copies: await fetchCopies(cli, services), getTasks };
+}
+
+async function fetchCopies(cli: Cli, services: readonly ServiceJson[]) {
+  const isCopy = (labels: Labels | null | undefined) => readCopySource(labels ?? {}) !== null;
+  const mounts = services.flatMap(({ Spec }) => Spec.TaskTemplate.ContainerSpec?.Mounts ?? []);
+  if (!mounts.some(({ VolumeOptions }) => isCopy(VolumeOptions?.Labels))) return [];
+  const all = await cli.engine().unversionedJson<ManagedVolumeJson[]>("GET", "/shoal/v1/volumes");
+  return all.filter(({ Labels, NodeID }) => NodeID === "" && isCopy(Labels));
 }
 
 export function fetchHistory(cli: Cli, stack: string): Promise<RevisionJson[]> {

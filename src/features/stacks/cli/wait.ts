@@ -7,6 +7,7 @@ import { escapeLine } from "../../../cli/output/escape.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { findCheckJob } from "../../../model/canary.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
+import { failedCopyState } from "../../volumes/model/initial-copy.ts";
 import { stableMsMin } from "../model/rollout.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
 import { fetchHistory, fetchStack, fetchTasks, type StackState } from "./stack-state.ts";
@@ -96,11 +97,16 @@ function wasStable({ services, getTasks }: StackState, goal: StackGoal): boolean
 }
 
 export function listProgress(
-  { services, getTasks }: StackState,
+  { services, copies, getTasks }: StackState,
   goal: StackGoal,
   acceptsRollback: (name: string) => boolean = () => false,
 ): ServiceProgress[] {
   return selectServices(goal, services).map((service) => {
+    const { Name: name = "" } = service.Spec;
+    const own = copies.filter(({ Services }) => Services.includes(name));
+    const failed = own.find(({ State }) => State === failedCopyState);
+    const { Notice: text } = failed ?? own[0] ?? {};
+    if (text) return { name, state: failed === undefined ? "open" : "failed", text };
     const { current, outdated } = getTasks(service);
     return computeProgress(service, current, outdated, {
       acceptsRollback: acceptsRollback(service.Spec.Name ?? ""),

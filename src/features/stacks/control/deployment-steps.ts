@@ -45,6 +45,7 @@ import {
 import { isVisible, restrictView } from "../../access/control/visibility.ts";
 import { getStack, stackLabel, type UserSpec } from "../../access/model/user.ts";
 import { keepDecidedCount } from "../../scaling/model/count.ts";
+import { findFailedCopy } from "../../volumes/control/initial-copies/state.ts";
 import type { PlanAction } from "../model/stack-plan.ts";
 import { hideServices, joinGroups } from "./joint-write.ts";
 
@@ -289,6 +290,7 @@ function decideService(
     // The write resumes a paused update, and clears the status of an earlier rollback.
     !["updating", "completed"].includes(updateStatus?.state ?? "completed") ||
     before.release?.phase === "failed" ||
+    findFailedCopy(before, view) !== null ||
     isUnscheduledJob(step);
   return { id, action: "none", group: needsWrite ? group : [] };
 }

@@ -12,7 +12,7 @@ import { readScalePolicy } from "../../../model/scale-policy.ts";
 import type { Service } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
-import { mountedVolumes } from "../../../model/volume-declarations.ts";
+import { mountedVolumes, readCopySource } from "../../../model/volume-declarations.ts";
 import { writtenMounts } from "../../../model/volume-writers.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
@@ -77,6 +77,7 @@ export function findReplacedVolumes(
     const isNew =
       name !== null &&
       !name.includes("{{") &&
+      readCopySource(next?.volume?.labels ?? {}) === null &&
       !findVolume(view, name) &&
       findListedCopies(view, name).length === 0;
     const found =

@@ -1,6 +1,7 @@
 /** Describes what a deployment would change, from a rehearsal on a copy of the store. */
 
 import type { StackDefinition } from "../../../backend/stacks.ts";
+import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { describeEvictions, describeMoves } from "../../../manager/rehearsal/outcomes.ts";
 import { specWarnings } from "../../../manager/spec-warnings.ts";
@@ -11,6 +12,7 @@ import type { View } from "../../../store/types.ts";
 import { redactText } from "../../access/control/redact.ts";
 import type { UserSpec } from "../../access/model/user.ts";
 import { ignoredCountWarnings } from "../../scaling/model/count.ts";
+import { describeInitialCopies } from "../../volumes/control/initial-copies/admission.ts";
 import {
   labelChangeWarnings,
   missingSecretWarnings,
@@ -102,7 +104,7 @@ export function* computePlan(
     Services: services.sort((a, b) => (a.Name < b.Name ? -1 : 1)),
     Objects: objects,
     Warnings: [
-      ...(yield* collectWarnings(view, written, rehearsed)),
+      ...(yield* collectWarnings(view, written, rehearsed, context.now)),
       ...(yield* describeEvictions(view, outcome, context.user)),
       ...(yield* describeMoves(view, outcome, affected, context.user)),
     ],
@@ -117,14 +119,17 @@ export function* collectWarnings(
   view: View,
   written: View,
   steps: readonly RehearsedStep[],
+  now: InstantMs,
 ): Steps<string[]> {
   const warnings: string[] = [];
+  const copies = new Set<string>();
   for (const { step, id } of steps) {
     const add = (texts: readonly string[]) =>
       warnings.push(...texts.map((text) => `${step.kind} ${step.name}: ${text}`));
     if (step.kind === "service") {
       add(specWarnings(written, step.spec));
       add(missingSecretWarnings(step.spec, written));
+      for (const line of describeInitialCopies(step.spec, view, now)) copies.add(line);
       // In a stack file, the count is known to apply only to a new service.
       const current = step.origin === "update" ? view.table("services").get(id) : undefined;
       if (current !== undefined) add(ignoredCountWarnings(step.spec, current));
@@ -141,7 +146,7 @@ export function* collectWarnings(
     }
     yield;
   }
-  return warnings;
+  return [...warnings, ...copies];
 }
 
 /** Returns the services of the steps, and those that the renewal of a secret or config updates. */

@@ -1,4 +1,4 @@
-/** The controller that advances transfers, moves volumes that follow their tasks, and starts standby runs. */
+/** The controller that advances transfers, moves volumes that follow their tasks, and starts initial copies and standby runs. */
 
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -23,6 +23,7 @@ import {
 } from "../model/managed-volume.ts";
 import { stepActivation } from "./activation.ts";
 import { hasElapsed } from "./deadlines.ts";
+import { cancelUnwantedCopy, startInitialCopy } from "./initial-copies/start.ts";
 import {
   downtimeBackOffFactor,
   downtimeBackOffMsMax,
@@ -61,7 +62,8 @@ function isRelevantChange({ table, before, after }: Change): boolean {
     const hasMounts = (task: Task | null) => (task?.spec.container.mounts.length ?? 0) > 0;
     return hasMounts(after ?? before);
   }
-  return table === "volumes" || table === "nodes" || table === "services";
+  // An initial copy can depend on a secret and on the rights of a user.
+  return ["volumes", "nodes", "services", "secrets", "users"].includes(table);
 }
 
 function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
@@ -104,6 +106,7 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
       const action =
         dropAbandonedRow(volume, view) ??
         dropLostCopies(volume, view) ??
+        startInitialCopy(volume, context, random) ??
         closeFailures(volume, context) ??
         stepStandby(volume, context, random);
       builder.add(action === null ? [] : [action]);
@@ -160,6 +163,8 @@ function cancelIfUnnecessary(
   volumes: readonly TransferredVolume[],
   context: TransferContext,
 ): ActionGroup | null {
+  const unwanted = volumes.flatMap((volume) => cancelUnwantedCopy(volume, context.view) ?? []);
+  if (unwanted.length > 0) return unwanted;
   const isOptional = volumes.every(
     ({ transfer }) => transfer.isAutomatic && transfer.phase === "copying",
   );

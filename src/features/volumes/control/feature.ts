@@ -12,6 +12,8 @@ import { volumeController } from "./controller.ts";
 import { volumeDeclarationController } from "./declare.ts";
 import { createFallbackController } from "./fallback.ts";
 import { IdealVolumes } from "./ideal-volumes.ts";
+import { checkInitialCopies } from "./initial-copies/admission.ts";
+import { awaitsInitialCopy, findFailedCopy } from "./initial-copies/state.ts";
 import { doubtLocations } from "./locate.ts";
 import { awaitsVolumeMove } from "./lookup.ts";
 import { nodeListController } from "./node-lists.ts";
@@ -37,7 +39,10 @@ export const volumesFeature: ControlFeature = {
   },
   sessionParts: [VolumeSessions],
   admission: {
-    checkService: checkVolumeDeclarations,
+    checkService(view, spec, current) {
+      checkVolumeDeclarations(view, spec, current);
+      checkInitialCopies(view, spec, current);
+    },
     checkRollback: checkVolumeDeclarations,
     checkSecretContent: checkRepositoryFile,
   },
@@ -47,7 +52,9 @@ export const volumesFeature: ControlFeature = {
       return createVolumePass(view);
     },
   },
-  updates: { keepsTask: awaitsVolumeMove },
+  updates: {
+    keepsTask: (task, view) => awaitsVolumeMove(task, view) || awaitsInitialCopy(task, view),
+  },
   verdicts: {
     warnAboutSwarm: listAmbiguousSecrets,
     warnAboutSpec: retentionWarnings,
@@ -61,6 +68,7 @@ export const volumesFeature: ControlFeature = {
     warnAboutService: (service, view) => [
       ...exclusiveSharingWarnings(service, view),
       ...missingSecretWarnings(service.spec, view),
+      ...[findFailedCopy(service, view) ?? []].flat(),
     ],
   },
 };

@@ -35,3 +35,9 @@ export const pausesPerCauseMax = 5;
 export const targetRecheckMs = 10_000;
 /** The maximum length of an error that a node reports, in characters. */
 export const reportedErrorLengthMax = 1_024;
+/** @limit Services and the swarm: Volumes with `shoal.volume.from` that one node fills at a time. The others wait. */
+export const initialCopiesPerNodeMax = 4;
+/** How often an initial copy is tried with one snapshot and one version of its services. */
+export const initialCopyAttemptsMax = 3;
+/** The delay between two attempts of an initial copy. */
+export const initialCopyRetryMs = 2_000;

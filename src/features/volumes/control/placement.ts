@@ -10,7 +10,11 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import type { Node } from "../../../model/node.ts";
 import type { Task, VolumeBinding } from "../../../model/task.ts";
 import { type TaskError, volumeNodeError } from "../../../model/task-reason.ts";
-import { hasManagedLabel, mountedVolumes } from "../../../model/volume-declarations.ts";
+import {
+  hasManagedLabel,
+  mountedVolumes,
+  readCopySource,
+} from "../../../model/volume-declarations.ts";
 import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
@@ -34,7 +38,11 @@ export function createVolumePass(view: View): PlacementPass {
       if (plan?.kind !== "bind") return plan?.reason ?? task;
       volumesByTask.set(task.id, plan.volumes);
       if (plan.task.nodeId !== null) return plan.task;
-      return { ...plan.task, nodeId: findLinkedNode(task, findLinked(plan.volumes), view) };
+      const linked = findLinked(plan.volumes);
+      // The initial copy of a linked volume decides the node.
+      const copy = linked.find(({ labels, nodeId }) => nodeId === null && readCopySource(labels));
+      const reason = copy && unavailableReason(copy, view);
+      return reason ?? { ...plan.task, nodeId: findLinkedNode(task, linked, view) };
     },
     assign({ id }, nodeId) {
       const volumes = volumesByTask.get(id) ?? [];
@@ -140,14 +148,18 @@ function withVolumeLocation(cause: TaskError, volumes: readonly ManagedVolume[])
 }
 
 /**
- * Returns a volume that the task's service declares but that has no row yet. The service's spec is
- * read as well, because a change of these labels does not replace tasks.
+ * Returns a volume that the task's service declares but that has no row yet, or whose row would still
+ * start empty. The service's spec is read as well, because a change of these labels does not replace
+ * tasks.
  */
 function findUnregisteredVolume(task: Task, view: View): string | undefined {
   const current = view.table("services").get(task.serviceId)?.spec.task ?? task.spec;
-  return mountedVolumes(current.container, task).find(
-    ({ name, labels }) => hasManagedLabel(labels) && findVolume(view, name) === undefined,
-  )?.name;
+  return mountedVolumes(current.container, task).find(({ name, labels }) => {
+    if (!hasManagedLabel(labels)) return false;
+    const volume = findVolume(view, name);
+    if (volume?.state !== "unplaced") return volume === undefined;
+    return readCopySource(labels) !== null && readCopySource(volume.labels) === null;
+  })?.name;
 }
 
 function unregisteredReason(name: string, view: View): string {

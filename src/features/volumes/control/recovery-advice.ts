@@ -2,7 +2,9 @@
  * Advises how to bring back a volume whose data is unavailable. Each command states the writes that
  * it gives up, so that the advice is safe to follow in any order.
  */
+
 import { nodeName } from "../../../manager/common/lookup.ts";
+import { readCopySource } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { findSpareCopy, listOldCopies } from "../model/copies.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
@@ -10,8 +12,7 @@ import { directoryCaveat } from "./backups/status.ts";
 import { findListedCopies, findSilentNodes } from "./node-lists.ts";
 
 export function recoveryAdvice(volume: ManagedVolume, view: View): string {
-  const forget = `"shoal volume forget ${volume.name}" to start without the data, which gives up all writes`;
-  const commands = [...listDatedCommands(volume, view), forget].join(", or ");
+  const commands = [...listDatedCommands(volume, view), describeReset(volume)].join(", or ");
   const unknownBackup = mayRestore(volume) ? "" : " (or restore a backup, if it has one)";
   return `run ${commands}${unknownBackup}${describeAbsentSpare(volume, view)}`;
 }
@@ -67,10 +68,14 @@ function listSearchCommands(volume: ManagedVolume, view: View): readonly string[
   return [
     ...listDatedCommands(volume, view),
     ...(dataNodeIds.length > 0 ? [adoptionAdvice(volume, view)] : []),
-    ...(nodeId === null
-      ? [`"shoal volume forget ${name}" to start without the data, which gives up all writes`]
-      : []),
+    ...(nodeId === null ? [describeReset(volume)] : []),
   ];
+}
+
+function describeReset({ name, labels }: ManagedVolume): string {
+  const sourceName = readCopySource(labels);
+  const start = sourceName === null ? "without the data" : `with a new copy of ${sourceName}`;
+  return `"shoal volume forget ${name}" to start ${start}, which gives up all writes`;
 }
 
 function listDatedCommands(volume: ManagedVolume, view: View): readonly string[] {

@@ -7,6 +7,7 @@ import { ofService } from "../../../model/mentions.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { findCopy, type ListedCopy } from "../model/copies.ts";
+import { failedCopyState } from "../model/initial-copy.ts";
 import {
   isActivating,
   isClosedForTransfer,
@@ -18,6 +19,7 @@ import { isStoppedForBackup } from "../model/volume-backup.ts";
 import { stoppedMsMax } from "./backups/limits.ts";
 import { backupNotices } from "./backups/status.ts";
 import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
+import { describeNextCopy, findNextCopy } from "./initial-copies/state.ts";
 import { awaitsVolumeMove, canGoBack, servicesUsing, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
 import { adoptionAdvice, describeSearch, recoveryAdvice, rejoinAdvice } from "./recovery-advice.ts";
@@ -27,6 +29,7 @@ import { sourceProblem } from "./targets.ts";
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
 export function displayState(volume: ManagedVolume, view: View): string {
   if (volume.transfer !== null) return volume.transfer.phase;
+  if (findNextCopy(volume, view)?.kind === "failed") return failedCopyState;
   if (volume.nodeId === null) return volume.state;
   const node = view.table("nodes").get(volume.nodeId);
   if (node === undefined) return "lost";
@@ -44,7 +47,7 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   if (state === "ambiguous") {
     return `volume ${name} ${problem}; choose one with "shoal volume adopt ${name} NODE", which gives up the writes that only the others have`;
   }
-  if (state === "unplaced") return null;
+  if (state === "unplaced") return describeNextCopy(volume, view);
   if (nodeId === null) return `volume ${name} has no data; ${recoveryAdvice(volume, view)}`;
   const node = view.table("nodes").get(nodeId);
   if (volume.keptFrom !== undefined && (node === undefined || node.state === "down")) {
@@ -207,10 +210,11 @@ function describeTransfer(volume: ManagedVolume, view: View): string {
   const { name, transfer, sizeBytes } = volume;
   if (transfer === null) return "";
   const target = nodeName(view, transfer.nodeId);
+  const sourceName = transfer.restore?.sourceName;
   const subject = {
     move: `volume ${name} is moving to ${target}`,
     promote: `volume ${name} is switching to its ${findCopy(volume, "standby")?.copyId === transfer.copyId ? "standby" : "spare"} copy on ${target}`,
-    restore: `volume ${name} is being restored on ${target}`,
+    restore: `volume ${name} is being ${sourceName === undefined ? "restored" : `copied from ${sourceName}`} on ${target}`,
   }[transfer.kind];
   if (transfer.phase === "stopping")
     return `${subject}: stopping its tasks; ${describeWayOut(volume)}`;
@@ -220,7 +224,8 @@ function describeTransfer(volume: ManagedVolume, view: View): string {
   if (transfer.isPhaseDone) return `${subject}: waiting for other tasks of its services to start`;
   if (transfer.progress === null || transfer.progress.pass === 0) {
     // An attempt that cannot connect is repeated at once, and never gets beyond this step.
-    const failure = describeLastFailure(volume, view);
+    // The tasks that wait for an initial copy show this text to users who may not read the failure.
+    const failure = sourceName === undefined ? describeLastFailure(volume, view) : null;
     return `${subject}: preparing${failure === null ? "" : `; ${failure}`}`;
   }
   const { pass, bytes, totalBytes: expectedBytes = sizeBytes ?? 0 } = transfer.progress;

@@ -23,6 +23,12 @@ const filesImage: parse.LabelParser<string> = {
   parse: (text) => (parse.referencePattern.test(text) ? text : undefined),
 };
 
+const sourceVolumeName: parse.LabelParser<string> = {
+  expected: "the full name of a volume that has backups, such as shop_db",
+  parse: (text) => (/^[a-zA-Z0-9][\w.-]{1,254}$/.test(text) ? text : undefined),
+  explain: (text) => (text.includes("{{") ? "the source cannot be a template" : undefined),
+};
+
 const common = {
   targets: ["volume"],
   change: "live",
@@ -57,6 +63,20 @@ export const volumeFiles: LabelDefinition<string | null> = label({
   values: "an image such as `shop_files.conf`, or `none`",
   effect:
     "Places the image's files in the volume, and [keeps what the application wrote](../operate/project-files.md#folders-that-the-application-writes). `shoal stack deploy` sets it.",
+});
+
+export const volumeFrom: LabelDefinition<string | null> = label({
+  ...common,
+  key: "shoal.volume.from",
+  parser: sourceVolumeName,
+  default: null,
+  level: featureLevels.previews,
+  nodeLevel: featureLevels.previews,
+  nodeFeature: "volumes that start as a copy",
+  access: "checked",
+  values: "the full name of a volume, such as `shop_db`",
+  effect:
+    "Fills a new volume from the [newest backup of another volume](../operate/backups.md#start-a-volume-as-a-copy).",
 });
 
 export const volumeMaxDowntime: LabelDefinition<number> = label({

@@ -7,6 +7,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import type { Labels, Stored } from "../../../model/stored.ts";
 import type { CopyOrder, KeptFrom } from "../../../model/volume.ts";
 import { isStandbyNode, type ListedCopy, type VolumeCopy } from "./copies.ts";
+import type { InitialCopy } from "./initial-copy.ts";
 import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
 
 /** How often a node verifies and measures a volume, and removes expired copies. */
@@ -20,7 +21,7 @@ export type ManagedVolumeState =
   | "locating"
   /** Several nodes have data under this name, so an operator must choose one. */
   | "ambiguous"
-  /** No node has data. The volume is created on the node of its first task. */
+  /** No node has data. The volume is created on the node of its first task, or gets its initial copy. */
   | "unplaced"
   /** The node creates the volume, or takes over an existing one. */
   | "creating"
@@ -178,6 +179,8 @@ export interface ManagedVolume extends Stored {
   readonly imageFailure?: { readonly nodeId: string; readonly error: string } | undefined;
   /** Set if the volume is a kept copy (kept-copy.ts). */
   readonly keptFrom?: KeptFrom | undefined;
+  /** It can be outdated: use `findInitialCopy`. */
+  readonly initialCopy?: InitialCopy | undefined;
   /** Absent unless the volume has the label `shoal.backup`. */
   readonly backup?: VolumeBackup | undefined;
 }

@@ -11,6 +11,8 @@ export interface BackupJob {
   /** The name in the volume's label. Absent in the records of earlier releases. */
   readonly secretName?: string | undefined;
   readonly copyId: string;
+  /** The stack that owned the volume when the job began. Absent in the records of earlier releases. */
+  readonly stack?: string | undefined;
   readonly mode: BackupMode;
   /** True if the schedule started the job. Only such a job is retried. */
   readonly isScheduled: boolean;
@@ -80,6 +82,8 @@ export interface CompletedBackup {
   readonly secretName?: BackupJob["secretName"];
   /** The node that made the backup. Absent in the records of 0.1.0. */
   readonly nodeId?: string;
+  /** The stack that the snapshot records. Absent in the records of earlier releases. */
+  readonly stack?: string | undefined;
   readonly snapshot: BackupSnapshot;
   readonly warning: string | null;
 }
@@ -101,6 +105,8 @@ export interface RestoreSource {
   readonly snapshot: BackupSnapshot;
   /** The lineage that the volume has after the restore. If absent, it keeps its own. */
   readonly lineage?: string | undefined;
+  /** The volume whose snapshot it is. It is set only for an initial copy. */
+  readonly sourceName?: string;
 }
 
 /** Returns true if a backup in the mode `stop` requires that no task uses the volume. */

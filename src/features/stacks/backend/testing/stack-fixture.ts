@@ -9,6 +9,7 @@ import {
   createClusterBackend,
 } from "../../../../daemon/backend/cluster.ts";
 import { allocatorController } from "../../../../manager/allocator/allocator.ts";
+import type { Controller } from "../../../../manager/common/controller.ts";
 import { lookUp } from "../../../../manager/common/lookup.ts";
 import { orchestratorControllers } from "../../../../manager/orchestrator/controllers.ts";
 import { placementController } from "../../../../manager/placement/placement.ts";
@@ -43,15 +44,15 @@ export const planOptions: { showValues: boolean; signal: AbortSignal } = {
 export const noOptions = { ifUnchanged: null, message: "", file: null } as const;
 
 /** Converts a stack file. The content of a secret or config is the name of its file. */
-export function defineStack(text: string, prune = false): StackDefinition {
+export function defineStack(text: string, prune = false, name = "st"): StackDefinition {
   const { file } = readStack([readYaml(text)], {}, () => []);
-  const stack = toDesiredStack("st", createStack("st", { file, path: (path) => path }), (path) =>
+  const stack = toDesiredStack(name, createStack(name, { file, path: (path) => path }), (path) =>
     btoa(path),
   );
   const readFiles = (kind: "secret" | "config") =>
     stack.files.filter((item) => item.kind === kind).map(({ body }) => readFileSpec(body, kind));
   return {
-    name: "st",
+    name,
     networks: stack.networks.map(({ body }) => readNetworkSpec(body) as NetworkSpec),
     secrets: readFiles("secret"),
     configs: readFiles("config"),
@@ -67,13 +68,14 @@ export class StackFixture {
   /** Every read and write of the backends waits for it. */
   linearize: () => Promise<void> = async () => {};
 
-  constructor(seed = 1) {
+  constructor(seed = 1, otherControllers: readonly Controller[] = []) {
     const controllers = [
       sleepingDependencyController,
       ...orchestratorControllers,
       httpProxyController,
       allocatorController,
       rolloutController,
+      ...otherControllers,
     ];
     const cluster = createClusterFixture(controllers, seed, 5, [placementController]);
     const { store, proposer, clock } = cluster;

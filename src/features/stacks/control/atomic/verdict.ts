@@ -17,6 +17,7 @@ import { isAsleep } from "../../../../model/sleep.ts";
 import { compareAge, type Task } from "../../../../model/task.ts";
 import { isTerminal } from "../../../../model/task-state.ts";
 import { findHoldReason, toFailureCause } from "../../../../model/update-reason.ts";
+import { findFailedCopy } from "../../../volumes/control/initial-copies/state.ts";
 import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { PhaseResult, RolloutContext } from "./context.ts";
@@ -36,6 +37,8 @@ export function judgeService(context: RolloutContext, service: Service): PhaseRe
     return fail(status.message, status.wasHeld ? undefined : status.failure);
   }
   if (job?.restoredAt !== undefined) return fail("the job was rolled back");
+  const failedCopy = findFailedCopy(service, view);
+  if (failedCopy !== null) return fail(failedCopy);
   if (release != null) return "waiting";
   if (job?.scheduledAt !== undefined || isAsleep(service)) return "done";
   const tasks = [...view.table("tasks").by("service", service.id)].filter(

@@ -198,7 +198,7 @@ function startMaintenance(
 
 /** Creates a job, and marks its repository as busy. */
 function newJob(
-  { copyId }: ManagedVolume,
+  { copyId, stack }: ManagedVolume,
   kind: BackupJob["kind"],
   requestId: string | null,
   secretId: string,
@@ -213,6 +213,7 @@ function newJob(
     secretId,
     secretName,
     copyId,
+    stack,
     mode,
     isScheduled: false,
     ...state,

@@ -89,7 +89,8 @@ export function assignRestore(volume: ManagedVolume, view: View): AssignedRestor
   const source = volume.transfer?.restore;
   const secret = view.table("secrets").get(source?.secretId ?? "");
   if (source === undefined || secret === undefined) return undefined;
-  return { secret: toRepositorySecret(secret), snapshot: source.snapshot };
+  const room = source.sourceName !== undefined && ({ needsRoom: true } as const);
+  return { secret: toRepositorySecret(secret), snapshot: source.snapshot, ...room };
 }
 
 /** The fields of the report are not trusted, because any worker can send one. */
@@ -216,6 +217,7 @@ function finishJob(
       secretId: job.secretId,
       secretName: job.secretName,
       nodeId,
+      stack: job.stack,
       snapshot,
       warning,
     },
@@ -233,7 +235,12 @@ function toSnapshot(
   if (typeof id !== "string" || !/^[0-9a-f]{64}$/.test(id)) return null;
   // Advice states this time, so a node whose clock is ahead must not promise later writes.
   const takenAt = time > now ? phaseStartedAt : (time as InstantMs);
-  return { id, time: takenAt, sizeBytes: toCount(reported?.sizeBytes), mode };
+  const diskBytes = toCount(reported?.diskBytes);
+  const sizes = {
+    sizeBytes: toCount(reported?.sizeBytes),
+    ...(diskBytes !== null && { diskBytes }),
+  };
+  return { id, time: takenAt, ...sizes, mode };
 }
 
 function toText(value: unknown): string {

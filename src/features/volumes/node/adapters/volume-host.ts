@@ -155,10 +155,13 @@ export class DiskVolumeHost implements VolumeHost {
         if (bytes !== restoredBytes) onProgress({ pass: 1, bytes });
         restoredBytes = bytes;
       };
-      // The size of a snapshot includes its holes, so it is no reason to refuse the restore.
-      await this.#room.occupy([directory], assignment.restore?.snapshot.sizeBytes ?? 0, () =>
-        restoreInto(this.backups.store, assignment.restore, directory, onBytes, signal),
-      );
+      const { restore } = assignment;
+      const { diskBytes, sizeBytes } = restore?.snapshot ?? {};
+      const fill = () => restoreInto(this.backups.store, restore, directory, onBytes, signal);
+      // The size of a snapshot includes its holes, so it is no reason to refuse a recovery.
+      await (restore?.needsRoom === true
+        ? this.#room.reserve([directory], diskBytes ?? sizeBytes ?? 0, signal, fill)
+        : this.#room.occupy([directory], sizeBytes ?? 0, fill));
       await this.#local.checkReplaceable(name);
       return await this.#complete(assignment);
     }
