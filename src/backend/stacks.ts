@@ -1,5 +1,7 @@
 /** The backend contract for plans, deployments and revisions. */
 
+import type { ExpiryRequest } from "../features/expiry/model/lifetime.ts";
+import type { StackJson, StackRemovalJson } from "../features/expiry/model/stack-json.ts";
 import type {
   DeploymentJson,
   PlanJson,
@@ -20,6 +22,7 @@ export interface StackDefinition {
   readonly services: readonly ServiceSpec[];
   /** Removes the stack's services that the definition does not contain. */
   readonly prune: boolean;
+  readonly expires?: ExpiryRequest;
   /** The names of the services whose label `shoal.depends_on` stands for the key `depends_on` of a file. */
   readonly servicesWithDependsOn?: readonly string[];
 }
@@ -42,8 +45,19 @@ export interface DeploymentOptions {
   readonly atomic?: { readonly wantsBackup: boolean } | undefined;
 }
 
+export interface StackBackend extends DeploymentBackend, StackLifetimeBackend {}
+
+export interface StackLifetimeBackend {
+  /** Includes the expiring stacks that have no services. */
+  list(): Promise<readonly StackJson[]>;
+  /** Does what a deployment with this period does first, so that the images of its builds expire too. */
+  beginPeriod(name: string, periodMs: number): Promise<void>;
+  /** Removes a stack with its volumes and images, and waits for the nodes that are ready. */
+  remove(name: string): Promise<StackRemovalJson>;
+}
+
 /** A revision of null selects the last one that succeeded. */
-export interface StackBackend {
+export interface DeploymentBackend {
   /** Throws the same errors as `deploy`, and changes nothing. */
   plan(stack: StackDefinition, options: PlanOptions): Promise<PlanJson>;
   /** Validates all objects, and then writes them one by one. */

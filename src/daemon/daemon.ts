@@ -18,6 +18,8 @@ import { openAlerts } from "../features/alerts/backend/node-alerts.ts";
 import { connectInTask } from "../features/console/node/adapters/core-connection.ts";
 import { TaskPortForwarder } from "../features/console/node/port-forwarder.ts";
 import { controlFeatures } from "../features/control-features.ts";
+import { auditRemovals } from "../features/expiry/backend/audit.ts";
+import { DiskStackHost } from "../features/expiry/node/adapters/stack-host.ts";
 import { accessLogSource } from "../features/http/model/access-log.ts";
 import { accessLogPath } from "../features/http/model/proxy.ts";
 import { serveAccessLog } from "../features/http/node/adapters/access-log.ts";
@@ -295,6 +297,14 @@ async function openNode(
     logs,
     conditions,
     sockets: taskSockets,
+    stackHost: new DiskStackHost({
+      engine,
+      images,
+      collectImages: (ids) => housekeeping.collectImages(ids),
+      cacheMounts: housekeeping.cacheMounts,
+      dataRoot: config.dataRoot,
+      clock,
+    }),
     hasFilledDisk: (taskId) => housekeeping.layers.hasFilledDisk(taskId),
     images: housekeeping.withCollection(sources.forTasks),
     findImageId: (reference) => images.find(reference)?.id ?? null,
@@ -363,6 +373,7 @@ async function openNode(
   const dashboard = new NodeDashboard(swarm, clock, log);
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
+  swarm.onManager(auditRemovals(audit, clock, log));
   const loginParts = { clock: corrected(clock), listener: userListener, audit, log };
   return {
     logins: openLogins(swarm, config.proxies, loginParts),

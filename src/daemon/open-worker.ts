@@ -9,6 +9,7 @@ import type { Engine } from "../engine/engine.ts";
 import type { FeatureHosts } from "../features/agent-parts.ts";
 import { createAgentParts } from "../features/agent-parts.ts";
 import type { TaskPortForwarder } from "../features/console/node/port-forwarder.ts";
+import type { StackHost } from "../features/expiry/node/agent-part.ts";
 import type { HttpProxy } from "../features/http/node/proxy.ts";
 import { withProxy } from "../features/http/node/with-proxy.ts";
 import type { NodeLogs } from "../features/logs/node/node-logs.ts";
@@ -83,6 +84,7 @@ export function createWorkerOpener(dependencies: {
   readonly findImageId: (reference: string) => string | null;
   readonly sockets: TaskSocketProvider;
   readonly logs: NodeLogs;
+  readonly stackHost: StackHost;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
   readonly corePath: string;
   readonly proxies: Proxies;
@@ -156,6 +158,7 @@ export function createWorkerOpener(dependencies: {
         onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
         onReboot: (order) => void dependencies.rebooter.obey(order),
         volumeHost,
+        stackHost: dependencies.stackHost,
       };
       const newAgent = createAgent({
         nodeId: options.nodeId,

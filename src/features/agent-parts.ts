@@ -3,6 +3,7 @@
 import type { LogAssignment } from "../wire/logs.ts";
 import type { RebootOrder } from "../wire/session.ts";
 import type { AgentContext, AgentPart } from "../worker/agent-part.ts";
+import { type StackHost, StackOrdersPart } from "./expiry/node/agent-part.ts";
 import type { AgentProxy } from "./http/node/agent-part.ts";
 import { createHttpPart } from "./http/node/agent-part.ts";
 import { createLogsPart } from "./logs/node/agent-part.ts";
@@ -19,6 +20,7 @@ import type { VolumeHost } from "./volumes/node/volume-host.ts";
 /** What the features need from the host. A node lacks each feature whose adapter is absent. */
 export interface FeatureHosts {
   readonly volumeHost?: VolumeHost;
+  readonly stackHost?: StackHost;
   readonly httpProxy?: AgentProxy;
   readonly mesh?: AgentMesh;
   readonly loadSources?: LoadSources;
@@ -30,8 +32,11 @@ export interface FeatureHosts {
 export function createAgentParts(hosts: FeatureHosts, context: AgentContext): readonly AgentPart[] {
   const sleep = hosts.sleepHost && createSleepPart(hosts.sleepHost, context);
   const connections = sleep && { countConnections: sleep.countConnections };
+  const volumes = hosts.volumeHost && new VolumesPart(hosts.volumeHost, context);
+  const volumeJobsEnded = async () => await volumes?.reconciler.jobsEnded();
   return [
-    hosts.volumeHost && new VolumesPart(hosts.volumeHost, context),
+    volumes,
+    hosts.stackHost && new StackOrdersPart(hosts.stackHost, context, volumeJobsEnded),
     sleep,
     hosts.httpProxy && createHttpPart(hosts.httpProxy, context),
     hosts.loadSources && createScalingPart({ ...hosts.loadSources, ...connections }, context),

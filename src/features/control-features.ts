@@ -4,6 +4,7 @@ import type { ControlFeature } from "../manager/hooks.ts";
 import { accessFeature } from "./access/control/feature.ts";
 import { alertsFeature } from "./alerts/control/feature.ts";
 import { distanceFeature } from "./distance/control/feature.ts";
+import { expiryFeature } from "./expiry/control/feature.ts";
 import { followedTagsFeature } from "./followed-tags/control/feature.ts";
 import { httpFeature } from "./http/control/feature.ts";
 import { loginFeature } from "./login/control/feature.ts";
@@ -31,6 +32,7 @@ export const controlFeatures: readonly ControlFeature[] = [
   sleepFeature,
   maintenanceFeature,
   stacksFeature,
+  expiryFeature,
   followedTagsFeature,
   alertsFeature,
 ];

@@ -17,6 +17,7 @@ export type ApiErrorKind =
   | "unknown-cluster-route"
   | "unknown-depends-on-field"
   | "unknown-atomic-field"
+  | "unknown-expires-field"
   | "unknown-default-message-field"
   | "unknown-copy-operation";
 
@@ -34,6 +35,7 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   ["unknown-cluster-route", /no such path/],
   ["unknown-depends-on-field", /ServicesWithDependsOn/],
   ["unknown-atomic-field", /unknown field "Atomic"/],
+  ["unknown-expires-field", /unknown field "Expires"/],
   ["unknown-default-message-field", /unknown field "DefaultMessage"/],
   ["unknown-copy-operation", /^the other node requested an unknown operation$/],
 ];

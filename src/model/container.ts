@@ -163,4 +163,6 @@ export interface TaskVolumeUse {
   readonly stack: string | null;
   /** True if the service is exclusive, so that the task shares no volume with another writer. */
   readonly isExclusive: boolean;
+  /** Set if the stack expires. See `Volume.lifetimeId`. */
+  readonly lifetimeId?: string;
 }

@@ -98,3 +98,6 @@ export interface ImageUsage {
   /** The number of child images on this node. */
   readonly children: number;
 }
+
+/** The stack for which the swarm has built an image. Compose sets it too, also on volumes. */
+export const projectLabel = "com.docker.compose.project";

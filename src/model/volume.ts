@@ -28,6 +28,11 @@ export interface Volume extends VolumeSpec {
   readonly copyId?: string | null;
   /** The stack that owns the data, which takes precedence over the label. It is "" for the admins. */
   readonly stack?: string | undefined;
+  /**
+   * Set if the volume was created for a stack that expires. That stack writes to no other volume, and
+   * its removal deletes no other.
+   */
+  readonly lifetimeId?: string | undefined;
   /** What the managers last said about this copy. It outlives their record of the volume. */
   readonly history?: CopyHistory | undefined;
   /** Set if the volume was set aside when other data took its name. No prune removes it. */

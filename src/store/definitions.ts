@@ -127,6 +127,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.stackRevisions,
     name: (row) => row.id,
   },
+  stackLifetimes: {
+    noun: "stack",
+    level: featureLevels.previews,
+    feature: "stacks that expire, or their removal with --volumes",
+    indexes: tableIndexes.stackLifetimes,
+    name: (row) => row.stack,
+  },
   quotas: {
     noun: "quota",
     level: featureLevels.accessControl,

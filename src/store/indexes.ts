@@ -1,6 +1,7 @@
 /** The indexes of each table, and which of them are unique. */
 
 import { getStack } from "../features/access/model/user.ts";
+import { isCurrent } from "../features/expiry/model/lifetime.ts";
 import { listRestorableHosts } from "../features/http/model/restorable-hosts.ts";
 import { listHttpSecrets } from "../features/http/model/secrets.ts";
 import { isActivePhase } from "../features/stacks/model/rollout.ts";
@@ -273,6 +274,12 @@ export const tableIndexes: TableIndexes = {
     },
     stack: { unique: null, indexValues: ({ stack }) => [stack] },
   },
+  stackLifetimes: {
+    // The name of a stack that expires or is being removed.
+    current: { unique: "stale", indexValues: (row) => (isCurrent(row) ? [row.stack] : []) },
+    stack: { unique: null, indexValues: ({ stack }) => [stack] },
+    node: { unique: null, indexValues: ({ nodeIds }) => nodeIds },
+  },
   quotas: {
     stack: { unique: "stale", indexValues: ({ stack }) => [stack] },
   },
@@ -289,6 +296,10 @@ export const tableIndexes: TableIndexes = {
   },
   nodeVolumes: {
     name: { unique: null, indexValues: ({ volumes }) => volumes.map(({ name }) => name) },
+    stack: {
+      unique: null,
+      indexValues: ({ volumes }) => [...new Set(volumes.map(({ stack }) => stack))].filter(Boolean),
+    },
   },
   hostedManifests: {
     repository: { unique: null, indexValues: (row: HostedManifest) => [row.repository] },

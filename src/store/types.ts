@@ -3,6 +3,7 @@
 import type { Quota } from "../features/access/model/quota.ts";
 import type { User } from "../features/access/model/user.ts";
 import type { Alert, Receiver, Silence } from "../features/alerts/model/alert.ts";
+import type { StackLifetime } from "../features/expiry/model/lifetime.ts";
 import type { HttpHost } from "../features/http/model/host.ts";
 import type { HttpState } from "../features/http/model/settings.ts";
 import type { Issuer } from "../features/login/model/issuer.ts";
@@ -39,6 +40,7 @@ export interface Tables {
   quotas: Quota;
   serviceRevisions: ServiceRevision;
   stackRevisions: StackRevision;
+  stackLifetimes: StackLifetime;
   registryLogins: RegistryLogin;
   reboots: RebootState;
   http: HttpState;
@@ -136,7 +138,7 @@ export interface Indexes {
   configs: "name";
   hostedManifests: "repository" | "tag";
   volumes: "name" | "node" | "state" | "kept-from";
-  nodeVolumes: "name";
+  nodeVolumes: "name" | "stack";
   users: "name" | "certificate";
   issuers: "name";
   /** A session of the dashboard is indexed under `certificate` with the ID of its row. */
@@ -144,6 +146,7 @@ export interface Indexes {
   quotas: "stack";
   serviceRevisions: "service";
   stackRevisions: "stack" | "active";
+  stackLifetimes: "current" | "stack" | "node";
   /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
   registryLogins: "key" | "host" | "stack";
   reboots: never;

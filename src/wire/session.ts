@@ -1,5 +1,6 @@
 /** The protocol between a node's agent and a manager, over one mutual-TLS WebSocket at /session. */
 
+import type { StackOrder, StackReport } from "../features/expiry/model/orders.ts";
 import type { PolicyLabels } from "../features/policy/model/network-policy.ts";
 import type { AddressFamily } from "../lib/host-port.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
@@ -25,6 +26,7 @@ export type FeatureToManager =
   | MeshToManager
   | ScalingToManager
   | SleepToManager
+  | ({ readonly kind: "stack-report" } & StackReport)
   /** Earlier releases ignore it. */
   | { readonly kind: "volume-report"; readonly report: VolumeReport }
   /** The responses of the node's HTTP proxy since its last report. Earlier releases ignore it. */
@@ -37,6 +39,8 @@ export type FeatureToAgent =
   | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
   /** The node's log assignment has changed. Earlier releases ignore it. */
   | { readonly kind: "logs"; readonly assignment: LogAssignment }
+  /** All orders of the node for stacks whose lifetime has ended. Earlier releases ignore it. */
+  | { readonly kind: "stack-orders"; readonly orders: readonly StackOrder[] }
   /** Sent only to a node that reports its boot ID. */
   | ({ readonly kind: "reboot" } & RebootOrder)
   /** Only entry nodes receive it. */
@@ -47,6 +51,8 @@ export interface FirstAssignments {
   readonly logs?: LogAssignment;
   /** Absent if the mesh is off. */
   readonly mesh?: MeshAssignment;
+  /** Absent if there are none. */
+  readonly stackOrders?: readonly StackOrder[];
 }
 
 export type ToManager =
@@ -329,6 +335,8 @@ export interface AssignedTask {
   readonly hasSlept?: true;
   /** True if the task has run before, so a node that does not know it must not start it again. */
   readonly isRestored?: true;
+  /** Set for a task with mounts whose stack expires. See `Volume.lifetimeId`. */
+  readonly lifetimeId?: string;
 }
 /**
  * An endpoint on a network. It is a task's address or, if `taskId` is empty, a node's address on

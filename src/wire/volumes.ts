@@ -45,6 +45,8 @@ export interface HolderAssignment extends NamedCopy {
   /** The node stores these with the data. They are absent if the leader runs an earlier release. */
   readonly history?: CopyHistory;
   readonly stack?: string | undefined;
+  /** Set if the volume belongs to a stack that expires. See `Volume.lifetimeId`. */
+  readonly lifetimeId?: string | undefined;
   /** The nodes that may read the volume, each for one transfer or standby run. */
   readonly readers: readonly {
     readonly nodeId: string;

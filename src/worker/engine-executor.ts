@@ -268,6 +268,7 @@ export function toContainerRequest(
   const volumeUse = {
     stack: getStack(serviceLabels) ?? null,
     isExclusive: isExclusive(serviceLabels),
+    ...(task.lifetimeId !== undefined && { lifetimeId: task.lifetimeId }),
   };
   return {
     id: taskContainerId(task.id),

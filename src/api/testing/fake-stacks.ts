@@ -7,6 +7,9 @@ const notFound = async (): Promise<never> => {
 };
 
 export const fakeStacks: StackBackend = {
+  list: async () => [],
+  beginPeriod: notFound,
+  remove: notFound,
   plan: notFound,
   deploy: notFound,
   planRollback: notFound,

@@ -1,4 +1,5 @@
 /** Formats the plan of a deployment. */
+import { describeExpiry } from "../../features/expiry/model/expiry-text.ts";
 import type {
   PlanAction,
   PlanJson,
@@ -33,6 +34,7 @@ export function formatPlan(plan: PlanJson, showsToken = true): string {
   const details = [
     ...objects,
     ...plan.Services.flatMap(formatService),
+    ...formatExpiry(plan),
     ...plan.Warnings.map((warning) => `Warning: ${warning}`),
   ];
   const lines = [
@@ -42,6 +44,11 @@ export function formatPlan(plan: PlanJson, showsToken = true): string {
     ...(showsToken ? [`Token: ${plan.Token}`] : []),
   ];
   return lines.map((line) => `${escapeLine(line)}\n`).join("");
+}
+
+function formatExpiry({ ExpiresAt }: PlanJson): string[] {
+  if (ExpiresAt === undefined) return [];
+  return [`The stack ${ExpiresAt === null ? "no longer expires" : describeExpiry(ExpiresAt)}.`];
 }
 
 function formatService(service: ServicePlanJson): string[] {

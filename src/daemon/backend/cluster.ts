@@ -12,6 +12,7 @@ import {
   createSourceImageBackend,
 } from "../../features/builds/backend/source-images.ts";
 import { createConsoleBackend } from "../../features/console/backend/console.ts";
+import { createLifetimeBackend } from "../../features/expiry/backend/lifetimes.ts";
 import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
 import { reviewCertificates } from "../../features/http/backend/certificate-renewal.ts";
 import { createHttpBackend } from "../../features/http/backend/http.ts";
@@ -261,14 +262,17 @@ export function createClusterBackend(
     services,
     placement,
     sourceImages: createSourceImageBackend(store, options.buildHost),
-    stacks: createStackBackend({
-      store,
-      clock,
-      random,
-      localNetworks,
-      networks,
-      review: reviewCertificates,
-    }),
+    stacks: {
+      ...createStackBackend({
+        store,
+        clock,
+        random,
+        localNetworks,
+        networks,
+        review: reviewCertificates,
+      }),
+      ...createLifetimeBackend({ store, clock, random }),
+    },
     managedVolumes: {
       ...createManagedVolumeBackend({ clock, random, change, read }),
       ...createVolumeDataBackend({ swarm, store, random, askNode: options.askNode }),

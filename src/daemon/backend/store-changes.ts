@@ -3,6 +3,8 @@
 import type { RowChange } from "../../backend/access.ts";
 import { enforceQuotas } from "../../features/access/control/quotas.ts";
 import { withAccessRecords } from "../../features/access/control/service-records.ts";
+import { readTime } from "../../features/expiry/control/deployments.ts";
+import { guardLifetimes } from "../../features/expiry/control/guard.ts";
 import {
   recordRevisions,
   removeEmptyStackHistory,
@@ -58,12 +60,16 @@ export function createStoreAccess(
           const view = manager.store.view();
           const decision = buildActions(view, manager);
           const group = withAccessRecords(view, decision.group, restrictedUser);
-          // The stack backend has checked that the user owns the stack of a revision.
-          const reviewed = group.filter(({ table }) => table !== "stackRevisions");
+          // The stack backend has checked that the user owns the stack of a revision or a lifetime.
+          const reviewed = group.filter(
+            ({ table }) => table !== "stackRevisions" && table !== "stackLifetimes",
+          );
           const checks = review?.(view, reviewed) ?? [];
           const history = updateHistory(view, decision, author, clock.now());
           const quotas = enforceQuotas(view, group, decision.revisionSource !== undefined);
-          const actions = [...checks, ...group, ...quotas, ...history];
+          const { deployment } = decision;
+          const lifetimes = guardLifetimes(view, group, { ...readTime(clock), deployment });
+          const actions = [...checks, ...group, ...quotas, ...lifetimes, ...history];
           return { decision, actions };
         },
         async ({ decision, actions }) => {

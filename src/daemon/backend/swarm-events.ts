@@ -96,6 +96,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "alertSilences":
     case "serviceRevisions":
     case "stackRevisions":
+    case "stackLifetimes":
     case "registryLogins":
     case "reboots":
     case "swarmBackups":

@@ -29,6 +29,8 @@ export interface StoreChange {
   readonly group: ActionGroup;
   /** Set if the change is a step of a deployment or a rollback. */
   readonly revisionSource?: Omit<RevisionSource, keyof Author>;
+  /** Set for a step of a deployment. The ID is that of the stack's lifetime, or null if it is permanent. */
+  readonly deployment?: { readonly lifetimeId: string | null };
 }
 
 export interface StoreAccess {

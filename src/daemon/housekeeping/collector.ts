@@ -28,6 +28,8 @@ interface Round {
   /** Why the round runs, for the log. */
   readonly cause: string;
   readonly isDryRun?: boolean;
+  /** Replaces the usual sources. */
+  readonly sources?: readonly GarbageSource[];
   readonly isDone?: () => Promise<boolean>;
 }
 
@@ -88,6 +90,11 @@ export class GarbageCollector {
     return this.#rounds.run(() => this.#collect({ scope: "all", cause: "prune", isDryRun }));
   }
 
+  /** Removes all that one source yields, whatever the free space. */
+  collect(source: GarbageSource, cause: string): Promise<GarbageReport> {
+    return this.#rounds.run(() => this.#collect({ scope: "images", cause, sources: [source] }));
+  }
+
   async #collectIfLow(): Promise<void> {
     const isDone = async () => {
       this.#level = diskLevel(await this.#options.readSpace(), this.#level);
@@ -106,8 +113,9 @@ export class GarbageCollector {
     });
   }
 
-  async #collect({ scope, cause, isDryRun = false, isDone }: Round): Promise<GarbageReport> {
-    const { sources, log } = this.#options;
+  async #collect(round: Round): Promise<GarbageReport> {
+    const { scope, cause, isDryRun = false, isDone, sources = this.#options.sources } = round;
+    const { log } = this.#options;
     const report = { removed: [] as Garbage[], problems: [] as string[] };
     for (const source of sources) {
       for await (const { remove, ...garbage } of source(scope, (p) => report.problems.push(p))) {

@@ -19,7 +19,12 @@ import type { Config } from "../config/config.ts";
 import type { NodeEngine } from "../open-engine.ts";
 import { askForNeeds } from "./ask-for-needs.ts";
 import { GarbageCollector } from "./collector.ts";
-import { cacheMountGarbage, downloadGarbage, imageGarbage } from "./image-garbage.ts";
+import {
+  cacheMountGarbage,
+  downloadGarbage,
+  type ImageGarbageOptions,
+  imageGarbage,
+} from "./image-garbage.ts";
 import { layerGarbage } from "./layer-garbage.ts";
 import { LayerWatch } from "./layer-watch.ts";
 import { logGarbage, ownLogGarbage } from "./log-garbage.ts";
@@ -42,6 +47,7 @@ export class Housekeeping {
   readonly layers: LayerWatch;
   readonly #options: HousekeepingOptions;
   readonly #collector: GarbageCollector;
+  readonly #imageOptions: ImageGarbageOptions;
   #unwatch: () => void = () => {};
 
   constructor(options: HousekeepingOptions) {
@@ -55,13 +61,13 @@ export class Housekeeping {
       clock,
       log,
     });
-    const images = imageGarbage({
+    this.#imageOptions = {
       images: nodeEngine.images.collection,
       isManager: () => swarm().managerOrNull() !== null,
       askForNeeds: (keys) => askForNeeds(swarm(), keys),
       releaseBlobs,
       clock,
-    });
+    };
     const { logArchive } = options;
     const logs = logGarbage(
       () => nodeEngine.engine.list(),
@@ -70,7 +76,7 @@ export class Housekeeping {
     this.#collector = new GarbageCollector({
       sources: [
         downloadGarbage(nodeEngine.images.collection),
-        images,
+        imageGarbage(this.#imageOptions),
         cacheMountGarbage(this.cacheMounts),
         async function* (scope) {
           if (scope === "all") yield* logArchive.listGarbage();
@@ -127,6 +133,13 @@ export class Housekeeping {
         collection.noteUse(container.image);
       },
     };
+  }
+
+  /** Removes those of a removed stack's images that are garbage. Returns the problems. */
+  async collectImages(ids: ReadonlySet<string>): Promise<readonly string[]> {
+    for (const id of ids) this.#options.nodeEngine.images.collection.endReservation(id);
+    const source = imageGarbage(this.#imageOptions, ids);
+    return (await this.#collector.collect(source, "its stack was removed")).problems;
   }
 
   /** Handles a manager's request. */

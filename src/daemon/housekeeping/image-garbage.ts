@@ -30,14 +30,21 @@ export interface ImageGarbageOptions {
   readonly clock: Clock;
 }
 
-export function imageGarbage(options: ImageGarbageOptions): GarbageSource {
+/** With `ids`, it yields only those of these images that nothing needs. */
+export function imageGarbage(
+  options: ImageGarbageOptions,
+  ids?: ReadonlySet<string>,
+): GarbageSource {
   const { images, clock } = options;
   return async function* (scope, reportProblem) {
     if (scope === "expired" && !isTrusted(clock)) return;
     const round = images.beginRound();
     try {
       const removable = round.images.filter(
-        (image) => isRemovable(image) && (scope !== "expired" || image.origin === "fetched"),
+        (image) =>
+          isRemovable(image) &&
+          (scope !== "expired" || image.origin === "fetched") &&
+          ids?.has(image.id) !== false,
       );
       if (removable.length === 0) return;
       const keys = [...new Set(removable.flatMap((image) => image.keys))];
@@ -54,6 +61,7 @@ export function imageGarbage(options: ImageGarbageOptions): GarbageSource {
       });
       if (scope === "expired" && needs !== null) await recordUses(images, removable, needs);
       for (const { image, reason, bytes } of removals) {
+        if (ids !== undefined && (!ids.has(image.id) || reason === "on-manager")) continue;
         const kind = reason === "cache" ? "build cache" : "image";
         const remove = async () => {
           await options.releaseBlobs(image.id);

@@ -1,10 +1,11 @@
 /** The list of stacks, and a stack's page with its services, file and history. */
 
 import { type ComponentChild, h } from "preact";
+import type { StackJson } from "../../features/expiry/model/stack-json.ts";
 import type { RevisionJson, StackFileJson } from "../../features/stacks/model/stack-plan.ts";
 import type { Propose } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
-import { byName, compareNames, formatAge } from "./format.ts";
+import { byName, compareNames, formatAge, formatTime } from "./format.ts";
 import { formatState } from "./health.ts";
 import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";
@@ -26,6 +27,7 @@ import { sectionTabs } from "./tabs.ts";
 import { volumeLink } from "./volume-proposals.ts";
 
 const historyIntervalMs = 3_000;
+const expiryIntervalMs = 10_000;
 
 export function stacksView({ services, health }: Overview): ComponentChild {
   const stacks = new Map<string, ServiceRow[]>();
@@ -117,6 +119,7 @@ function servicesSection(props: Props): ComponentChild {
   const volumes = Object.values(overview.volumes).filter(({ stack }) => stack === name);
   const remove = () => propose(proposeStackRemoval(name, overview));
   return [
+    expiryLine(name),
     deploymentSection(name, propose),
     canariesSection(props, services),
     servicesTable(services, overview, "This stack has no services."),
@@ -135,6 +138,24 @@ function servicesSection(props: Props): ComponentChild {
         h("button", { class: "bad", onClick: remove }, "Remove stack"),
       ),
   ];
+}
+
+function expiryLine(name: string): ComponentChild {
+  return loader(`expiry/${name}`, {
+    load: () => apiRequest<StackJson[]>("GET", "/shoal/v1/stacks"),
+    intervalMs: expiryIntervalMs,
+    isQuiet: true,
+    render(stacks) {
+      const expiresAt = stacks.find(({ Name }) => Name === name)?.ExpiresAt;
+      if (expiresAt == null) return null;
+      const date = formatTime(Date.parse(expiresAt));
+      return h(
+        "p",
+        { class: "why" },
+        `This stack expires at ${date}, and is then removed with its volumes.`,
+      );
+    },
+  });
 }
 
 /** The file is loaded only once, so that a reload never discards what the user has typed. */

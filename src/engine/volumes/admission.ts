@@ -1,8 +1,12 @@
 /** Decides whether a starting container may mount its volumes: who owns them, and who else writes to them. */
 
-import { findOwnerConflict } from "../../features/volumes/model/volume-owner.ts";
+import {
+  findLifetimeConflict,
+  findOwnerConflict,
+} from "../../features/volumes/model/volume-owner.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
+import { labelText, shoalLabels } from "../../model/labels.ts";
 import type { Volume } from "../../model/volume.ts";
 import { declaredWriters } from "../../model/volume-declarations.ts";
 import { hasOneWriter, readOnlyAdvice } from "../../model/volume-writers.ts";
@@ -39,7 +43,11 @@ export class VolumeAdmission {
     for (const mount of mounts) {
       const name = mount.source ?? "";
       const volume = this.#options.findVolume(name);
-      const conflict = volume && findOwnerConflict(mount.volume?.labels ?? {}, volume);
+      const lifetimeId = isWritten(mount) ? container.volumeUse?.lifetimeId : undefined;
+      const conflict =
+        volume &&
+        (findOwnerConflict(mount.volume?.labels ?? {}, volume) ??
+          findLifetimeConflict(lifetimeId, volume));
       if (conflict != null) throw failure("failed-precondition", conflict);
       const writer = mount.readOnly ? undefined : this.#findSoleWriter(container, mount, volume);
       if (writer === undefined) continue;
@@ -85,4 +93,10 @@ export class VolumeAdmission {
     // A task's container is not released when it exits, and never starts again.
     return this.#admittedIds.has(id) && (host !== undefined || state === "created");
   }
+}
+
+/** Returns true for a named volume that the container writes to, or in which it places files. */
+function isWritten({ isAnonymous, readOnly, volume }: MountPoint): boolean {
+  const hasFiles = labelText(shoalLabels.volumeFiles, volume?.labels ?? {}) !== undefined;
+  return !isAnonymous && (!readOnly || hasFiles);
 }

@@ -7,7 +7,7 @@ import { getStack } from "../../features/access/model/user.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import type { Container, MountPoint } from "../../model/container.ts";
+import type { Container, MountPoint, TaskVolumeUse } from "../../model/container.ts";
 import {
   anonymousLabel,
   requireLocalDriver,
@@ -285,11 +285,7 @@ export class Volumes {
     }
     const name = mount.source ?? "";
     const path = await this.#volumeLocks.run(name, async () => {
-      const volume = await this.#getOrCreateForMount(
-        container.id,
-        mount,
-        container.volumeUse?.stack,
-      );
+      const volume = await this.#getOrCreateForMount(container.id, mount, container.volumeUse);
       this.#getHolders(name).add(container.id);
       await prepare?.(volume);
       const copyMode = container.host === undefined ? "empty" : "interrupted";
@@ -372,8 +368,9 @@ export class Volumes {
   async #getOrCreateForMount(
     containerId: string,
     mount: MountPoint,
-    taskStack: string | null = null,
+    use?: TaskVolumeUse,
   ): Promise<Volume> {
+    const { stack: taskStack = null, lifetimeId } = use ?? {};
     const { driver, spec } = volumeSpecForMount(mount.source ?? "", mount.volume);
     requireLocalDriver(driver, spec.name);
     refuseIfSealed(this.#volumes.get(spec.name));
@@ -386,8 +383,9 @@ export class Volumes {
     // A task that only borrows a name, such as a backup agent, does not become the owner.
     const isOwner = taskStack !== null && spec.name.startsWith(`${taskStack}_`);
     const owner = isOwner && getStack(labels) === undefined && { stack: taskStack };
+    const expires = isOwner && getStack(labels) === taskStack && lifetimeId !== undefined;
     return await this.#getOrCreate(
-      { ...spec, labels, ...owner },
+      { ...spec, labels, ...owner, ...(expires && { lifetimeId }) },
       mount.isAnonymous ? containerId : null,
     );
   }
@@ -464,7 +462,7 @@ export class Volumes {
   }
 
   async #getOrCreate(
-    spec: VolumeSpec & Pick<Volume, "stack">,
+    spec: VolumeSpec & Pick<Volume, "stack" | "lifetimeId">,
     containerId: string | null,
   ): Promise<Volume> {
     const existing = this.#volumes.get(spec.name);

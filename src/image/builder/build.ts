@@ -15,7 +15,7 @@ import type { Log } from "../../lib/log.ts";
 import { signalName } from "../../lib/signals.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
 import type { Container } from "../../model/container.ts";
-import { buildCacheComment, type Image, type ImageConfig } from "../../model/image.ts";
+import type { Image, ImageConfig } from "../../model/image.ts";
 import {
   evaluateArg,
   evaluateGlobalArgs,
@@ -60,6 +60,7 @@ import {
 import { type BaseImageDependencies, resolveBaseImage } from "./base-image.ts";
 import { createBuiltImage } from "./built-image.ts";
 import type { BuildCache } from "./cache.ts";
+import { toCacheImage } from "./cache-image.ts";
 import type { StepGuard } from "./confinement.ts";
 import type { BuildContext } from "./context.ts";
 import { BuildReport } from "./report.ts";
@@ -559,7 +560,7 @@ export class Build {
       return { ...state, imageId: await this.#storeImage(state, true) };
     const { file, imageId } = state;
     if (imageId === null && file.diffIds.length > 0) {
-      const hiddenImage = { ...file, comment: buildCacheComment };
+      const hiddenImage = toCacheImage(file, this.#request.confinement?.scope);
       await this.#workspace.createImage(hiddenImage, {
         parentId: null,
         isTemporary: false,

@@ -81,6 +81,10 @@ export class CatalogCollection implements CollectableImages {
     this.#reservedUntil.set(image.id, after(monotonic(this.#clock).now(), reservationMs));
   }
 
+  endReservation(id: string): void {
+    this.#reservedUntil.delete(id);
+  }
+
   addSourceKeys(id: string, keys: readonly string[], isBuilt: boolean): Promise<void> {
     const { names } = this.#catalog;
     return this.#catalog.runExclusive(async () => {

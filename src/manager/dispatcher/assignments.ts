@@ -1,5 +1,6 @@
 /** Computes a node's assignments, and the diff from what was last sent to it. */
 
+import { getStack } from "../../features/access/model/user.ts";
 import { readPolicyLabels } from "../../features/policy/model/network-policy.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import type { Network } from "../../model/network.ts";
@@ -8,6 +9,7 @@ import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import type { AssignedTask, AssignmentSet, ServiceEndpoint } from "../../wire/session.ts";
+import { findLifetime } from "../common/expiring-stacks.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { serviceEndpoint } from "./assignments-peers.ts";
 import type { NetworkChanges, SentPeers } from "./sent-peers.ts";
@@ -144,7 +146,10 @@ function withPolicy(task: Task, view: View, sent: Assignments): AssignedTask {
   const base: AssignedTask = hasBecomeExclusive
     ? { ...toAssignedTask(task), isExclusive: true }
     : toAssignedTask(task);
-  const assigned = isEmptyPolicy ? base : { ...base, policy };
+  const withPolicy = isEmptyPolicy ? base : { ...base, policy };
+  const hasMounts = task.spec.container.mounts.length > 0;
+  const lifetime = hasMounts ? findLifetime(view, getStack(task.serviceLabels)) : undefined;
+  const assigned = lifetime?.expiry ? { ...withPolicy, lifetimeId: lifetime.id } : withPolicy;
   const isScaled = service !== undefined && readScalePolicy(service.spec) !== null;
   return isScaled && !isTerminal(task.status.state) ? { ...assigned, isMeasured: true } : assigned;
 }
@@ -286,6 +291,7 @@ function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
       sent.isMeasured === current.isMeasured &&
       sent.isExclusive === current.isExclusive &&
       sent.hasSlept === current.hasSlept &&
+      sent.lifetimeId === current.lifetimeId &&
       sent.policy?.stack === current.policy?.stack &&
       sent.policy?.allowFrom === current.policy?.allowFrom &&
       isJsonEqual(sent.attachments, current.attachments))

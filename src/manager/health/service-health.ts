@@ -1,5 +1,6 @@
 /** Decides the verdict on a service from its rows. */
 
+import { getStack } from "../../features/access/model/user.ts";
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { adviseOnExecError } from "../../model/exec-advice.ts";
@@ -18,6 +19,7 @@ import {
   findDiskHold,
   isPreviousSpecHeld,
 } from "../common/disk-hold.ts";
+import { stackExpires } from "../common/expiring-stacks.ts";
 import { findRemovedFile } from "../common/file-names.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import { findRunningStep } from "../common/update-hold.ts";
@@ -69,7 +71,8 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   if (cached?.stamp === stamp && Math.abs(now - cached.at) < cacheMs) return cached.health;
   const survey = yield* surveyTasks(service, view, now);
   const { mode } = service.spec;
-  const nextRunAt = findNextRun(service, now);
+  const isScheduleOff = stackExpires(view, getStack(service.spec.labels));
+  const nextRunAt = isScheduleOff ? null : findNextRun(service, now);
   const wanted = isJob(service.spec)
     ? survey.live
     : mode.kind === "replicated"
@@ -77,7 +80,11 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
       : survey.live + survey.abandonedSlots;
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
   const judgement: Judgement = isJob(service.spec)
-    ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
+    ? withOverrun(
+        judgeJob(service, survey, isScheduleOff ? "off" : nextRunAt, now),
+        service,
+        skippedRuns,
+      )
     : judgeService(service, survey, wanted, view, now);
   const { awaitsCondition, ...verdict } = withDiskHold(judgement, service, survey);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
@@ -239,7 +246,7 @@ function judgeService(
 function judgeJob(
   service: Service,
   survey: TaskSurvey,
-  nextRunAt: InstantMs | null,
+  nextRunAt: InstantMs | "off" | null,
   now: InstantMs,
 ): Judgement {
   const { spec, job, release } = service;
@@ -251,7 +258,11 @@ function judgeJob(
   const count = `${completed} of ${total} tasks completed`;
   const isScheduled = job?.scheduledAt !== undefined;
   const nextRun =
-    nextRunAt === null ? "no run in the next month" : `next run ${formatMinute(nextRunAt)}`;
+    nextRunAt === "off"
+      ? "the schedule is off, because the stack expires"
+      : nextRunAt === null
+        ? "no run in the next month"
+        : `next run ${formatMinute(nextRunAt)}`;
   if (release?.phase === "failed") return judgeFailedRelease(service, count);
   if (release != null && !isScheduled) {
     return { state: "starting", summary: "the job waits for the deployment of its stack" };

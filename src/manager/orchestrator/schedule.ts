@@ -1,9 +1,11 @@
 /** The controller for schedules, which starts the next run of a job when it is due. */
+import { getStack } from "../../features/access/model/user.ts";
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import { nextDueTime, parseSchedule, type Schedule } from "../../model/schedule.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import { type Controller, type Decision, noChange } from "../common/controller.ts";
+import { stackExpires } from "../common/expiring-stacks.ts";
 import {
   clockCorrectionMsMin,
   lateRunMsMax,
@@ -16,7 +18,10 @@ import { runEndedAt } from "./jobs.ts";
 export const scheduleController: Controller = {
   name: "schedule",
   followsCalendar: true,
-  *keysForChange(change) {
+  *keysForChange(change, view) {
+    if (change.table === "stackLifetimes" && change.after?.state === "permanent") {
+      for (const { id } of view.table("services").by("stack", change.after.stack)) yield id;
+    }
     if (change.table === "services" && change.after?.job?.scheduledAt !== undefined) {
       yield change.after.id;
     }
@@ -36,7 +41,7 @@ export const scheduleController: Controller = {
     const job = service?.job;
     if (service === undefined || job?.scheduledAt === undefined) return noChange;
     const schedule = parseSchedule(service.spec.labels);
-    if (schedule === null) return noChange;
+    if (schedule === null || stackExpires(view, getStack(service.spec.labels))) return noChange;
     const since = laterInstant(job.scheduledAt, job.startedAt ?? job.scheduledAt);
     const isFarInFuture = (at: InstantMs | null): boolean =>
       at !== null && at - now > clockCorrectionMsMin;

@@ -41,6 +41,8 @@ export interface CollectableImages {
   noteUse(reference: string): void;
   /** Keeps an image until a client that has looked it up has had time to deploy it. */
   reserve(reference: string): void;
+  /** Ends the reservation of an image, because no deployment will follow. */
+  endReservation(id: string): void;
   /**
    * Records the sources that an image was made from, and reserves it. With `isBuilt`, this node has
    * just built it, and it becomes collectable like a fetched one.

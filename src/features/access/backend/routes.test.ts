@@ -77,6 +77,8 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
   if (resource === "stack") {
     await fixture.call("root", "POST", `/shoal/v1/stacks/${stack}/deploy`, stackBody);
   }
+  if (path.endsWith("/expiry"))
+    return { url: path.replace(":name", stack), body: { Expires: "1h" } };
   if (path.endsWith("/:name/images"))
     return { url: path.replace(":name", stack), body: { sources: [] } };
   const named = { Name, Labels: { [stackLabel]: stack } };
@@ -151,6 +153,16 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       } else if (name.endsWith("/registry-token")) {
         // The fixture has no certificate authority that could sign a token.
         expect(text, name).toContain("stands for a user's certificate");
+      } else if (name.endsWith("/expiry")) {
+        expect([text, results], name).toEqual([
+          expect.stringContaining("is permanent"),
+          [`${role} failed`],
+        ]);
+      } else if (name.endsWith("/stacks/:name/remove")) {
+        expect([text, results], name).toEqual([
+          expect.stringContaining("earlier release"),
+          [`${role} failed`],
+        ]);
       } else if (name.endsWith("/wake")) {
         expect(text, name).toContain("it never sleeps");
         expect(results, name).toEqual([`${role} failed`]);

@@ -140,7 +140,7 @@ export function restrictMounts(mounts: readonly Mount[], context: RuleContext): 
 /** Returns the part of a volume's name that is the same for all tasks of the service. */
 export function parseVolumeName(
   source: string,
-  { name, stack }: RuleContext,
+  { name, stack }: Pick<RuleContext, "name" | "stack">,
 ): { readonly prefix: string; readonly isTemplate: boolean } {
   const expanded = source
     .replace(/^\{\{\s*\.Service\.Name\s*\}\}/, () => name)

@@ -1,7 +1,9 @@
 /** Finds the services that are down, and what keeps them from running. */
+
 import { eachInSteps, type Steps } from "../../../lib/steps.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
 import { dataLocation } from "../../../manager/common/data-location.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { groupBySlot, type Slot } from "../../../manager/common/slots.ts";
 import { taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { formatRoute, isRouted, readRouting } from "../../../model/http-routes.ts";
@@ -66,7 +68,7 @@ export function listHostOutages({ id, name }: HttpHost, view: View): readonly Ou
   const obstacles = new Set<Obstacle>([`host/${id}`]);
   const services = new Set(listServed(name, view).flatMap(({ service }) => service ?? []));
   return [...services]
-    .filter((service) => !isExempt(service))
+    .filter((service) => !isExempt(service, view))
     .map((service) => ({
       service: describeUnreachable(service, view, [name]),
       obstacles,
@@ -84,7 +86,7 @@ export function* listEntryOutages(view: View): Steps<readonly Outage[]> {
   const outages: Outage[] = [];
   for (const service of [...view.table("services").all()]) {
     const down =
-      isRouted(service.spec.labels) && !isExempt(service)
+      isRouted(service.spec.labels) && !isExempt(service, view)
         ? describeUnreachable(service, view)
         : null;
     if (down?.Sites.length) outages.push({ service: down, obstacles });
@@ -113,14 +115,16 @@ export function* listDownWithoutLeader(
       else hasOtherTask = true;
     });
     const isDown = isAsleep(service) || (hasLostTask && !hasOtherTask && !isJob(service.spec));
-    if (isDown && !isExempt(service)) down.push(describeService(service, isAsleep(service), view));
+    if (isDown && !isExempt(service, view))
+      down.push(describeService(service, isAsleep(service), view));
     yield;
   }
   return limitDown(down);
 }
 
 /** An upgrade reports the failures of its own jobs. */
-export function isExempt({ spec: { labels } }: Service): boolean {
+export function isExempt({ spec: { labels } }: Service, view: View): boolean {
+  if (stackExpires(view, getStack(labels))) return true;
   return readLabel(shoalLabels.alert, labels) === false || Object.hasOwn(labels, upgradeJobLabel);
 }
 

@@ -24,7 +24,7 @@ export function findDismissal({ subject: { kind, id, name } }: Alert, view: View
     case "service": {
       const service = view.table("services").get(id);
       if (service === undefined) return `Service ${name} was removed`;
-      return isExempt(service) ? `The alerts of service ${name} were switched off` : null;
+      return isExempt(service, view) ? `The alerts of service ${name} were switched off` : null;
     }
     case "node":
       return view.table("nodes").get(id) ? null : `Node ${name} was removed`;

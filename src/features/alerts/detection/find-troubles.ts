@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { clockErrorMsMax } from "../../../model/clock-doubt.ts";
 import type { View } from "../../../store/types.ts";
 import type { HttpHost } from "../../http/model/host.ts";
@@ -26,11 +27,11 @@ export function* findTroubles(view: View, facts: LeaderFacts, now: InstantMs): S
   for (const receiver of view.table("alertReceivers").all())
     findReceiverTrouble(findings, receiver, view);
   for (const volume of [...view.table("volumes").all()]) {
-    findVolumeTroubles(findings, volume, view, now);
+    if (!stackExpires(view, volume.stack)) findVolumeTroubles(findings, volume, view, now);
     yield;
   }
   for (const host of [...view.table("httpHosts").all()]) {
-    findHostTroubles(findings, host, view, now);
+    if (!stackExpires(view, host.stack ?? undefined)) findHostTroubles(findings, host, view, now);
     yield;
   }
   for (const service of [...view.table("services").all()]) {

@@ -24,7 +24,7 @@ export function findRouteTrouble(
     .filter(({ route, downServiceId }) => {
       // A service that is down has its own alert.
       const down = view.table("services").get(downServiceId ?? "");
-      return hasRoute(service, route) && (down === undefined || isExempt(down));
+      return hasRoute(service, route) && (down === undefined || isExempt(down, view));
     })
     .sort((a, b) => a.since - b.since);
   if (first === undefined) return null;

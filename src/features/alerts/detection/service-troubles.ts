@@ -53,7 +53,7 @@ export function* findServiceTroubles(
   view: View,
   now: InstantMs,
 ): Steps {
-  if (isExempt(service)) return;
+  if (isExempt(service, view)) return;
   const { id, spec, specVersion } = service;
   const key = `service/${id}`;
   const health = yield* assessService(service, view, now);

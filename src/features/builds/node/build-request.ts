@@ -1,13 +1,13 @@
 /** Describes a client's job in the terms of the node's builder. */
+
 import { readCreateRequest } from "../../../api/convert/create-container.ts";
 import type { HostCapabilities } from "../../../api/convert/host-resources.ts";
 import type { BuildClient, BuildFile, BuildRequest } from "../../../backend/builds.ts";
 import { failure } from "../../../lib/errors.ts";
+import { projectLabel } from "../../../model/image.ts";
 import { RetryableFailure } from "../channel.ts";
 import { type BuildJob, type FileEntry, mainContext } from "../model/messages.ts";
 
-/** Compose sets this label too. It also keeps two stacks from sharing an image. */
-export const projectLabel = "com.docker.compose.project";
 const dockerfileName = "Dockerfile";
 const readAheadCount = 16;
 const namedPrefix = "named-";
@@ -58,6 +58,7 @@ export function describeBuild(
     ),
     tags: [],
     args: new Map(Object.entries(args)),
+    // The label also keeps two stacks from sharing an image.
     labels: { ...labels, [projectLabel]: stack },
     target,
     usesCache: job.usesCache,

@@ -1,15 +1,17 @@
 /** Runs a client's job on this node. */
+
 import type { HostCapabilities } from "../../../api/convert/host-resources.ts";
 import type { BuildBackend, BuildLine, BuiltImage } from "../../../backend/builds.ts";
-import type { CacheMounts } from "../../../image/builder/steps/run-mounts.ts";
+import { type CacheMounts, getScopePrefix } from "../../../image/builder/steps/run-mounts.ts";
 import { abortable } from "../../../lib/abortable.ts";
 import { present } from "../../../lib/assert.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
+import { projectLabel } from "../../../model/image.ts";
 import { type Channel, RetryableFailure } from "../channel.ts";
 import type { BaseImageReply, FileEntry, NodeReply, NodeRequest } from "../model/messages.ts";
-import { describeBuild, projectLabel, type SourceFiles } from "./build-request.ts";
+import { describeBuild, type SourceFiles } from "./build-request.ts";
 import { FileStore } from "./file-store.ts";
 import { type BaseImageContext, type ImageSupply, resolveBaseImage } from "./images.ts";
 import { findPrivateFiles } from "./private-files.ts";
@@ -161,7 +163,7 @@ class ReceivedSource implements SourceFiles {
     const { stack, job } = this.#request;
     const channel = this.#channel;
     try {
-      const id = `uploads\0${job.definition.kind}\0${stack}`;
+      const id = `${getScopePrefix(stack)}uploads\0${job.definition.kind}`;
       const mount = { id, target: "", sharing: "locked", mode: 0o700, uid: 0, gid: 0 } as const;
       const { path, release } = await cacheMounts.open(mount, channel.signal);
       this.#release = release;

@@ -1,4 +1,5 @@
 /** Routes for the plans, deployments and revisions of stacks and services. */
+
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { ApiContext } from "../../../api/context.ts";
 import { GoJsonReader } from "../../../api/convert/go-json-reader.ts";
@@ -24,6 +25,7 @@ import type { NetworkSpec } from "../../../model/network.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { checkLogPatterns } from "../../../patterns/log-patterns.ts";
 import { stackLabel } from "../../access/model/user.ts";
+import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { revisionMessageLengthMax } from "../model/revision.ts";
 
 export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
@@ -32,6 +34,27 @@ export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
   const update = { action: "update", resource: "stack" } as const;
   const inspect = { action: "inspect", resource: "stack" } as const;
 
+  routes.get(
+    "/shoal/v1/stacks",
+    { action: "list", resource: "stack", role: "viewer" },
+    async (request, reply) => sendJson(reply, await getBackend(request).stacks.list()),
+  );
+  routes.post(`${path}/expiry`, { ...update, role: "deployer" }, async (request, reply) => {
+    const name = readStackName(request);
+    const fields = GoJsonReader.root(await readJson(request), "stack expiry", "StackExpiry");
+    const periodMs = parseExpiry(fields.text("Expires"));
+    fields.rejectUnknownFields();
+    if (periodMs === "never")
+      throw failure("invalid", "only a deployment can make a stack permanent");
+    await getBackend(request).stacks.beginPeriod(name, periodMs);
+    return sendJson(reply, {});
+  });
+  routes.post(
+    `${path}/remove`,
+    { action: "delete", resource: "stack", role: "deployer" },
+    async (request, reply) =>
+      sendJson(reply, await getBackend(request).stacks.remove(readStackName(request))),
+  );
   routes.post(`${path}/plan`, { ...simulate, role: "deployer" }, async (request, reply) => {
     const { stack } = await readStackRequest(request);
     const options = readPlanOptions(request, reply, closing);
@@ -163,8 +186,10 @@ async function readStackRequest(
   const body = await readJsonBody(request.raw.headers, bodyStream(request), stackBodyBytesMax);
   const fields = GoJsonReader.root(body, "stack deploy", "StackRequest");
   const credentials = fields.textMap("RegistryAuth");
+  const expires = fields.textOrNull("Expires");
   const stack = {
     name,
+    expires: expires === null ? null : parseExpiry(expires),
     networks: await readObjects(fields, "Networks", readOverlayNetwork),
     secrets: await readObjects(fields, "Secrets", (item) => readFileSpec(item, "secret")),
     configs: await readObjects(fields, "Configs", (item) => readFileSpec(item, "config")),

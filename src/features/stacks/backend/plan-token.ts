@@ -1,8 +1,11 @@
 /** The token that binds a deployment to its plan. */
+
 import { createHmac } from "node:crypto";
 import type { Steps } from "../../../lib/steps.ts";
+import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
+import type { ExpiryRequest } from "../../expiry/model/lifetime.ts";
 import { type DeploymentStep, findStackService } from "../control/deployment-steps.ts";
 import { listStackRevisions } from "../control/stack-revisions.ts";
 
@@ -16,6 +19,7 @@ export function* computeToken(
   view: View,
   stack: string | null,
   steps: readonly DeploymentStep[],
+  expires: ExpiryRequest = null,
 ): Steps<string> {
   const hash = createHmac("sha256", requireCluster(view).joinTokens.manager);
   const add = (value: unknown) =>
@@ -23,6 +27,8 @@ export function* computeToken(
   const findRow = (table: "secrets" | "configs" | "networks", name: string) =>
     view.table(table).by("name", name.toLowerCase()).next().value;
   add([stack, listStackRevisions(view, stack ?? "").at(-1)?.number]);
+  const lifetime = findLifetime(view, stack ?? undefined);
+  if (expires !== null || lifetime !== undefined) add([expires, lifetime?.expiry?.periodMs]);
   for (const { id, specVersion } of view.table("services").by("stack", stack ?? "")) {
     add([id, specVersion]);
   }

@@ -18,6 +18,8 @@ import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { findQuotas } from "../../access/control/quota-usage.ts";
 import { AccessDenied } from "../../access/model/user.ts";
+import { type LifetimePlan, planLifetime, readTime } from "../../expiry/control/deployments.ts";
+import type { ExpiryRequest } from "../../expiry/model/lifetime.ts";
 import { holdForRollout, planRollout } from "../control/atomic/begin.ts";
 import {
   type DeploymentStep,
@@ -69,6 +71,8 @@ interface Selection {
   readonly rollbackTo: number | null;
   readonly file: string | null;
   readonly isAbort?: true;
+  /** Absent if the steps leave the end date of the stack as it is. */
+  readonly expires?: ExpiryRequest;
   /** Set if the steps only change images. The revision also records the other services as they are. */
   readonly imageUpdate?: { readonly keptServices: readonly string[] };
   readonly warnings?: readonly string[];
@@ -88,6 +92,7 @@ interface PreparedDeployment extends Selection {
   /** True if the same atomic deployment is in progress, so that nothing is written. */
   readonly joinsRollout: boolean;
   readonly rollout: Rollout | null;
+  readonly lifetime: LifetimePlan;
   readonly warnings: readonly string[];
 }
 
@@ -116,14 +121,18 @@ export class StackDeployer {
     definition?: StackDefinition,
   ): Promise<PlanJson> {
     const context = this.createContext(stack);
+    const expires = definition && (definition.expires ?? null);
+    const findLifetime = (view: View) =>
+      stack === null ? undefined : this.#planLifetime(view, stack, expires);
     function* planSteps(view: View): Steps<PlanJson> {
       const steps = select(view);
       const plan = yield* computePlan(view, steps, {
         ...context,
         definition,
+        lifetime: findLifetime(view),
         listChanges: (before, after) => listSpecChanges(before, after, showValues),
       });
-      return { Token: yield* computeToken(view, stack, steps), ...plan };
+      return { Token: yield* computeToken(view, stack, steps, expires), ...plan };
     }
     return await predict(this.#options.store, planSteps, signal);
   }
@@ -134,9 +143,11 @@ export class StackDeployer {
     options: Omit<DeploymentOptions, "file">,
   ): Promise<DeploymentJson> {
     const { store } = this.#options;
-    const prepared = await rehearsals.run(() =>
+    const rehearsed = await rehearsals.run(() =>
       store.readAll((view) => this.#prepare(view, stack, select(view), options)),
     );
+    const prepared = { ...rehearsed, lifetime: await this.#writeLifetime(rehearsed) };
+    const { expiresAt } = prepared.lifetime;
     const { message, rollbackTo, latestRevision, file, isAbort, rollout } = prepared;
     const now = this.#options.clock.now();
     const warnings = [...prepared.warnings, ...(await prepared.review(now))];
@@ -146,6 +157,7 @@ export class StackDeployer {
       Warnings: warnings,
       StartedAt: formatTime(now),
       ...atomic,
+      ...(expiresAt !== null && { ExpiresAt: formatTime(expiresAt) }),
       ...prepared.remarks,
     };
     if (!prepared.recordsRevision) {
@@ -187,24 +199,47 @@ export class StackDeployer {
     return { ...result, Revision: number, Steps, Warnings };
   }
 
+  #planLifetime(view: View, stack: string, expires: ExpiryRequest | undefined): LifetimePlan {
+    const { clock, random } = this.#options;
+    return planLifetime(view, stack, expires, readTime(clock), random);
+  }
+
+  /** It comes first, so that whatever a failed deployment leaves expires too. */
+  async #writeLifetime({ stack, expires, lifetime }: PreparedDeployment): Promise<LifetimePlan> {
+    if (lifetime.group.length === 0) return lifetime;
+    return await this.#options.store.change(stack, (view) => {
+      const current = this.#planLifetime(view, stack, expires);
+      if ((current.lifetimeId === null) === (lifetime.lifetimeId === null)) return current;
+      throw failure(
+        "conflict",
+        `stack ${stack} has got or lost its end date meanwhile; nothing was deployed; see "shoal stack ls", and deploy again`,
+      );
+    });
+  }
+
   *#prepare(
     view: View,
     stack: string,
     selection: Selection,
     { ifUnchanged, message, defaultMessage = "", atomic }: Omit<DeploymentOptions, "file">,
   ): Steps<PreparedDeployment> {
-    const { steps, rollbackTo } = selection;
-    if (ifUnchanged !== null && ifUnchanged !== (yield* computeToken(view, stack, steps))) {
+    const { steps, rollbackTo, expires } = selection;
+    if (
+      ifUnchanged !== null &&
+      ifUnchanged !== (yield* computeToken(view, stack, steps, expires))
+    ) {
       throw failure(
         "conflict",
         `stack ${stack}, its file or one of its images has changed since the plan with the token ${ifUnchanged.slice(0, tokenLength)}; nothing was deployed; plan again`,
       );
     }
     if (message !== "") requireLevel(view, featureLevels.delivery, "revisions");
-    const context = this.createContext(stack);
+    const lifetime = this.#planLifetime(view, stack, expires);
+    const context = { ...this.createContext(stack), lifetime };
     // Only quotas depend on the tasks.
     const hasQuota = findQuotas(view, stack).length > 0;
     const scratch = yield* ScratchStore.copy(view, context.now, hasQuota);
+    scratch.write([lifetime.group]);
     const rehearsed = yield* (atomic ? rehearseAtomically : rehearseSteps)(scratch, steps, context);
     const names = listServiceNames(steps);
     const latest = listStackRevisions(view, stack).at(-1);
@@ -240,6 +275,7 @@ export class StackDeployer {
       message: message || (recordsRevision ? defaultMessage : ""),
       rehearsed: joinsRollout ? rehearsed.map((one) => ({ ...one, group: [] })) : rehearsed,
       joinsRollout,
+      lifetime,
       rollout: recordsRevision ? (planned?.rollout ?? null) : null,
       review: this.#options.review(
         scratch.view(),
@@ -253,6 +289,7 @@ export class StackDeployer {
       latestRevision: latest?.number ?? null,
       recordsRevision,
       warnings: [
+        ...lifetime.warnings,
         ...(planned?.warnings ?? []),
         ...(selection.warnings ?? []),
         ...(yield* collectWarnings(view, scratch.view(), rehearsed, context.now)),
@@ -317,7 +354,8 @@ export class StackDeployer {
       const group = isHeld
         ? holdForRollout(view, decision.group, revision, context.now)
         : decision.group;
-      return { ...decision, group, revisionSource: { message, rollbackTo: null } };
+      const revisionSource = { message, rollbackTo: null };
+      return { ...decision, group, revisionSource, deployment: deployment.lifetime };
     });
     for (const action of group) {
       if (action.table !== "services" || action.kind !== "put") continue;

@@ -1,7 +1,7 @@
 /** The backend operations for plans, deployments and revisions, based on this manager's store. */
 
 import { formatTime } from "../../../api/convert/time.ts";
-import type { StackBackend } from "../../../backend/stacks.ts";
+import type { DeploymentBackend } from "../../../backend/stacks.ts";
 import { present } from "../../../lib/assert.ts";
 import { failure } from "../../../lib/errors.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
@@ -11,6 +11,7 @@ import { withScale } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
 import { restrictView } from "../../access/control/visibility.ts";
 import { notFoundError, ownsStack } from "../../access/model/user.ts";
+import { waitForName } from "../../expiry/backend/waiting.ts";
 import { writeIdentity } from "../../login/model/identity.ts";
 import { decideStep, listSteps, visibleRows } from "../control/deployment-steps.ts";
 import { adviseOnStack } from "../control/left-behind.ts";
@@ -31,7 +32,7 @@ import { describeKeptData, warnAboutRunningSteps, writeRollout } from "./rollout
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 import { exportStack } from "./stack-export.ts";
 
-export function createStackBackend(options: StackDeployerOptions): StackBackend {
+export function createStackBackend(options: StackDeployerOptions): DeploymentBackend {
   const { store, clock } = options;
   const user = store.restrictedUser;
   const deployer = new StackDeployer(options);
@@ -61,7 +62,14 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
     },
     async deploy(stack, { file, ...rest }) {
       requireOwnStack(stack.name);
-      const select = (view: View) => ({ steps: listSteps(view, stack), rollbackTo: null, file });
+      await waitForName(store, clock, stack.name);
+      const expires = stack.expires ?? null;
+      const select = (view: View) => ({
+        steps: listSteps(view, stack),
+        rollbackTo: null,
+        file,
+        expires,
+      });
       return await deployer.deploy(stack.name, select, rest);
     },
     async planRollback(name, revision, planOptions) {

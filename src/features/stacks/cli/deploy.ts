@@ -8,6 +8,7 @@ import { failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import { readOwnNames } from "../../../model/etc-entries.ts";
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
+import { describeExpiry } from "../../expiry/model/expiry-text.ts";
 import {
   type DeployOptions,
   getImage,
@@ -23,6 +24,8 @@ import { warnAboutStepRegistries } from "./step-images.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;
+  /** The value of `--expires`. */
+  readonly expires?: string;
   /** For each service, those whose update also replaces its tasks. */
   readonly restartsWith?: ReadonlyMap<string, readonly string[]>;
 }
@@ -55,6 +58,7 @@ export async function planStack(
     return await send(toPlanRequest(stack, body));
   } catch (error) {
     if (isUnknownRoute(error)) throw unsupportedError("plans");
+    if (classifyApiError(error) === "unknown-expires-field") throw unsupportedError("--expires");
     // A manager of an earlier release refuses the field.
     if (error instanceof DaemonError && classifyApiError(error) === "unknown-depends-on-field") {
       return await send(body);
@@ -94,6 +98,10 @@ export async function deployStack(
       },
     );
   } catch (error) {
+    const ignoresExpiry = isUnknownRoute(error) && options.expires !== undefined;
+    if (ignoresExpiry || classifyApiError(error) === "unknown-expires-field") {
+      throw unsupportedError("--expires");
+    }
     const isOldManager = classifyApiError(error) === "unknown-atomic-field";
     if (isAtomic && (isOldManager || isUnknownRoute(error))) throw unsupportedError("--atomic");
     if (!isUnknownRoute(error)) throw error;
@@ -104,10 +112,28 @@ export async function deployStack(
     return null;
   }
   printDeployment(cli, result);
+  if (result.ExpiresAt !== undefined) {
+    printLine(cli, `Stack ${stack.name} ${describeExpiry(result.ExpiresAt)}`);
+  } else if (options.expires === "never") printLine(cli, `Stack ${stack.name} does not expire`);
   if (usesRevisions && result.Revision !== null) {
     printLine(cli, `Stack ${stack.name} is at revision ${result.Revision}`);
   }
   return result;
+}
+
+/** Begins the period of an expiring stack before its builds, so that their images expire with it. */
+export async function beginPeriod(
+  cli: Cli,
+  name: string,
+  { expires }: StackOptions,
+): Promise<void> {
+  if (expires === undefined || expires === "never") return;
+  await cli
+    .engine()
+    .unversionedJson("POST", stackPath(name, "expiry"), { body: { Expires: expires } })
+    .catch((error: unknown) => {
+      throw isUnknownRoute(error) ? unsupportedError("--expires") : error;
+    });
 }
 
 export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): void {
@@ -160,7 +186,12 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
   return {
     deployment,
     state,
-    body: { ...request, Services, RegistryAuth },
+    body: {
+      ...request,
+      Services,
+      RegistryAuth,
+      ...(options.expires && { Expires: options.expires }),
+    },
   };
 }
 
@@ -169,7 +200,7 @@ function hasOwnNames({ TaskTemplate }: ServiceSpecJson): boolean {
   return (TaskTemplate.ContainerSpec?.Hosts ?? []).some((line) => readOwnNames(line) !== null);
 }
 
-function isUnknownRoute(error: unknown): boolean {
+export function isUnknownRoute(error: unknown): boolean {
   return (
     error instanceof DaemonError &&
     error.status === 404 &&

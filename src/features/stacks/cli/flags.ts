@@ -5,6 +5,7 @@ import { quietFlag } from "../../../cli/common-flags.ts";
 import type { FlagSpec, Flags } from "../../../cli/flag.ts";
 import { nsPerMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { resolveModes } from "../files/deploy/deploy-plan.ts";
 import type { StackOptions } from "./deploy.ts";
 import { type StackGoal, waitForServices } from "./wait.ts";
@@ -40,6 +41,12 @@ export const stackFileFlags: readonly FlagSpec[] = [
     name: "env-file",
     kind: "list",
     help: "Read variables for the Compose files from a file, instead of .env",
+  },
+  {
+    name: "expires",
+    kind: "string",
+    shown: "duration",
+    help: 'Remove a new stack and its volumes this long after its last deployment, such as 7d, or "never"',
   },
   { name: "profile", kind: "list", help: "Enable the services of a Compose profile" },
   { name: "prune", kind: "bool", help: "Prune services that are no longer referenced" },
@@ -116,7 +123,10 @@ export function parseStackOptions(flags: Flags): StackOptions {
   if (resolveImage === undefined) {
     throw failure("invalid", `Invalid option ${mode} for flag --resolve-image`);
   }
+  const expires = flags.text("expires");
+  if (expires !== null) parseExpiry(expires);
   return {
+    ...(expires !== null && { expires }),
     prune: flags.isEnabled("prune"),
     resolveImage,
     withRegistryAuth: flags.isEnabled("with-registry-auth"),

@@ -12,7 +12,7 @@ import { stackLabel } from "../files/stack.ts";
 import { warnAboutDatabasePorts, warnAboutDatabaseStorage } from "../project/databases.ts";
 import { toObjectName } from "../project/names.ts";
 import type { ProjectNote } from "../project/note.ts";
-import { planStack, type StackOptions } from "./deploy.ts";
+import { beginPeriod, planStack, type StackOptions } from "./deploy.ts";
 import { isProjectMode, parseStackOptions } from "./flags.ts";
 import { loadStack, type StackInput } from "./load.ts";
 import { loadProject } from "./load-project.ts";
@@ -72,6 +72,8 @@ export async function readInput(
     if (findSpecProblems(project.stack, []).next().done !== true) {
       await planStack(cli, project.stack, { ...options, resolveImage: "never", showValues: false });
     }
+    const hasSources = project.builds.length + project.fileSources.length > 0;
+    if (hasSources && command === "deploy") await beginPeriod(cli, project.stack.name, options);
     return await prepareImages(cli, project, {
       runsBuilds: !flags.isEnabled("no-build"),
       withRegistryAuth: options.withRegistryAuth,

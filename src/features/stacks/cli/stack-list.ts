@@ -1,5 +1,6 @@
 /** `shoal stack ls` and `shoal stack ps`. */
 
+import type { Cli } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import {
@@ -15,16 +16,47 @@ import { naturalOrder } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 import { parseFilterFlags } from "../../../specs/values.ts";
+import { formatExpiry } from "../../expiry/model/expiry-text.ts";
+import type { StackJson } from "../../expiry/model/stack-json.ts";
 import { stackLabel } from "../files/stack.ts";
+import { isUnknownRoute } from "./deploy.ts";
 
-const layout: ListLayout<readonly [name: string, services: number]> = {
+const dockerLayout: ListLayout<StackJson> = {
   columns: {
-    Name: { header: "NAME", value: ([name]) => name },
-    Services: { header: "SERVICES", value: ([, services]) => String(services) },
+    Name: { header: "NAME", value: ({ Name }) => Name },
+    Services: { header: "SERVICES", value: ({ Services }) => String(Services) },
   },
   table: ["Name", "Services"],
   quiet: "Name",
 };
+
+const expiryLayout: ListLayout<StackJson> = {
+  columns: {
+    ...dockerLayout.columns,
+    Expires: {
+      header: "EXPIRES",
+      value: ({ ExpiresAt }) => (ExpiresAt === null ? "never" : formatExpiry(ExpiresAt)),
+    },
+  },
+  table: ["Name", "Services", "Expires"],
+  quiet: "Name",
+};
+
+/** An earlier release, or dockerd, knows stacks only as a label of services. */
+async function fetchStacks(cli: Cli): Promise<StackJson[]> {
+  try {
+    return await cli.engine().unversionedJson<StackJson[]>("GET", "/shoal/v1/stacks");
+  } catch (error) {
+    if (!isUnknownRoute(error)) throw error;
+  }
+  const query = { filters: filterQuery({ label: { [stackLabel]: true } }) };
+  const counts = new Map<string, number>();
+  for (const { Spec } of await cli.engine().json<ServiceJson[]>("GET", "/services", { query })) {
+    const name = Spec.Labels?.[stackLabel] ?? "";
+    counts.set(name, (counts.get(name) ?? 0) + 1);
+  }
+  return [...counts].map(([Name, Services]) => ({ Name, Services, ExpiresAt: null }));
+}
 
 export const stackLs: CommandSpec = {
   name: "ls",
@@ -34,14 +66,12 @@ export const stackLs: CommandSpec = {
   arguments: [0, 0],
   flags: [listFormatFlag],
   run: async ({ cli, flags }) => {
-    const query = { filters: filterQuery({ label: { [stackLabel]: true } }) };
-    const counts = new Map<string, number>();
-    for (const { Spec } of await cli.engine().json<ServiceJson[]>("GET", "/services", { query })) {
-      const name = Spec.Labels?.[stackLabel] ?? "";
-      counts.set(name, (counts.get(name) ?? 0) + 1);
-    }
-    const stacks = [...counts].sort(([a], [b]) => naturalOrder(a, b));
-    cli.out.write(renderList(layout, stacks, { format: flags.text("format"), quiet: false }));
+    const stacks = (await fetchStacks(cli)).sort((a, b) => naturalOrder(a.Name, b.Name));
+    const format = flags.text("format");
+    // The output is that of the Docker CLI while no stack expires.
+    const hasDates = stacks.some(({ ExpiresAt }) => ExpiresAt !== null);
+    const layout = hasDates || format?.includes(".Expires") ? expiryLayout : dockerLayout;
+    cli.out.write(renderList(layout, stacks, { format, quiet: false }));
     return 0;
   },
 };

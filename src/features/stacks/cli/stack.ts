@@ -6,6 +6,7 @@ import type { CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
 import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
 import { failure } from "../../../lib/errors.ts";
+import { removeWithVolumes } from "../../expiry/cli/remove.ts";
 import { stackLabel } from "../files/stack.ts";
 import { deployStack, planStack } from "./deploy.ts";
 import {
@@ -150,11 +151,20 @@ const plan: CommandSpec = {
 const rm: CommandSpec = {
   name: "rm",
   aliases: ["remove", "down"],
-  usage: "STACK [STACK...]",
+  usage: "[OPTIONS] STACK [STACK...]",
   summary: "Remove one or more stacks",
   arguments: [1, null],
-  run: async ({ cli, args }) =>
+  flags: [
+    {
+      name: "volumes",
+      short: "v",
+      kind: "bool",
+      help: "Also delete the volumes that the stack has created, and its built images",
+    },
+  ],
+  run: async ({ cli, args, flags }) =>
     await forEach(cli, args, async (stack) => {
+      if (flags.isEnabled("volumes")) return await removeWithVolumes(cli, stack);
       const filters = filterQuery({ label: { [`${stackLabel}=${stack}`]: true } });
       let removedCount = 0;
       for (const kind of ["service", "secret", "config", "network"]) {

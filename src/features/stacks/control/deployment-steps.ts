@@ -44,6 +44,7 @@ import {
 } from "../../access/control/check.ts";
 import { isVisible, restrictView } from "../../access/control/visibility.ts";
 import { getStack, stackLabel, type UserSpec } from "../../access/model/user.ts";
+import type { LifetimePlan } from "../../expiry/control/deployments.ts";
 import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { findFailedCopy } from "../../volumes/control/initial-copies/state.ts";
 import type { PlanAction } from "../model/stack-plan.ts";
@@ -79,6 +80,8 @@ export interface StepContext {
   readonly user: UserSpec | null;
   readonly random: Random;
   readonly now: InstantMs;
+  /** Set for the rehearsal of a user's deployment. */
+  readonly lifetime?: LifetimePlan | undefined;
   /** Throws if a spec uses a network that exists only on this node. */
   readonly checkNetworks: (view: View, spec: ServiceSpec) => void;
 }

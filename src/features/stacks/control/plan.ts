@@ -11,6 +11,7 @@ import { isEquivalentSpec, normalizeSpec } from "../../../model/spec-comparison.
 import type { View } from "../../../store/types.ts";
 import { redactText } from "../../access/control/redact.ts";
 import type { UserSpec } from "../../access/model/user.ts";
+import type { LifetimePlan } from "../../expiry/control/deployments.ts";
 import { ignoredCountWarnings } from "../../scaling/model/count.ts";
 import { describeInitialCopies } from "../../volumes/control/initial-copies/admission.ts";
 import {
@@ -76,6 +77,8 @@ export function* computePlan(
   context: PlanContext,
 ): Steps<Omit<PlanJson, "Token">> {
   const scratch = yield* ScratchStore.copy(view, context.now, true);
+  const { lifetime } = context;
+  if (lifetime !== undefined) scratch.write([lifetime.group]);
   const rehearsed = yield* rehearseSteps(scratch, steps, context);
   const written = scratch.view();
   const changes = [...listServiceIds(rehearsed)].map((id) => {
@@ -99,11 +102,15 @@ export function* computePlan(
   }
   const objects = rehearsed.flatMap((step) => describeObject(view, step));
   return {
-    HasChanges: [...services, ...objects].some(({ Action }) => Action !== "none"),
+    HasChanges:
+      lifetime?.isChange === true ||
+      [...services, ...objects].some(({ Action }) => Action !== "none"),
+    ...(lifetime && describeLifetime(lifetime)),
     Fits: services.every(({ Unschedulable }) => Unschedulable.length === 0),
     Services: services.sort((a, b) => (a.Name < b.Name ? -1 : 1)),
     Objects: objects,
     Warnings: [
+      ...(lifetime?.warnings ?? []),
       ...(yield* collectWarnings(view, written, rehearsed, context.now)),
       ...(yield* describeEvictions(view, outcome, context.user)),
       ...(yield* describeMoves(view, outcome, affected, context.user)),
@@ -147,6 +154,11 @@ export function* collectWarnings(
     yield;
   }
   return [...warnings, ...copies];
+}
+
+function describeLifetime({ expiresAt, isChange }: LifetimePlan): Pick<PlanJson, "ExpiresAt"> {
+  if (expiresAt !== null) return { ExpiresAt: new Date(expiresAt).toISOString() };
+  return isChange ? { ExpiresAt: null } : {};
 }
 
 /** Returns the services of the steps, and those that the renewal of a secret or config updates. */

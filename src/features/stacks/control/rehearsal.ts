@@ -21,6 +21,7 @@ import { enforceQuotas } from "../../access/control/quotas.ts";
 import { redactText } from "../../access/control/redact.ts";
 import { withAccessRecords } from "../../access/control/service-records.ts";
 import { AccessDenied, type UserSpec } from "../../access/model/user.ts";
+import { guardLifetimes } from "../../expiry/control/guard.ts";
 import {
   type DeploymentStep,
   decideStep,
@@ -204,6 +205,11 @@ function rehearseStep(
     const { group } = decision;
     if (group.length === 0) return { ...decision, step };
     checkWrite(view, group, context.user, context.now, context.stack !== null);
+    guardLifetimes(view, group, {
+      now: context.now,
+      isTrusted: true,
+      deployment: context.lifetime,
+    });
     if (!scratch.write([group])) throw failure("conflict", "it conflicts with an existing object");
     return { ...decision, step };
   } catch (error) {

@@ -57,6 +57,8 @@ export interface PlanJson {
   /** The revision that a rollback would restore. It is absent from other plans. */
   readonly RollbackTo?: number;
   readonly HasChanges: boolean;
+  /** The end date that the stack would have. It is null if the stack would lose it, and absent if it has none. */
+  readonly ExpiresAt?: string | null;
   /** False if a new task would fit on no node. */
   readonly Fits: boolean;
   readonly Services: readonly ServicePlanJson[];
@@ -82,6 +84,8 @@ export interface DeploymentJson {
   readonly Warnings: readonly string[];
   /** The tasks of the deployment are created after this time. Absent in earlier releases. */
   readonly StartedAt?: string;
+  /** The end date of a stack that expires. */
+  readonly ExpiresAt?: string;
   /** True if the leader drives the revision as an atomic deployment. */
   readonly IsAtomic?: true;
   /** After a rollback, the snapshots that were taken before the deployments that it undoes. */

@@ -1,5 +1,6 @@
 /** Computes the volume assignments of a node from the rows. */
 
+import { findVolumeLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { templateTask } from "../../../manager/common/task-volumes.ts";
 import { listImagePulls } from "../../../model/image-mounts.ts";
 import type { Service } from "../../../model/service.ts";
@@ -80,7 +81,8 @@ function holderAssignments(
   const history = { volumeId, epoch, generation, lineage: lineageOf(volume) };
   const job = { state, labels, isSealed, startsEmpty, history, stack, readers, backup };
   const serviceName = findSourceService(volume, view)?.spec.name;
-  return [{ role: "holder", volumeId, name, copyId, ...job, serviceName }];
+  const lifetimeId = findVolumeLifetime(view, volume)?.id;
+  return [{ role: "holder", volumeId, name, copyId, ...job, serviceName, lifetimeId }];
 }
 
 /** The volume of a slot does not count, because the slot ends without a change to either row. */

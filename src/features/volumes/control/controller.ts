@@ -63,7 +63,7 @@ function isRelevantChange({ table, before, after }: Change): boolean {
     return hasMounts(after ?? before);
   }
   // An initial copy can depend on a secret and on the rights of a user.
-  return ["volumes", "nodes", "services", "secrets", "users"].includes(table);
+  return ["volumes", "nodes", "services", "secrets", "users", "stackLifetimes"].includes(table);
 }
 
 function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {

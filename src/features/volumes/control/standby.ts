@@ -3,6 +3,7 @@
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Random } from "../../../lib/random.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { isInFuture } from "../../../manager/common/slots.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
@@ -31,7 +32,7 @@ export function stepStandby(
   const { view, now, requeueAt } = context;
   const standby = volume.standbyRuns;
   const intervalMs = readLabel(shoalLabels.volumeStandby, volume.labels);
-  if (intervalMs === null) {
+  if (intervalMs === null || stackExpires(view, volume.stack)) {
     // While the volume's node is away, the standby copy may be the only one.
     const hasStandby = volume.copies.some(isStandbyCopy) || !isDeepEqual(standby, noStandbyRuns);
     if (!hasStandby || !isDataAvailable(volume, view)) return null;

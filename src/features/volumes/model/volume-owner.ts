@@ -1,12 +1,11 @@
 /** Decides which stack owns the data of a volume, and whether a user's mount may use it. */
 
+import { projectLabel } from "../../../model/image.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { Mount } from "../../../model/task.ts";
 import type { Volume } from "../../../model/volume.ts";
 import { getStack } from "../../access/model/user.ts";
-
-const composeProjectLabel = "com.docker.compose.project";
 
 /** Returns the stack that is recorded with a node's volume, if any. */
 export function getVolumeOwner({
@@ -14,7 +13,7 @@ export function getVolumeOwner({
   labels,
 }: Pick<Volume, "stack" | "labels">): string | undefined {
   // The volumes of the Compose project `shop_eu` have names that look like those of the stack `shop`.
-  const project = labels[composeProjectLabel];
+  const project = labels[projectLabel];
   // A volume that a user's mount has created has the mount's stacks, with the one in its name last.
   const creator = readLabel(shoalLabels.volumeStacks, labels)?.split(",").at(-1);
   return (stack ?? getStack(labels) ?? (project?.includes("_") ? project : creator)) || undefined;
@@ -46,4 +45,13 @@ export function findOwnerConflict(
   const owner = volume.stack ?? getVolumeOwner(volume);
   if (allowed === undefined || owner === undefined || allowed.includes(owner)) return null;
   return `volume ${volume.name} has the data of another stack; use another name, or ask an admin to share the volume`;
+}
+
+/** Returns the reason why a stack with this lifetime may not write to the volume, or null. */
+export function findLifetimeConflict(
+  lifetimeId: string | undefined,
+  volume: Pick<Volume, "name" | "lifetimeId">,
+): string | null {
+  if (lifetimeId === undefined || lifetimeId === volume.lifetimeId) return null;
+  return `the stack expires, so it may not write to volume ${volume.name}, which it has not created; use another name, or deploy the stack with --expires never`;
 }

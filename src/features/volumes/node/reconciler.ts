@@ -146,6 +146,11 @@ export class VolumeReconciler {
     if (isFirstList || hasUnassignedCopy) this.#cleanUp();
   }
 
+  /** Resolves when the jobs that have been aborted so far no longer write. */
+  async jobsEnded(): Promise<void> {
+    await Promise.all(this.#ending.values());
+  }
+
   /** Records a task whose process started before this daemon did. Its state is reported without a check. */
   noteStarted(taskId: string): void {
     this.#startedTaskIds.add(taskId);

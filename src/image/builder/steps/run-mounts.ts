@@ -24,6 +24,21 @@ export function getCacheNamespace({ args, confinement }: BuildRequest): string {
   return confinement === undefined ? requested : JSON.stringify([confinement.scope, requested]);
 }
 
+/** Returns the text with which the IDs of all cache mounts of a scope begin. */
+export function getScopePrefix(scope: string): string {
+  return `[${JSON.stringify(scope)},`;
+}
+
+const directoryName = /^[0-9a-f]{64}(?:\.removing)?$/;
+/** The names of the directories of a scope begin with the same digits. */
+const scopeDigits = 16;
+
+function toDirectoryName(id: string): string {
+  const hash = (text: string) => createHash("sha256").update(text).digest("hex");
+  const [prefix = id] = /^\["[^"]*",/.exec(id) ?? [];
+  return hash(prefix).slice(0, scopeDigits) + hash(id).slice(scopeDigits);
+}
+
 /** Manages cache mounts, which persist between builds in DATA_ROOT/images/build-mounts. */
 export class CacheMounts {
   readonly #directory: string;
@@ -43,7 +58,7 @@ export class CacheMounts {
     signal: AbortSignal,
   ): Promise<{ readonly path: string; readonly release: () => void }> {
     const id = mount.id || mount.target;
-    const use = { name: createHash("sha256").update(id).digest("hex") };
+    const use = { name: toDirectoryName(id) };
     const path = join(this.#directory, use.name);
     const lock = this.#locks.get(id) ?? new Semaphore(1);
     this.#locks.set(id, lock);
@@ -69,7 +84,7 @@ export class CacheMounts {
   /** Yields the directories that no command is using, including those of interrupted removals. */
   async *listIdle(): AsyncIterable<{ readonly name: string; readonly bytes: number }> {
     for (const name of await listDirectory(this.#directory)) {
-      if (!/^[0-9a-f]{64}(?:\.removing)?$/.test(name) || this.#isUsed(name)) continue;
+      if (!directoryName.test(name) || this.#isUsed(name)) continue;
       yield { name, bytes: await directorySize(join(this.#directory, name)) };
     }
   }
@@ -87,6 +102,14 @@ export class CacheMounts {
     }
     await removeTree(removingPath);
     return true;
+  }
+
+  /** Removes the directories of a scope that no command is using. */
+  async removeScope(scope: string): Promise<void> {
+    const digits = toDirectoryName(getScopePrefix(scope)).slice(0, scopeDigits);
+    for (const name of await listDirectory(this.#directory)) {
+      if (name.startsWith(digits) && directoryName.test(name)) await this.remove(name);
+    }
   }
 
   #isUsed(name: string): boolean {

@@ -2,11 +2,13 @@
  * The controller that starts backups, verifications and the weekly check and prune. One job at a time
  * writes to a repository, because restic locks it exclusively to change or remove snapshots.
  */
+
 import { after, type InstantMs } from "../../../../lib/clock.ts";
 import { formatGoDuration } from "../../../../lib/format-duration.ts";
 import type { Random } from "../../../../lib/random.ts";
 import type { Steps } from "../../../../lib/steps.ts";
 import { type Controller, type Decision, inSteps } from "../../../../manager/common/controller.ts";
+import { stackExpires } from "../../../../manager/common/expiring-stacks.ts";
 import { DecisionBuilder } from "../../../../manager/common/rows.ts";
 import { isInFuture } from "../../../../manager/common/slots.ts";
 import {
@@ -53,9 +55,7 @@ interface Context {
 
 function isRelevantChange({ table, before, after }: Change): boolean {
   if (table === "tasks") return ((after ?? before)?.spec.container.mounts.length ?? 0) > 0;
-  return (
-    table === "volumes" || table === "nodes" || table === "secrets" || table === "swarmBackups"
-  );
+  return ["volumes", "nodes", "secrets", "swarmBackups", "stackLifetimes"].includes(table);
 }
 
 function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
@@ -102,8 +102,10 @@ function step(volume: ManagedVolume, context: Context): VolumeBackup | undefined
   const { now } = context;
   const policy = readBackupPolicy(volume.labels);
   if (policy === null) return undefined;
-  if (backup?.schedule !== policy.schedule || isInFuture(backup.scheduledAt, now)) {
-    return withSchedule(backup, policy.schedule, now);
+  const expires = stackExpires(context.view, volume.stack);
+  const schedule = expires ? "off" : policy.schedule;
+  if (backup?.schedule !== schedule || isInFuture(backup.scheduledAt, now)) {
+    return withSchedule(backup, schedule, now);
   }
   if (isInFuture(backup.maintenance.at, now)) {
     return { ...backup, maintenance: { ...backup.maintenance, at: now } };
@@ -112,7 +114,7 @@ function step(volume: ManagedVolume, context: Context): VolumeBackup | undefined
   return (
     startBackup(volume, backup, policy, context) ??
     startVerification(volume, backup, policy, context) ??
-    startMaintenance(volume, backup, policy, context) ??
+    (expires ? null : startMaintenance(volume, backup, policy, context)) ??
     backup
   );
 }

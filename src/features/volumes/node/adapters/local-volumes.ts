@@ -15,7 +15,11 @@ import { isManagedLabel } from "../../../../model/volume-declarations.ts";
 import type { HolderAssignment, OldAssignment, VolumeProbe } from "../../../../wire/volumes.ts";
 import { asKeptCopy, keptCopyName } from "../../model/kept-copy.ts";
 import { describeSpares } from "../../model/spare-copies.ts";
-import { findOwnerConflict, getVolumeOwner } from "../../model/volume-owner.ts";
+import {
+  findLifetimeConflict,
+  findOwnerConflict,
+  getVolumeOwner,
+} from "../../model/volume-owner.ts";
 import type { CopyStore } from "./copy-store.ts";
 import {
   hasVanished,
@@ -170,7 +174,7 @@ export class LocalVolumes {
 
   /** Creates, adopts or activates the assigned copy. `volume` is what now has its name. */
   async #obtain(
-    { name, copyId, state, labels, startsEmpty }: HolderAssignment,
+    { name, copyId, state, labels, startsEmpty, lifetimeId }: HolderAssignment,
     volume: Volume | undefined,
     users: readonly Container[],
   ): Promise<Volume> {
@@ -188,6 +192,8 @@ export class LocalVolumes {
       if (!isPlainDirectory(volume)) throw problem("it has mount options or a volume driver");
       const conflict = findOwnerConflict(labels, volume);
       if (conflict !== null && !(await isEmpty(volume))) throw problem(conflict);
+      const foreign = findLifetimeConflict(lifetimeId, volume);
+      if (foreign !== null) throw problem(foreign);
       if (state === "adopting") return volume;
       // The managers have given up this copy, so it must not come back as the new, empty volume.
       const isLeftOver = isMarked(volume) || (startsEmpty === true && !(await isEmpty(volume)));
@@ -196,8 +202,8 @@ export class LocalVolumes {
     }
     const createdAt = clock.now();
     const created = { name, labels, options: {}, createdAt, mountpoint, containerId: null, copyId };
-    await store.save(created);
-    return created;
+    await store.save({ ...created, lifetimeId });
+    return { ...created, lifetimeId };
   }
 
   /** Returns a function that renames a received copy, or a kept copy that becomes valid again. */
@@ -290,6 +296,8 @@ function withAssignment(volume: Volume, assignment: HolderAssignment): Volume {
     containerId: null,
     copyId,
     stack: assignment.stack ?? volume.stack,
+    // Only a new copy gets the ID. A restored swarm may name one that the node has since removed.
+    lifetimeId: state === "activating" ? assignment.lifetimeId : volume.lifetimeId,
     history:
       history === undefined ? volume.history : { ...history, lineage: stored ?? history.lineage },
     keptFrom: volume.keptFrom?.name === name ? undefined : volume.keptFrom,

@@ -1,0 +1,163 @@
+/** The removal of stacks with their volumes and images, on request and at their end date. */
+
+import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { isLong, until } from "../lib/command.ts";
+import { ManagedVolumes } from "../lib/managed-volumes.ts";
+import { Services } from "../lib/services.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
+
+const swarm = testSwarm("expiry", isLong ? 3 : 1, 2);
+const services = new Services(swarm);
+const cli = new ManagedVolumes(swarm);
+const [first = "", second = ""] = swarm.workers;
+const options = { timeout: 400_000 };
+const sleeper = { command: ["sleep", "1d"], restart: "always", stop_grace_period: "0s" };
+const on = (node: string) => ({ placement: { constraints: [`node.hostname==${node}`] } });
+
+/** It has a build with a cache mount, project files, a route, a secret, and a volume of each kind. */
+const project = {
+  services: {
+    web: {
+      ...sleeper,
+      build: {
+        dockerfile_inline:
+          "FROM busybox AS a\nRUN --mount=type=cache,target=/c date > /c/f; date > /built\nFROM busybox\nCOPY --from=a /built /\nCOPY site /copied",
+      },
+      volumes: ["./site:/site:ro", "./uploads:/uploads"],
+      secrets: ["key"],
+      deploy: { ...on(first), labels: { "shoal.http": "$COMPOSE_PROJECT_NAME.test:80" } },
+    },
+    db: { ...sleeper, image: "busybox", volumes: ["data:/data"], deploy: on(second) },
+    agent: { ...sleeper, image: "busybox", volumes: ["cache:/cache"], deploy: { mode: "global" } },
+  },
+  volumes: { data: null, cache: null },
+  secrets: { key: { file: "key.txt" } },
+};
+
+async function deploy(name: string, file: object, ...flags: string[]): Promise<string> {
+  const directory = join(swarm.storage, "projects", name);
+  for (const folder of ["site", "uploads"]) {
+    await mkdir(join(directory, folder), { recursive: true });
+    await writeFile(join(directory, folder, "index"), name);
+  }
+  await writeFile(join(directory, "key.txt"), "key");
+  await writeFile(join(directory, "compose.yaml"), JSON.stringify(file));
+  const path = join(directory, "compose.yaml");
+  return await cli.shoal("stack", "deploy", "--timeout", "90s", "-f", path, ...flags, name);
+}
+
+/** Lists the swarm's objects, and the directories of volumes, images and builds on each node. */
+async function listHoldings(): Promise<readonly string[]> {
+  const kinds = ["service", "secret", "config", "network", "volume", "stack", "http"];
+  const objects = kinds.map(async (kind) => {
+    const format = kind === "http" ? "{{.URL}}" : "{{.Name}}";
+    const names = (await cli.shoal(kind, "ls", "--format", format)).split("\n");
+    // The network of the proxies stays after the first route.
+    return names.filter((name) => /^(pr|shop|https)/.test(name)).map((name) => `${kind} ${name}`);
+  });
+  const paths = ["containers", "volumes", "volumes/.copies", "layers/sha256"];
+  const imagePaths = ["records", "blobs/sha256", "build-mounts"].map((path) => `images/${path}`);
+  const files = swarm.machines.flatMap((machine) =>
+    [...paths, ...imagePaths].map(async (path) => {
+      const names = await readdir(join(cli.directory(machine), "..", path)).catch(() => []);
+      return names.filter((name) => name !== ".copies").map((name) => `${machine} ${path}/${name}`);
+    }),
+  );
+  return (await Promise.all([...objects, ...files])).flat().sort();
+}
+
+async function expectHoldings(expected: readonly string[]): Promise<void> {
+  const check = async () => {
+    expect(await listHoldings()).toEqual(expected);
+    return true;
+  };
+  await until("the nodes to hold what they held before", check, 60_000);
+}
+
+const rowsPath = (node: string, volume: string) => join(cli.dataDirectory(node, volume), "rows");
+
+test(
+  "stack rm --volumes deletes what the stack has created, and nothing else",
+  options,
+  async () => {
+    await swarm.docker(second, "volume", "create", "outside");
+    await writeFile(rowsPath(second, "outside"), "kept");
+    const before = await listHoldings();
+    const db = { ...project.services.db, volumes: ["data:/data", "outside:/outside"] };
+    await deploy("pr-1", {
+      ...project,
+      services: { ...project.services, db },
+      volumes: { ...project.volumes, outside: { external: true } },
+    });
+    const output = await cli.shoal("stack", "rm", "--volumes", "pr-1");
+    expect(output).toContain(`Removed volume pr-1_data on ${second}`);
+    expect(output).toContain(`Removed volume pr-1_cache on ${first}`);
+    expect(output).toMatch(/Removed image \w{12} on /);
+    expect(output.match(/^Kept.*/gm)).toEqual(["Kept volume outside, because it is external"]);
+    await expectHoldings(before);
+    expect(await readFile(rowsPath(second, "outside"), "utf8")).toBe("kept");
+    expect(await cli.run("stack", "rm", "-v", "pr-1")).toMatchObject({ code: 0, out: "" });
+  },
+);
+
+test("a node refuses an expiring stack a volume that it has not created", options, async () => {
+  // The managers cannot check a name that is a template.
+  await swarm.docker(first, "volume", "create", "pr-2_data-1");
+  await writeFile(rowsPath(first, "pr-2_data-1"), "production");
+  const db = { ...sleeper, image: "busybox", volumes: ["data:/data"], deploy: on(first) };
+  const file = { services: { db }, volumes: { data: { name: "pr-2_data-{{.Task.Slot}}" } } };
+  await deploy("pr-2", file, "--expires", "1h", "--detach");
+  await cli.explained("pr-2_db", /may not write to volume pr-2_data-1, which it has not created/);
+  await deploy("pr-2", file, "--expires", "1h", "--detach");
+  await cli.shoal("stack", "rm", "--volumes", "pr-2");
+  expect(await readFile(rowsPath(first, "pr-2_data-1"), "utf8")).toBe("production");
+  await swarm.docker(first, "volume", "rm", "--force", "pr-2_data-1");
+});
+
+test.runIf(isLong)(
+  "expired stacks leave nothing, with a worker down and a new leader meanwhile",
+  options,
+  async () => {
+    const db = { ...project.services.db, deploy: on(first) };
+    const permanent = { services: { db }, volumes: { data: null } };
+    await deploy("shop", permanent, "--expires", "1m");
+    await writeFile(rowsPath(first, "shop_data"), "production");
+    expect(await deploy("shop", permanent, "--expires", "never")).toContain("does not expire");
+    const before = await listHoldings();
+
+    // The web service of the second preview has no constraint that keeps its volume from moving.
+    const web = { ...project.services.web, deploy: { labels: project.services.web.deploy.labels } };
+    const movable = { ...project, services: { ...project.services, web } };
+    expect(await deploy("pr-3", project, "--expires", "1h")).toMatch(
+      /Stack pr-3 expires at .* UTC[\s\S]*Routing https:\/\/pr-3.test/,
+    );
+    await deploy("pr-4", movable, "--expires", "1h");
+    const { Node: source } = await cli.get("pr-4_files.uploads");
+    await cli.shoal("volume", "move", "pr-4_files.uploads", source === second ? first : second);
+    await services.settled("pr-4_web", 1);
+    const urls = await cli.shoal("http", "ls", "--filter", "stack=pr-3", "--format", "json");
+    expect(JSON.parse(urls)).toMatchObject({ URL: expect.stringContaining("https://pr-3.test") });
+    await deploy("pr-3", project, "--expires", "1m", "--detach");
+    await deploy("pr-4", movable, "--expires", "1m", "--detach");
+    expect(await cli.shoal("stack", "ls")).toMatch(/pr-3 +3 +\d{4}-.* UTC\n.*\nshop +1 +never/);
+
+    const leader = (await swarm.leader(cli.manager)) ?? "";
+    cli.manager = swarm.managers.find((manager) => manager !== leader) ?? "";
+    await swarm.machine("kill", second);
+    await swarm.machine("kill", leader);
+    const hasExpired = async () =>
+      (await cli.shoal("stack", "ls", "--format", "{{.Name}}")) === "shop" || null;
+    await until("the previews to expire", hasExpired, 150_000);
+    expect(await readdir(cli.directory(second))).toContain("pr-3_data");
+    const audit = await cli.shoal("audit", "--user", "(expiry)", "--format", "{{.Stack}}");
+    expect(audit.split("\n").sort()).toEqual(["pr-3", "pr-4"]);
+
+    await swarm.machine("start", second);
+    await swarm.machine("start", leader);
+    await swarm.allReady(cli.manager);
+    await expectHoldings(before);
+    expect(await readFile(rowsPath(first, "shop_data"), "utf8")).toBe("production");
+  },
+);

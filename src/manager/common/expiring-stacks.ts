@@ -1,0 +1,27 @@
+/** Finds out whether a stack expires, and which managed volumes go with it. */
+
+import {
+  isNamedInStack,
+  type StackLifetime,
+  wasCreatedDuring,
+} from "../../features/expiry/model/lifetime.ts";
+import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
+import type { View } from "../../store/types.ts";
+
+/** Returns the lifetime of a stack that expires or is being removed. */
+export function findLifetime(view: View, stack: string | undefined): StackLifetime | undefined {
+  for (const row of view.table("stackLifetimes").by("current", stack ?? "")) return row;
+  return undefined;
+}
+
+/** Returns true if the stack has an end date. */
+export function stackExpires(view: View, stack: string | undefined): boolean {
+  return findLifetime(view, stack)?.expiry != null;
+}
+
+/** Returns the lifetime of the expiring stack that has created the volume. */
+export function findVolumeLifetime(view: View, volume: ManagedVolume): StackLifetime | undefined {
+  const row = findLifetime(view, volume.stack);
+  if (row?.expiry == null || !isNamedInStack(volume.name, row.stack)) return undefined;
+  return wasCreatedDuring(row, volume) ? row : undefined;
+}
