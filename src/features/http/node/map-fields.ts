@@ -55,9 +55,6 @@ export const routeFields = [
   "sleep",
   "ignores",
   "agents",
-  // These apply to a route with a login, unless it admits nobody.
-  "loginCookie",
-  "loginKey",
 ] as const;
 export type RouteField = (typeof routeFields)[number];
 

@@ -17,6 +17,7 @@ import {
   type MapName,
   type RouteValue,
 } from "./map-fields.ts";
+import { listLoginTexts } from "./rules/login.ts";
 import { type AuthRoute, listScriptInputs } from "./script.ts";
 import type { Sleeper } from "./sleepers.ts";
 
@@ -55,6 +56,7 @@ export function planMaps(
   const texts = new Map<string, string>();
   for (const service of services.values()) {
     const { id, rules } = service;
+    for (const [name, text] of listLoginTexts(service)) texts.set(`${id}/${name}`, text);
     if (rules === undefined) continue;
     const inputs = listScriptInputs(rules, findAuthRoute(service, index));
     for (const [name, text] of Object.entries(inputs)) {
@@ -147,17 +149,6 @@ function chooseAuth({ login, passwords, rules }: ProxyService): string | null {
   return rules?.forwardAuth ? "forward" : null;
 }
 
-const loginFields = new WeakMap<ProxyService, RouteValue>();
-
-function planLogin(service: ProxyService): RouteValue | undefined {
-  const site = service.login?.site;
-  if (site && !loginFields.has(service)) {
-    const { name, key } = deriveCookieKey(site);
-    loginFields.set(service, { loginCookie: name, loginKey: key.toString("base64") });
-  }
-  return loginFields.get(service);
-}
-
 function planOwnRoute(
   target: Exclude<RouteTarget, { kind: "service" }>,
   { httpPort, httpsPort }: ProxySettings,
@@ -197,7 +188,6 @@ function planServiceRoute(
     timeout: service.timeoutMs,
     plain: service.isPlainHttp,
     auth: chooseAuth(service) ?? tcp,
-    ...planLogin(service),
     allow: allowedSubnets !== null,
     rules: service.rules !== undefined,
     // A route that was closed has no public path.

@@ -2,15 +2,37 @@
  * Applies `shoal.http.login`: verifies the visitor's cookie, hides it from the tasks, and sends the
  * others to a manager. ../login-cookie.ts describes the cookie.
  */
+import type { ProxyService } from "../../../../wire/http.ts";
 import { loginCookiePrefix, siteLoginPath } from "../../../login/model/site-login.ts";
+import { deriveCookieKey } from "../../../login/node/site-cookie.ts";
 import { hopHeader } from "../hop.ts";
 import { loginReturnLengthMax } from "../limits.ts";
 import { loginRoutePrefix } from "../map-fields.ts";
 import { identityPrefixes } from "../script.ts";
-import { field, has, is, reply, routeHas, routeLacks, section, set, when } from "../syntax.ts";
+import { field, has, is, reply, section, set, when } from "../syntax.ts";
 
 const isAnonymous = is("answer", "anonymous");
 const isForManager = is("kind", "login");
+
+type Text = "login-cookie" | "login-key";
+const texts = new WeakMap<ProxyService, readonly (readonly [Text, string])[]>();
+
+/** Returns the entries of a service in texts.map. In routes.map, they would slow down every rule. */
+export function listLoginTexts(service: ProxyService): readonly (readonly [Text, string])[] {
+  const site = service.login?.site;
+  if (site && !texts.has(service)) {
+    const { name, key } = deriveCookieKey(site);
+    texts.set(service, [
+      ["login-cookie", name],
+      ["login-key", key.toString("base64")],
+    ]);
+  }
+  return texts.get(service) ?? [];
+}
+
+function readText(name: Text): string {
+  return `var(txn.service),concat(/${name}),map_str(texts.map)`;
+}
 
 /** Must follow the search for the route of the path. Other spellings of the path keep that route. */
 export function findLoginRoute(): string {
@@ -22,11 +44,11 @@ export function findLoginRoute(): string {
 export function checkLogin(isOpen: string, isPrivate: string): string[] {
   // The text is `NAME;COOKIES`, and the result is empty without a cookie of this name and form.
   const pattern = "^([^;]++).*?; *\\1=([0-9]{1,12}[.][\\w-]*[.][0-9A-F]{64})(?:;.*)?$|.+";
-  const cookie = `'${field("loginCookie")},concat(;,txn.jar),regsub("${pattern}","\\2")'`;
+  const cookie = `'${readText("login-cookie")},concat(;,txn.jar),regsub("${pattern}","\\2")'`;
   return [
     set("login", "bool(1)", has("rules"), `{ ${field("auth")} -m str login }`),
     ...readCookies(),
-    set("key", field("loginKey"), has("jar"), routeHas("loginKey")),
+    set("key", readText("login-key"), has("jar"), has("login")),
     set("session", cookie, has("key")),
     set("signature", "var(txn.session),field(3,.)", has("session")),
     set(
@@ -63,7 +85,7 @@ function readCookies(): string[] {
 
 /** It applies to every route, because a cookie outlasts the label, and covers all paths of its host. */
 function removeCookies(): string[] {
-  const others = String.raw`regsub("(^|;)\s*${loginCookiePrefix}[^;]*","",g),regsub("^[; ]+","")`;
+  const others = String.raw`regsub("(^|;)\s*${loginCookiePrefix}[^;]*","",g),ltrim("; ")`;
   return [
     when(`http-request set-header Cookie '%[var(txn.jar),${others}]'`, has("jar")),
     when("http-request del-header Cookie", has("jar"), "{ req.fhdr(cookie) -m len 0 }"),
@@ -99,7 +121,10 @@ export function renderLoginBackends(): string {
   const uri = "var(txn.uri),url_enc";
   return [
     section("backend anonymous from common", [
-      when(uncached(reply(503, "Nobody can sign in to this site.")), routeLacks("loginKey")),
+      when(
+        uncached(reply(503, "Nobody can sign in to this site.")),
+        `!{ ${readText("login-key")} -m found }`,
+      ),
       set("return", "var(txn.prefix),url_enc"),
       set("return", uri, `{ ${uri},length le ${loginReturnLengthMax} }`),
       when(redirect, "{ method GET } { req.fhdr(sec-fetch-mode) -m str navigate }"),

@@ -9,8 +9,6 @@ export function answerByScript(): string[] {
 
 export function editRequest(): string[] {
   return [
-    // Only the script reads this map, but a proxy without Lua must accept its entries too.
-    "acl has-texts str(-),map_str(texts.map) -m found",
     set("strip", field("strip"), has("rules"), routeHas("strip")),
     // Only the script's success removes this variable.
     set("unedited", "bool(1)", has("rules"), routeHas("request")),
