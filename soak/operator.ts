@@ -22,6 +22,7 @@ export interface RunOptions {
   readonly timeoutMs?: number;
   /** The working directory. */
   readonly directory?: string;
+  readonly env?: Readonly<Record<string, string>>;
   /** The reasons for which a healthy swarm may refuse a command that `must` runs. */
   readonly unless?: RegExp | undefined;
 }
@@ -110,7 +111,7 @@ export class Operator {
   async run(user: string, line: string, options: RunOptions = {}): Promise<Outcome> {
     const book = this.books.find(({ team }) => team.user === user && user !== "root");
     const before = book && (await this.#listServices());
-    const { input, directory, node = this.manager() } = options;
+    const { input, directory, env, node = this.manager() } = options;
     const limitMs = this.isDisturbed ? disturbedCommandMsMax : commandMsMax;
     const words = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
     const document = input === undefined ? "" : ` <<'EOF'\n${input.trimEnd()}\nEOF`;
@@ -119,7 +120,7 @@ export class Operator {
     if (!isReading(line)) this.isSettled = false;
     this.runs.noteCommand(words, input);
     const timeoutMs = options.timeoutMs ?? limitMs;
-    const outcome = await this.site.run({ user, node, words, input, directory, timeoutMs });
+    const outcome = await this.site.run({ user, node, words, input, directory, env, timeoutMs });
     if (outcome.code !== 0) this.note(`# exit ${outcome.code}: ${lastLine(outcome)}`);
     if (this.site.isEarlierBuild && /unknown (command|flag)/.test(outcome.err)) {
       throw new StepSkipped();

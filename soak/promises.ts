@@ -43,6 +43,8 @@ export const promises = {
   paths: "When a path of the mesh fails, traffic resumes within 5 seconds, and no task restarts.",
   sleep: "An idle service that can sleep does so, and its next client is served.",
   isolation: "A user sees and changes nothing of another stack.",
+  logins:
+    "A login admits only a token that matches a rule, once, and ends with its rule or issuer.",
   quotas: "A user stays within the stack's quota.",
   leftovers:
     "After everything is removed, nothing is left: no rows, links, rules, mounts, processes or files.",

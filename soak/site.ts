@@ -1,4 +1,6 @@
 /** The swarm that the operator works on. It consists of real nodes or of simulated ones. */
+import type { GitHubTokens } from "../src/features/login/testing/github-tokens.ts";
+import type { NodeProvider } from "../src/features/login/testing/node-provider.ts";
 import type { Inbox } from "./inbox.ts";
 import type { JournalEntry } from "./journal.ts";
 
@@ -17,6 +19,8 @@ export interface Call {
   readonly input?: string | undefined;
   /** The working directory. */
   readonly directory?: string | undefined;
+  /** Variables that replace those of the user. */
+  readonly env?: Readonly<Record<string, string>> | undefined;
   readonly timeoutMs: number;
 }
 
@@ -55,6 +59,14 @@ export interface Page {
   readonly serial: string | null;
 }
 
+export interface LoginProviders {
+  readonly github: GitHubTokens;
+  /** It redirects to `https://swarm.test`. */
+  readonly people: NodeProvider;
+  /** The address of each node. */
+  readonly addresses: ReadonlyMap<string, string>;
+}
+
 export interface Site {
   /** Simulated nodes have no containers, images or certificates. */
   readonly isSimulated: boolean;
@@ -85,6 +97,8 @@ export interface Site {
   prepare(): Promise<string>;
   /** Gives a user a new certificate. Returns false if the manager refuses. */
   signIn(user: string, node: string): Promise<boolean>;
+  /** Starts the OpenID Connect providers, unless they run. Only real nodes can reach them. */
+  openProviders(): Promise<LoginProviders>;
   /** Returns the path of a file with this content, for a stack file to name. */
   provideFile(content: string): string;
   /** Writes files by their paths to a new folder of this name, and returns its path. */

@@ -7,8 +7,6 @@ export const unusedCommands: Readonly<Record<string, string>> = {
   dashboard: "Its sign-in link needs a browser.",
   doctor: "It checks the host on which it runs, and the operator works from outside the nodes.",
   "import docker": "It needs a Docker swarm to import.",
-  issuer: "It needs an OpenID Connect provider.",
-  login: "It needs an OpenID Connect provider.",
   machine: "It is the harness itself, which creates the nodes and injects their faults.",
   raft: "It works on the files of a stopped manager, and the operator works through the API.",
   "registry token": "The nodes of the harness run no built-in registry.",
@@ -19,6 +17,5 @@ export const unusedCommands: Readonly<Record<string, string>> = {
 
 /** The labels that Shoal sets itself need no entry. */
 export const unusedLabels: Readonly<Record<string, string>> = {
-  "shoal.http.login": "It needs an OpenID Connect provider.",
   "shoal.volume.files": "The deployment of a project sets it, and no user writes it.",
 };

@@ -1,4 +1,5 @@
 /** A swarm of network-namespace machines, which runs the programs of this or an earlier build. */
+
 import { createHash } from "node:crypto";
 import { existsSync, writeFileSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
@@ -14,6 +15,7 @@ import {
 } from "../../cluster-tests/lib/receivers.ts";
 import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
 import { getProxyContainerId } from "../../src/daemon/open-http-proxy.ts";
+import { startGitHubTokens } from "../../src/features/login/testing/github-tokens.ts";
 import { defaultSocketPath } from "../../src/io/ssh/ssh-destination.ts";
 import { present } from "../../src/lib/assert.ts";
 import { shellQuote } from "../../src/lib/shell-quote.ts";
@@ -23,6 +25,7 @@ import type {
   Call,
   DataFile,
   Fault,
+  LoginProviders,
   Outcome,
   Page,
   PlacedTask,
@@ -80,6 +83,7 @@ export class NodeSite implements Site {
   readonly journal: JournalEntry[] = [];
   readonly #killed = new Set<string>();
   #receiver: WebhookServer | null = null;
+  #providers: LoginProviders | null = null;
   readonly #shoal: string;
   readonly #browser = new Browser();
   #addresses = new Map<string, string>();
@@ -163,10 +167,24 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
     });
   }
 
-  close(): Promise<void> {
+  async openProviders(): Promise<LoginProviders> {
+    const { startNodeProvider } = await import("../../src/features/login/testing/node-provider.ts");
+    const address = new URL(this.receiverUrl).hostname;
+    const redirectUris = ["https://swarm.test/login/callback"];
+    this.#providers ??= {
+      github: await startGitHubTokens(address),
+      people: await startNodeProvider({ address, redirectUris }),
+      addresses: this.#addresses,
+    };
+    return this.#providers;
+  }
+
+  async close(): Promise<void> {
     this.forgetConnections();
     this.#receiver?.close();
-    return this.swarm.destroy();
+    await Promise.all([this.#providers?.github.stop(), this.#providers?.people.stop()]);
+    this.#providers = null;
+    await this.swarm.destroy();
   }
 
   /** A node creates some of its links and rules for its first task and its first proxy, and keeps them. */
@@ -214,6 +232,7 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
     words: [program, ...args],
     input,
     directory,
+    env: variables,
     timeoutMs,
   }: Call): Promise<Outcome> {
     const asUser = {
@@ -225,6 +244,7 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
       ...this.swarm.dockerEnvironment(node),
       ...(user !== "root" && asUser),
       NO_COLOR: "1",
+      ...variables,
     };
     const options = { env, timeoutMs, cwd: directory, ...(input !== undefined && { input }) };
     return run(program === "shoal" ? this.#shoal : "docker", args, options);

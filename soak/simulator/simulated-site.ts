@@ -109,6 +109,10 @@ export class SimulatedSite implements Site {
     return name;
   }
 
+  openProviders(): Promise<never> {
+    return Promise.reject(new Error("a simulated node reaches no provider"));
+  }
+
   runOnServer(): Promise<Outcome> {
     return Promise.reject(new Error("a simulated node has no shell"));
   }

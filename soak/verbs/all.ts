@@ -9,6 +9,7 @@ import { deploymentVerbs } from "./deployments.ts";
 import { disasterVerbs } from "./disasters.ts";
 import { faultVerbs } from "./faults.ts";
 import { imageVerbs } from "./images.ts";
+import { loginVerbs } from "./logins.ts";
 import { logVerbs } from "./logs.ts";
 import { maintenanceVerbs } from "./maintenance.ts";
 import { meshVerbs } from "./mesh.ts";
@@ -49,6 +50,7 @@ export const verbs: readonly Verb[] = [
   ...updatePlanVerbs,
   ...scratchVolumeVerbs,
   ...userVerbs,
+  ...loginVerbs,
   ...imageVerbs,
   ...swarmVerbs,
   ...swarmBackupVerbs,
