@@ -56,7 +56,10 @@ export function createUserBackend(
     get: async (name) => findUser(await view(), name),
     async create(spec) {
       const authority = { ...(await createUserAuthority(requireSigningTime(clock))), hosts: [] };
-      return (await change(spec.name, (rows) => createUser(rows, spec, authority, random))).id;
+      const { id } = await change(spec.name, (rows) => createUser(rows, spec, authority, random));
+      // The first user opens the listener, and may log in at once. `docker info` reports a failure.
+      await listener.requireAddress().catch(() => null);
+      return id;
     },
     async update(name, version, spec) {
       await change(name, (rows) => ({ group: updateUser(rows, name, version, spec, clock.now()) }));

@@ -10,16 +10,14 @@ import type { Admission, Login } from "../../login/model/login.ts";
 import { formatRule, parseRule } from "../../login/model/rule.ts";
 import { getRuleVersion, type User, type UserSpec, userListEntriesMax } from "../model/user.ts";
 
-/** Returns null if the user, the rule, the issuer or the certificate's authority has been removed. */
-export function findAdmittedUser(
-  view: View,
-  admission: Pick<Admission, "userId" | "issuerId" | "rule" | "ruleVersion" | "certificate">,
-): User | null {
+/** Returns null if the login is revoked, or if the user, the rule, the issuer or the certificate's authority has been removed. */
+export function findAdmittedUser(view: View, admission: Admission): User | null {
   const { userId, issuerId, rule, ruleVersion, certificate } = admission;
   const user = view.table("users").get(userId);
   const oldestGeneration = findCluster(view)?.userAuthority?.generation ?? 0;
   const isValid =
     user !== undefined &&
+    admission.isRevoked !== true &&
     getRuleVersion(user, rule) === ruleVersion &&
     view.table("issuers").get(issuerId) !== undefined &&
     (certificate === null || (certificate.generation ?? 0) >= oldestGeneration);

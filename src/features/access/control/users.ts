@@ -197,7 +197,9 @@ export function revokeCertificates(
     ],
     group: [
       updateRow("users", user, changes),
-      ...endedRows.map((login) => updateRow("logins", login, { admission: null })),
+      ...endedRows.map((login) =>
+        updateRow("logins", login, { admission: { ...login.admission, isRevoked: true } }),
+      ),
     ],
   };
 }

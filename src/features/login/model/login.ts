@@ -17,11 +17,13 @@ export interface Admission {
   readonly keyId: string | null;
   /** Null for a session of the dashboard, and until the CLI has collected its certificate. */
   readonly certificate: UserCertificate | null;
+  /** Set if this login alone has been revoked. */
+  readonly isRevoked?: true;
 }
 
 /** The ID is the SHA-256 of what may be used only once: a token, a key or a code. */
 export interface Login extends Stored {
-  /** Null for a visit to a site, and after a revocation. */
+  /** Null for a visit to a site. */
   readonly admission: Admission | null;
   /** After this time, neither the admission nor what the ID stands for is valid. */
   readonly keptUntil: InstantMs;
