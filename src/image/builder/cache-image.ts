@@ -2,7 +2,7 @@
 import { buildCacheComment, projectLabel } from "../../model/image.ts";
 import type { StageState } from "../../specs/dockerfile/stage-state.ts";
 
-/** The image of a build with a `scope` names that stack, so that it is removed with the stack. */
+/** The image of a build with a `scope` names it, so that it is removed with its last stack. */
 export function toCacheImage(
   file: StageState["file"],
   scope: string | undefined,

@@ -204,6 +204,16 @@ export function ownsStack(
   );
 }
 
+/** Returns the user's entries with a `*` that cover the stack, the narrowest first. */
+export function listPatterns(
+  { stacks }: Pick<UserSpec, "stacks">,
+  stack: string,
+): readonly string[] {
+  return stacks
+    .filter((entry) => entry.endsWith("*") && ownsStack({ stacks: [entry] }, stack))
+    .sort((a, b) => b.length - a.length);
+}
+
 export function isShared({ shares }: UserSpec, kind: SharedKind, name: string): boolean {
   return shares.includes(`${kind}:${name}`);
 }

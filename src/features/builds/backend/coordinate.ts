@@ -11,7 +11,7 @@ import { mayUseOwnImage } from "../../access/control/image-rights.ts";
 import type { UserSpec } from "../../access/model/user.ts";
 import { type Channel, ChannelClosed, fromFailed, RetryableFailure } from "../channel.ts";
 import { chooseBuilder, findArchitecture, nameNode, planHolders } from "../control/nodes.ts";
-import { checkJob, mayUseHostNetwork } from "../control/rights.ts";
+import { checkJob, findCacheScope, mayUseHostNetwork } from "../control/rights.ts";
 import { computeImageKey, digestDefinition } from "../digests.ts";
 import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
 import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
@@ -47,12 +47,13 @@ export async function coordinateBuild(
   const { kind } = definition;
   const view = nodes.view();
   checkJob(view, user, stack, job);
+  const cacheScope = kind === "build" ? findCacheScope(view, user, stack) : stack;
   const architecture = kind === "files" ? null : findArchitecture(view, user, job);
   // Copying files runs no command, so a manager that has to hold them anyway does it.
   const [node] =
     architecture === null
       ? planHolders(view, [nodes.ownId]).candidates.filter(({ id }) => !lostNodes.includes(id))
-      : [chooseBuilder(view, { stack, user, architecture, lostNodes })];
+      : [chooseBuilder(view, { cacheScope, user, architecture, lostNodes })];
   if (node === undefined) throw failure("unavailable", 'no manager is ready; see "shoal node ls"');
   if (kind === "build")
     await client.send({ type: "notice", text: `Building ${name} on node ${nameNode(node)}` });
@@ -63,7 +64,7 @@ export async function coordinateBuild(
     throw lost(`node ${nameNode(node)} is unreachable: ${errorMessage(error)}`);
   });
   try {
-    const built = await buildOn(build, builder, architecture);
+    const built = await buildOn({ ...build, cacheScope }, builder, architecture);
     const signal = AbortSignal.any([client.signal, builder.signal]);
     // If the steps had the same inputs as those of an earlier image, its tasks need not be replaced.
     const resultKey = computeImageKey(stack, `${kind} result`, architecture, built.contentKey);
@@ -79,11 +80,15 @@ export async function coordinateBuild(
   }
 }
 
-async function buildOn(build: Coordination, builder: NodeChannel, architecture: string | null) {
-  const { stack, user, job, client } = build;
+async function buildOn(
+  build: Coordination & { readonly cacheScope: string },
+  builder: NodeChannel,
+  architecture: string | null,
+) {
+  const { stack, cacheScope, user, job, client } = build;
   const platform = architecture && `linux/${architecture}`;
   const rights = { isAdmin: user === null, allowsHostNetwork: mayUseHostNetwork(user) };
-  await builder.send({ type: "build", stack, job, platform, ...rights });
+  await builder.send({ type: "build", stack, cacheScope, job, platform, ...rights });
   // The node receives only data from the client, which therefore cannot speak for the manager.
   const passData = async () => {
     for (;;) await builder.sendData(await client.receiveData());

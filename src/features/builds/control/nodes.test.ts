@@ -18,7 +18,7 @@ const deployer: UserSpec = {
   grants: [],
 };
 const target = { name: "shop_web", platform: null, constraints: [] };
-const request = { stack: "shop", user: null, architecture: "amd64", lostNodes: [] };
+const request = { cacheScope: "shop", user: null, architecture: "amd64", lostNodes: [] };
 const large = { resources: { nanoCpus: 1e9, memoryBytes: 64e9 } };
 
 /** A node whose name starts with `m` is a manager. */

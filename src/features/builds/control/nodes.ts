@@ -58,16 +58,17 @@ export function findArchitecture(view: View, user: UserSpec | null, target: Imag
 }
 
 export interface BuilderRequest {
-  readonly stack: string;
+  /** The stack, or the pattern whose cache it shares. */
+  readonly cacheScope: string;
   /** Null for an admin. */
   readonly user: UserSpec | null;
   readonly architecture: string;
   readonly lostNodes: readonly string[];
 }
 
-/** Every manager chooses the same node for a stack, which therefore has the stack's cache. */
+/** Every manager chooses the same node for a scope, which therefore has its cache. */
 export function chooseBuilder(view: View, request: BuilderRequest): Node {
-  const { stack, user, architecture, lostNodes } = request;
+  const { cacheScope, user, architecture, lostNodes } = request;
   const expressions = readLabel(buildConstraints, requireCluster(view).spec.labels) ?? [];
   const constraints = parseConstraints(expressions);
   const allowed = listAllowed(view, user);
@@ -102,7 +103,7 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
   // Nodes with about the same memory count as equal, so that the stacks are spread over them.
   const size = ({ description }: Node) =>
     Math.round(Math.log2(description?.resources.memoryBytes || 1));
-  const rank = ({ id }: Node) => scramble(`${stack} ${id}`);
+  const rank = ({ id }: Node) => scramble(`${cacheScope} ${id}`);
   const compare = (a: Node, b: Node) =>
     Number(isAvoided(a)) - Number(isAvoided(b)) || size(b) - size(a) || rank(a) - rank(b);
   return nodes.reduce((best, node) => (compare(node, best) < 0 ? node : best));

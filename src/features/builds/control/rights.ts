@@ -1,11 +1,13 @@
 /** Decides what a user's builds may do. `user` is null for an admin. */
+
 import { failure } from "../../../lib/errors.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
 import { requireBuildGrant } from "../../access/control/image-names.ts";
 import { requireGrant } from "../../access/control/rule.ts";
 import { checkUlimits } from "../../access/control/spec-rules.ts";
-import { notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import { listPatterns, notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { BuildJob, ImageDefinition } from "../model/messages.ts";
 
 export function checkStack(user: UserSpec | null, stack: string): void {
@@ -44,4 +46,14 @@ export function requireRepositoryName(name: string): void {
   const reference = parseReference(name);
   if (reference.tag === null && reference.digest === null) return;
   throw failure("invalid", `invalid image name ${name}: expected a name without a tag or digest`);
+}
+
+/**
+ * Returns the name under which a build shares its cache. Each preview is a new stack, so a deployer's
+ * stacks that expire share that of their pattern. Whoever can write to it may deploy all of them.
+ */
+export function findCacheScope(view: View, user: UserSpec | null, stack: string): string {
+  const [pattern = stack] =
+    user !== null && stackExpires(view, stack) ? listPatterns(user, stack) : [];
+  return pattern;
 }

@@ -106,6 +106,8 @@ export type NodeRequest =
   | {
       readonly type: "build";
       readonly stack: string;
+      /** Builds with the same value share their cache. The default is the stack. */
+      readonly cacheScope?: string;
       readonly job: BuildJob;
       /** Null for the node's own platform. */
       readonly platform: string | null;

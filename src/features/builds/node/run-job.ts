@@ -37,7 +37,7 @@ export async function runJob(
   channel: ManagerChannel,
   request: JobRequest,
 ): Promise<NodeReply> {
-  const { stack, job, platform, isAdmin, allowsHostNetwork } = request;
+  const { stack, cacheScope = stack, job, platform, isAdmin, allowsHostNetwork } = request;
   const { images } = options;
   const source = new ReceivedSource(options, channel, request);
   const print = (text: string) => channel.send({ type: "output", text });
@@ -76,7 +76,7 @@ export async function runJob(
         ...describeBuild(stack, job, source, options.capabilities),
         platform,
         take,
-        confinement: { scope: stack, allowsHostNetwork, onlyCopies },
+        confinement: { scope: cacheScope, allowsHostNetwork, onlyCopies },
         async resolveImage(name, wanted, signal) {
           const context = { job, ask, print, signal };
           const id = await abortable(resolveBaseImage(options, context, name, wanted), signal);

@@ -1,11 +1,13 @@
 // Tests what the leader removes with a stack, and what it keeps.
+
 import { expect, test } from "vitest";
 import { present } from "../../../lib/assert.ts";
 import { silentLog } from "../../../lib/log.ts";
 import type { Manager } from "../../../manager/manager.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
-import { updateRow } from "../../../store/actions.ts";
+import { insertRow, updateRow } from "../../../store/actions.ts";
 import { stackLabel } from "../../access/model/user.ts";
+import { findCacheScope } from "../../builds/control/rights.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { doubtLifetimes } from "../control/controller.ts";
 import { warnAboutRemovals } from "../control/leftovers.ts";
@@ -188,4 +190,18 @@ test("a deployer lists, dates and removes only its own stacks", async () => {
   await expect(swarm.remove(other)).rejects.toThrow("stack st not found");
   const { Kept } = await swarm.remove(own);
   expect(Kept[0]?.Reason).toBe("it is in use by a service of another stack");
+});
+
+test("the stacks of a deployer's pattern share a build cache while they expire, and the last takes it along", async () => {
+  const swarm = new ExpiryFixture();
+  const stacks = ["s*", "st*", "other*"];
+  const user = { name: "ci", role: "deployer", stacks, shares: [], ports: [], grants: [] } as const;
+  swarm.cluster.proposer.commit([insertRow("users", { id: "ci", spec: user, certificates: [] })]);
+  expect(findCacheScope(swarm.view(), user, "st")).toBe("st");
+  await swarm.deployFor(hourMs);
+  await swarm.backend.stacks.beginPeriod("sibling", 2 * hourMs);
+  expect([user, null].map((who) => findCacheScope(swarm.view(), who, "st"))).toEqual(["st*", "st"]);
+  await swarm.advance(2 * hourMs);
+  const scopes = listLifetimes(swarm).map((row) => [row.stack, toOrder(row).deletion?.cacheScopes]);
+  expect(Object.fromEntries(scopes)).toEqual({ st: ["st*"], sibling: ["s*"] });
 });

@@ -16,7 +16,7 @@ import type { Stored } from "../../../model/stored.ts";
 import { isLocalDriver } from "../../../model/volume-driver.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, Tables, View } from "../../../store/types.ts";
-import { getStack } from "../../access/model/user.ts";
+import { getStack, listPatterns, ownsStack } from "../../access/model/user.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import {
@@ -284,6 +284,7 @@ function handOver(
     ...withOutcomes(removal, [...keptObjects, ...keptVolumes]),
     volumeNames: addNames(removal.volumeNames, owned.filter(isDeleted)),
     keptVolumes: [...kept],
+    cacheScopes: listUnusedCacheScopes(view, row),
   };
   // A new volume of the same name must not wait for a node that has only data to delete.
   const lists = [...view.table("nodeVolumes").by("stack", stack)]
@@ -294,6 +295,18 @@ function handOver(
     });
   const changes = { state: "removed", removal: next, nodeIds: listNodeIds(view) } as const;
   return [updateRow("stackLifetimes", row, changes), ...lists];
+}
+
+/** The stacks of a deployer's pattern share a build cache, which the last of them takes along. */
+function listUnusedCacheScopes(view: View, { stack, expiry }: Removing): readonly string[] {
+  if (expiry === null) return [];
+  const patterns = [...view.table("users").all()].flatMap(({ spec }) => listPatterns(spec, stack));
+  const others = [...view.table("stackLifetimes").all()].filter(
+    ({ state }) => state === "expiring",
+  );
+  return [...new Set(patterns)].filter(
+    (pattern) => !others.some((other) => ownsStack({ stacks: [pattern] }, other.stack)),
+  );
 }
 
 function describeKeptVolume(name: string, stack: string, user: string | undefined): Outcome {

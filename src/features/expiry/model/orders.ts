@@ -16,6 +16,8 @@ export interface Deletion {
   readonly volumes: "marked" | "owned" | "none";
   readonly copyIds: readonly string[];
   readonly keptVolumes: readonly string[];
+  /** The patterns whose build cache goes with the stack. */
+  readonly cacheScopes?: readonly string[];
 }
 
 export interface StackReport {
@@ -25,9 +27,9 @@ export interface StackReport {
 
 export function toOrder({ id, stack, expiry, removal }: StackLifetime): StackOrder {
   if (removal === null) return { lifetimeId: id, stack, deletion: null };
-  const { deletesVolumes, copyIds, keptVolumes } = removal;
+  const { deletesVolumes, copyIds, keptVolumes, cacheScopes = [] } = removal;
   const volumes = expiry !== null ? "marked" : deletesVolumes ? "owned" : "none";
-  return { lifetimeId: id, stack, deletion: { volumes, copyIds, keptVolumes } };
+  return { lifetimeId: id, stack, deletion: { volumes, copyIds, keptVolumes, cacheScopes } };
 }
 
 /**

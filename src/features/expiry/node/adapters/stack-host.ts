@@ -55,7 +55,7 @@ export class DiskStackHost implements StackHost {
     const results = [
       await this.#deleteVolumes(order, signal),
       await this.#deleteCopies(order, signal),
-      ...(signal.aborted ? [] : [await this.#deleteImages(order.stack)]),
+      ...(signal.aborted ? [] : [await this.#deleteImages(order)]),
     ];
     return {
       outcomes: results.flatMap(({ outcomes }) => outcomes),
@@ -107,15 +107,18 @@ export class DiskStackHost implements StackHost {
     return { outcomes: [], hasFailed };
   }
 
-  async #deleteImages(stack: string): Promise<Result> {
+  async #deleteImages({ stack, deletion }: StackOrder): Promise<Result> {
+    const scopes = [stack, ...(deletion?.cacheScopes ?? [])];
     const { images, collectImages, cacheMounts } = this.#options;
     const list = async () =>
-      (await images.list()).filter(({ config }) => config.labels[projectLabel] === stack);
+      (await images.list()).filter(({ config }) =>
+        scopes.includes(config.labels[projectLabel] ?? ""),
+      );
     const before = await list();
     const ids = new Set(before.map(({ id }) => id));
     const [error] = ids.size === 0 ? [] : await collectImages(ids);
     const remaining = new Set((await list()).map(({ id }) => id));
-    await cacheMounts.removeScope(stack);
+    for (const scope of scopes) await cacheMounts.removeScope(scope);
     const reason = error ?? "a container or another service uses it, or a user has named it";
     const outcomes = before
       .filter((image) => !isBuildCache(image))
