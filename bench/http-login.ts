@@ -7,8 +7,8 @@ import { createServer } from "node:net";
 import { loadavg } from "node:os";
 import { must } from "../cluster-tests/lib/command.ts";
 import { Workers } from "../src/features/http/node/adapters/workers.ts";
+import { deriveCookieKey, signSiteCookie } from "../src/features/http/node/login-cookie.ts";
 import { LoopbackProxy } from "../src/features/http/node/testing/loopback-proxy.ts";
-import { deriveCookieKey, signSiteCookie } from "../src/features/login/node/site-cookie.ts";
 
 /** Many short rounds make a change of the machine's load affect both sites alike. */
 const rounds = 21;

@@ -9,7 +9,6 @@ import { toWildcard } from "../model/label-parsers.ts";
 import { preflightEntry } from "../model/site-parsers.ts";
 import { findStrippedPrefix } from "../model/site-rules.ts";
 import { formatHopValue } from "./hop.ts";
-import { deriveCookieKey } from "./login-cookie.ts";
 import {
   formatRoute,
   formatSite,

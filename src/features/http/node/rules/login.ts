@@ -4,9 +4,9 @@
  */
 import type { ProxyService } from "../../../../wire/http.ts";
 import { loginCookiePrefix, siteLoginPath } from "../../../login/model/site-login.ts";
-import { deriveCookieKey } from "../../../login/node/site-cookie.ts";
 import { hopHeader } from "../hop.ts";
 import { loginReturnLengthMax } from "../limits.ts";
+import { deriveCookieKey } from "../login-cookie.ts";
 import { loginRoutePrefix } from "../map-fields.ts";
 import { identityPrefixes } from "../script.ts";
 import { field, has, is, reply, section, set, when } from "../syntax.ts";
