@@ -47,7 +47,7 @@ services:
     deploy: {labels: {shoal.http: "\${COMPOSE_PROJECT_NAME}.preview.test:8000"}}
 volumes:
   db:
-    labels: !override {shoal.volume.from: shop_db}
+    labels: {shoal.volume.from: shop_db}
 `;
 
 /** Every pgbench transaction adds the same amount to each of its four tables. */
@@ -76,6 +76,7 @@ describe.runIf(isLong && hasPostgres)("with --long and postgresql-15", { timeout
     });
   const deployArgs = (stack: string, override = "preview.yaml") => [
     ...["stack", "deploy", "--wait", "--resolve-image=never"],
+    ...(stack === "shop" ? [] : ["--expires=1h"]),
     ...["compose.yaml", override].flatMap((file) => ["--file", join(folder, file)]),
     stack,
   ];
@@ -229,6 +230,16 @@ describe.runIf(isLong && hasPostgres)("with --long and postgresql-15", { timeout
       "x1",
     ]);
     expect(created.err).toContain("it applies only to the mount of a service");
+  });
+
+  test("the removal of a preview deletes its copy, and leaves the source and its backup", async () => {
+    const { code, out, err } = await asDeployer("stack", "rm", "--volumes", "shop-pr-1");
+    expect(code, out + err).toBe(0);
+    for (const machine of swarm.machines) {
+      expect(await swarm.docker(machine, "volume", "ls", "-q")).not.toContain("shop-pr-1");
+    }
+    expect((await admin.volume("snapshots", "-q", "shop_db")).split("\n")).toHaveLength(1);
+    expect(await query("shop", "select name from stacks")).toBe("shop");
   });
 
   test("Pebble has seen only the order of the wildcard", () => {

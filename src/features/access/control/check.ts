@@ -51,7 +51,7 @@ import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
 import { restrictView } from "./visibility.ts";
 import { checkBackupAction } from "./volume-backups.ts";
-import { checkBackupSecret } from "./volume-labels.ts";
+import { checkBackupSecret, omitUnsharedBackups } from "./volume-labels.ts";
 
 interface NamedSpec {
   readonly name: string;
@@ -305,7 +305,8 @@ export function prepareServiceSpec(
   const spec = { ...requested, task: { ...task, networks, container } };
   const isUnchanged = before !== null && isOperationalChange(before.spec, spec);
   if (isUnchanged || !hasRole(user, "deployer")) return spec;
-  const restricted = { ...container, mounts: restrictMounts(container.mounts, context) };
+  const mounts = container.mounts.map((mount) => omitUnsharedBackups(mount, context));
+  const restricted = { ...container, mounts: restrictMounts(mounts, context) };
   const stored = before?.spec.labels ?? {};
   const labels = qualifyHttpNames(qualifyCheckJob(spec.labels, stored, context), stored, context);
   return withWorkerConstraint(

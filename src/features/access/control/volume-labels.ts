@@ -1,6 +1,8 @@
 /** Checks the labels that a user gives a volume. They replace the labels of a managed volume. */
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { findLabel, labelText, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
+import type { Mount } from "../../../model/task.ts";
 import { setsVolumeLabels } from "../../../model/volume-declarations.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { deny, describeSharing, isShared, ownsLabels } from "../model/user.ts";
@@ -46,6 +48,25 @@ export function checkVolumeLabels(source: string, labels: Labels, context: RuleC
     Object.fromEntries(Object.entries(labels).filter(([key]) => !isChecked(key))),
     context,
   );
+}
+
+/**
+ * A stack that expires has no scheduled backups. Its mounts therefore lose the backup labels that the
+ * user may not set, so that a preview can be merged over the file of production.
+ */
+export function omitUnsharedBackups(mount: Mount, context: RuleContext): Mount {
+  const { user, view, stack } = context;
+  const { source, volume } = mount;
+  const destination = labelText(shoalLabels.backup, volume?.labels ?? {});
+  if (!volume || destination === undefined || !stackExpires(view, stack)) return mount;
+  const isSetUp = findRelabeledVolumes(source ?? "", volume.labels, context).some(({ labels }) =>
+    Object.keys(labels).some(isBackupLabel),
+  );
+  if (isSetUp || isShared(user, "backup", destination)) return mount;
+  const others = Object.entries(volume.labels).filter(([key]) => !isBackupLabel(key));
+  // A backup label alone makes a volume a managed one.
+  const labels = { [shoalLabels.volume.key]: "pinned", ...Object.fromEntries(others) };
+  return { ...mount, volume: { ...volume, labels } };
 }
 
 /** Throws if the labels describe backups to a destination that is not shared with the user. */

@@ -1,7 +1,9 @@
 /** Volumes with the label `shoal.volume.from`, against the real controllers. */
+
 import { describe, expect, onTestFinished, test } from "vitest";
 import { serve } from "../../../api/testing/serve.ts";
 import { runCli } from "../../../cli/testing/fixture-engine.ts";
+import { findVolumeLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import { findUser } from "../../access/control/users.ts";
@@ -301,6 +303,25 @@ describe("a deployer", () => {
       expect(runsOn(swarm)).toHaveLength(1);
     },
   );
+
+  test("inherits the backup labels of production only in a stack that expires, where they are dropped", async () => {
+    const swarm = new CopySwarm();
+    const { stacks } = addUser(swarm, { shares: ["copy:shop_db"] });
+    const file = copyFile().replace(
+      "{shoal.",
+      "{shoal.backup: offsite, shoal.backup.keep: 7d, shoal.",
+    );
+    const deploy = (expires: number | "never") =>
+      stacks.deploy({ ...defineStack(file), expires }, noOptions);
+    await expect(deploy("never")).rejects.toThrow("--share-add backup:offsite");
+    await deploy(3_600_000);
+    await swarm.settle();
+    expect(runsOn(swarm)).toHaveLength(1);
+    expect(Object.keys(swarm.volume().labels).join()).not.toContain("shoal.backup");
+    expect(findVolumeLifetime(swarm.view, swarm.volume())?.stack).toBe("st");
+    expect((await deploy(3_600_000)).Steps.map(({ Action }) => Action)).toEqual(["none", "none"]);
+    await expect(deploy("never")).rejects.toThrow("--share-add backup:offsite");
+  });
 
   test("gets the same refusal for another stack's volume, a shared one and none", async () => {
     const swarm = new CopySwarm();
