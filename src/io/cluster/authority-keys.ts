@@ -2,6 +2,7 @@
  * X.509 helpers for root CAs: imports signing keys, validates user-supplied roots, and cross-signs
  * a new root with the current one.
  */
+import "reflect-metadata";
 import {
   createHash,
   createPrivateKey,

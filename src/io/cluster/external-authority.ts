@@ -2,6 +2,7 @@
  * The client for external CAs that use the CFSSL protocol. An external CA holds the root's key and
  * signs certificates when a manager requests it.
  */
+import "reflect-metadata";
 import { X509Certificate } from "node:crypto";
 import { type RequestOptions, request } from "node:https";
 import * as x509 from "@peculiar/x509";
