@@ -118,6 +118,9 @@ export async function send(
       ? { rejectUnauthorized: false }
       : { ca: [...authorities], rejectUnauthorized: true, checkServerIdentity: () => undefined },
   );
+  // A manager that has lost power refuses no connection, so the handshake has a shorter deadline.
+  const unreachable = new AbortController();
+  const handshake = setTimeout(() => unreachable.abort(), probeMs);
   const deadline = AbortSignal.timeout(body === null ? probeMs : requestMs);
   const options = {
     ...(body === null
@@ -127,20 +130,23 @@ export async function send(
           path: loginPaths.certificate,
           headers: { "content-type": "application/json" },
         }),
-    signal: AbortSignal.any([signal, deadline]),
+    signal: AbortSignal.any([signal, deadline, unreachable.signal]),
   };
   try {
     return await new Promise<Reply>((resolve, reject) => {
       request({ host, port, agent, ...options }, (response) =>
         readReply(response.statusCode ?? 0, response).then(resolve, reject),
       )
+        .on("socket", (socket) => socket.once("secureConnect", () => clearTimeout(handshake)))
         .on("error", reject)
         .end(body === null ? undefined : JSON.stringify(body));
     });
   } catch (error) {
-    const reason = deadline.aborted ? "no response" : errorMessage(error);
+    const reason =
+      deadline.aborted || unreachable.signal.aborted ? "no response" : errorMessage(error);
     throw failure("unavailable", `connecting to ${joinAddress(host, port)}: ${reason}`, error);
   } finally {
+    clearTimeout(handshake);
     agent.destroy();
   }
 }
