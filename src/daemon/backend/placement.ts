@@ -4,6 +4,8 @@
  */
 
 import type { PlacementBackend, RebalanceView } from "../../backend/services.ts";
+import { readTime } from "../../features/expiry/control/deployments.ts";
+import { guardLifetimes } from "../../features/expiry/control/guard.ts";
 import { checkWrite } from "../../features/stacks/control/rehearsal.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -53,6 +55,7 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
       predict(store, function* (view) {
         const creation = decideCreation(view, spec, options);
         checkWrite(view, creation.group, store.restrictedUser, clock.now());
+        guardLifetimes(view, creation.group, readTime(clock));
         const { placed, waiting, warnings } = yield* predictPlacement(
           view,
           creation,

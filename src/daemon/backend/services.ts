@@ -1,6 +1,7 @@
 /** The backend operations for services, based on this manager's store. */
 
 import type { ServiceBackend, TaskExplanation } from "../../backend/services.ts";
+import { warnAboutEndDate } from "../../features/expiry/control/guard.ts";
 import { policyWarnings } from "../../features/policy/control/refused-clients.ts";
 import { ignoredCountWarnings } from "../../features/scaling/model/count.ts";
 import { requestWake } from "../../features/sleep/control/wake.ts";
@@ -157,6 +158,7 @@ export function decideCreation(
   const created = createService(view, withName(view, spec, random), random, clock.now());
   const warnings = [
     ...ignoredCountWarnings(spec, null),
+    ...warnAboutEndDate(view, spec),
     ...collectWarnings(view, spec, created.group),
     ...describeInitialCopies(spec, view, clock.now()),
   ];

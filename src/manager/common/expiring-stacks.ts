@@ -25,3 +25,18 @@ export function findVolumeLifetime(view: View, volume: ManagedVolume): StackLife
   if (row?.expiry == null || !isNamedInStack(volume.name, row.stack)) return undefined;
   return wasCreatedDuring(row, volume) ? row : undefined;
 }
+
+/**
+ * Returns a test for the names under which a node may still have the data of a removed stack. Until it
+ * has deleted that data, it gets no assignment for a new volume of such a name, which could adopt it.
+ */
+export function findWithheldVolumes(view: View, nodeId: string): (name: string) => boolean {
+  const rows = [...view.table("stackLifetimes").by("node", nodeId)];
+  return (name) =>
+    rows.some(
+      ({ stack, removal }) =>
+        removal?.deletesVolumes === true &&
+        isNamedInStack(name, stack) &&
+        !removal.keptVolumes.includes(name),
+    );
+}

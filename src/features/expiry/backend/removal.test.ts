@@ -8,6 +8,7 @@ import type { ServiceSpec } from "../../../model/service.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { stackLabel } from "../../access/model/user.ts";
 import { findCacheScope } from "../../builds/control/rights.ts";
+import { volumeAssignments } from "../../volumes/control/assignments.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { doubtLifetimes } from "../control/controller.ts";
 import { warnAboutRemovals } from "../control/leftovers.ts";
@@ -133,6 +134,9 @@ test("a node that is down keeps its order, but not the name, until it is removed
   expect(warnAboutRemovals(swarm.view())).toEqual([expect.stringMatching(/removed stacks.*: n3$/)]);
   await swarm.deployFor(hourMs);
   expect(listLifetimes(swarm)).toHaveLength(2);
+  // The node must not find its old data for the new volume.
+  const isAsked = (nodeId: string) => volumeAssignments(swarm.view(), nodeId).length > 0;
+  expect(["n1", "n3"].map(isAsked)).toEqual([true, false]);
   await swarm.backend.nodes.remove("n3", true);
   await swarm.advance(1_000);
   expect(listLifetimes(swarm)).toMatchObject([{ state: "expiring" }]);

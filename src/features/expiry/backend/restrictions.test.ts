@@ -56,6 +56,11 @@ test("an admin's update or new service cannot add another stack's volume until t
   );
   const creation = swarm.backend.services.create({ ...spec, name: "st_tool" });
   await expect(creation).rejects.toThrow("may not write to volume shop_db");
+  await expect(swarm.backend.placement.tryService({ ...spec, name: "st_tool" })).rejects.toThrow(
+    "may not write",
+  );
+  const { warnings } = await swarm.backend.services.create({ ...rest, task, name: "st_copy" });
+  expect(warnings.join()).toContain("this service is removed with it");
   await swarm.deployFor("never", mounting("data:/d", "{ name: shop_db }"));
   expect(swarm.service("st_db").spec.task.container.mounts).toMatchObject([{ source: "shop_db" }]);
 });

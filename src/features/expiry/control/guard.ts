@@ -4,7 +4,7 @@
  */
 
 import { failure } from "../../../lib/errors.ts";
-import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
+import { findLifetime, stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
 import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
@@ -40,6 +40,13 @@ export function guardLifetimes(view: View, group: ActionGroup, origin: WriteOrig
     if (guard !== null) actions.set(stack, guard);
   }
   return [...actions.values()];
+}
+
+/** Only `shoal stack deploy` shows the end date otherwise. */
+export function warnAboutEndDate(view: View, { labels }: ServiceSpec): readonly string[] {
+  const stack = getStack(labels) ?? "";
+  if (!stackExpires(view, stack) || !hasServices(view, stack)) return [];
+  return [`stack ${stack} expires, and this service is removed with it; see "shoal stack ls"`];
 }
 
 function guardSpec(

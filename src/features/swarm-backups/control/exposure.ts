@@ -1,10 +1,13 @@
 /** Describes the swarm's backups, and what the loss of all nodes would lose now. */
+
 import type { InstantMs } from "../../../lib/clock.ts";
 import { eachInSteps, type Steps } from "../../../lib/steps.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { isDrill } from "../../../manager/common/lookup.ts";
 import { unmanagedVolumes } from "../../../manager/common/task-volumes.ts";
 import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import type { View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
 import { findSecret } from "../../volumes/control/backups/jobs.ts";
 import { isDirectoryRepository } from "../../volumes/model/backup-repository.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
@@ -56,16 +59,18 @@ function* describeState(view: View): Steps<ExposureJson> {
   return { Subject, Since: formatTime(last.at), Note: notes.flat().join("; ") };
 }
 
-/** The volumes without a backup come first, and then those with the oldest one. */
+/** The volumes without a backup come first, and then those with the oldest one. Expiring stacks are left out. */
 function* listVolumes(view: View): Steps<readonly ExposureJson[]> {
   const exposures: ExposureJson[] = [];
   const lost = new Set(listVolumesWithLostBackup(view));
   yield* eachInSteps(view.table("volumes").all(), (volume) => {
     if (volume.keptFrom !== undefined || volume.state === "unplaced") return;
+    if (stackExpires(view, volume.stack)) return;
     exposures.push(describeVolume(volume, lost.has(volume.name), view));
   });
   const ordinary = new Set<string>();
   yield* eachInSteps(view.table("services").by("mounts-volumes", "yes"), (service) => {
+    if (stackExpires(view, getStack(service.spec.labels))) return;
     for (const name of unmanagedVolumes(service, 1, view)) ordinary.add(name);
   });
   for (const name of ordinary) {

@@ -1,6 +1,9 @@
 /** Computes the volume assignments of a node from the rows. */
 
-import { findVolumeLifetime } from "../../../manager/common/expiring-stacks.ts";
+import {
+  findVolumeLifetime,
+  findWithheldVolumes,
+} from "../../../manager/common/expiring-stacks.ts";
 import { templateTask } from "../../../manager/common/task-volumes.ts";
 import { listImagePulls } from "../../../model/image-mounts.ts";
 import type { Service } from "../../../model/service.ts";
@@ -41,7 +44,8 @@ export function volumeAssignments(view: View, nodeId: string): readonly VolumeAs
         : item,
     ),
   );
-  return [...probes, ...own];
+  const isWithheld = findWithheldVolumes(view, nodeId);
+  return [...probes, ...own].filter(({ name }) => !isWithheld(name));
 }
 
 /** Returns what a node must do for the copies that it has or gets of one volume. */

@@ -60,6 +60,10 @@ export class VolumeSessions implements SessionPart {
       for (const [nodeId, list] of [...this.#heldLists]) this.#storeList(nodeId, list);
     }
     if (change.table === "services") this.#observeService(change.before, change.after);
+    if (change.table === "stackLifetimes") {
+      const pending = new Set(change.after?.nodeIds);
+      for (const id of change.before?.nodeIds ?? []) if (!pending.has(id)) this.#markStale(id);
+    }
     if (change.table !== "volumes") return;
     const { before, after } = change;
     if (after?.state !== "locating") this.#probes.delete(before?.id ?? "");
