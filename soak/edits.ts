@@ -23,6 +23,7 @@ export const allThemes = [
   "routes",
   "releases",
   "projects",
+  "previews",
 ] as const;
 export type Theme = (typeof allThemes)[number];
 

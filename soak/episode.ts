@@ -73,11 +73,15 @@ export class Episode {
     this.#options = options;
     this.#random = createRandom(options.seed, "episode");
     // Leaving themes out lets the others meet more often than they would among all verbs.
-    // Projects have their own generator, so that a seed draws the same with and without them.
+    // Later themes have their own generator, so that a seed draws the same with and without them.
     const isDrawn = (theme: Theme) =>
-      (theme === "projects" ? createRandom(options.seed, theme) : this.#random).chance(600);
+      (["projects", "previews"].includes(theme)
+        ? createRandom(options.seed, theme)
+        : this.#random
+      ).chance(600);
     const themes = new Set(allThemes.filter((theme) => isDrawn(theme) || theme === options.focus));
     if (site.isSimulated || site.isEarlierBuild) themes.delete("projects");
+    if (site.isEarlierBuild) themes.delete("previews");
     // An earlier build may accept the labels of routes without serving them.
     if (site.isEarlierBuild && options.focus !== "routes") themes.delete("routes");
     this.#operator = new Operator(site, themes);

@@ -46,6 +46,9 @@ export const promises = {
   logins:
     "A login admits only a token that matches a rule, once, and ends with its rule or issuer.",
   quotas: "A user stays within the stack's quota.",
+  expiry:
+    "A stack that has expired, or was removed with `--volumes`, leaves nothing that it created.",
+  permanence: "No permanent stack gets an end date, or loses a row to a stack that has one.",
   leftovers:
     "After everything is removed, nothing is left: no rows, links, rules, mounts, processes or files.",
 } as const;

@@ -1,9 +1,14 @@
 /** A simulated machine whose tasks behave like the soak's application, nodes/server.c. */
+
 import type { Cluster } from "../../sim/cluster.ts";
 import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
+import { getStack } from "../../src/features/access/model/user.ts";
 import { Rebooter } from "../../src/features/maintenance/node/rebooter.ts";
-import { findOwnerConflict } from "../../src/features/volumes/model/volume-owner.ts";
+import {
+  findLifetimeConflict,
+  findOwnerConflict,
+} from "../../src/features/volumes/model/volume-owner.ts";
 import { findHolder } from "../../src/features/volumes/node/agent-part.ts";
 import { present } from "../../src/lib/assert.ts";
 import { failure } from "../../src/lib/errors.ts";
@@ -18,6 +23,7 @@ import { SimAlerts } from "./alerts.ts";
 import { SimHost } from "./host.ts";
 import { SimProxy } from "./proxy.ts";
 import type { Files, SimRepository } from "./repository.ts";
+import { openStackHost } from "./stack-host.ts";
 import { openVolumeHost } from "./volume-host.ts";
 import { SimVolumes } from "./volumes.ts";
 
@@ -73,6 +79,11 @@ export class SimNode {
     machine.adaptParts = ({ executor, networks }, process): NodeParts => ({
       executor: this.#wrapExecutor(executor, process),
       httpProxy: this.proxy,
+      stackHost: openStackHost(this.volumes, (stack) =>
+        machine.executor
+          .running()
+          .some((id) => getStack(this.#apps.get(id)?.task.serviceLabels ?? {}) === stack),
+      ),
       onReboot: (order) => void rebooter.obey(order),
       networks: {
         ...networks,
@@ -161,7 +172,11 @@ export class SimNode {
       create: async (task, networking, files) => {
         for (const mount of task.spec.container.mounts) {
           const record = this.volumes.volumes.get(mount.source ?? "")?.record;
-          const conflict = record && findOwnerConflict(mount.volume?.labels ?? {}, record);
+          const lifetimeId = mount.readOnly ? undefined : task.lifetimeId;
+          const conflict =
+            record &&
+            (findOwnerConflict(mount.volume?.labels ?? {}, record) ??
+              findLifetimeConflict(lifetimeId, record));
           if (conflict) throw failure("forbidden", conflict);
         }
         if (!this.#apps.has(task.id)) this.#apps.set(task.id, { task, files: null });

@@ -81,6 +81,8 @@ export class SimVolumes {
       copyId,
       isSealed,
       stack: assignment.stack ?? record.stack,
+      lifetimeId:
+        volume === found || state === "adopting" ? record.lifetimeId : assignment.lifetimeId,
       history:
         history === undefined ? record.history : { ...history, lineage: stored ?? history.lineage },
       keptFrom: record.keptFrom?.name === name ? undefined : record.keptFrom,

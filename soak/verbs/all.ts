@@ -14,6 +14,7 @@ import { logVerbs } from "./logs.ts";
 import { maintenanceVerbs } from "./maintenance.ts";
 import { meshVerbs } from "./mesh.ts";
 import { nodeVerbs } from "./nodes.ts";
+import { previewVerbs } from "./previews.ts";
 import { projectVerbs } from "./projects.ts";
 import { proxyVerbs } from "./proxies.ts";
 import { releaseVerbs } from "./releases.ts";
@@ -61,6 +62,7 @@ export const verbs: readonly Verb[] = [
   ...logVerbs,
   ...meshVerbs,
   ...projectVerbs,
+  ...previewVerbs,
   ...faultVerbs,
   ...disasterVerbs,
 ];
