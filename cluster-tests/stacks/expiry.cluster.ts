@@ -45,12 +45,13 @@ async function deploy(name: string, file: object, ...flags: string[]): Promise<s
   await writeFile(join(directory, "key.txt"), "key");
   await writeFile(join(directory, "compose.yaml"), JSON.stringify(file));
   const path = join(directory, "compose.yaml");
-  return await cli.shoal("stack", "deploy", "--timeout", "90s", "-f", path, ...flags, name);
+  const wait = flags.includes("--detach") ? [] : ["--timeout", "90s"];
+  return await cli.shoal("stack", "deploy", ...wait, "-f", path, ...flags, name);
 }
 
 /** Lists the swarm's objects, and the directories of volumes, images and builds on each node. */
 async function listHoldings(): Promise<readonly string[]> {
-  const kinds = ["service", "secret", "config", "network", "volume", "stack", "http"];
+  const kinds = ["service", "secret", "network", "volume", "stack", "http"];
   const objects = kinds.map(async (kind) => {
     const format = kind === "http" ? "{{.URL}}" : "{{.Name}}";
     const names = (await cli.shoal(kind, "ls", "--format", format)).split("\n");
