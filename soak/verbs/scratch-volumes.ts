@@ -148,7 +148,7 @@ const copyVolume: Verb = {
   weight: (situation) =>
     when(
       situation.book.team.user !== "root" && !situation.operator.site.isEarlierBuild,
-      atRest(situation, 1),
+      atRest(situation, 3),
     ),
   async run(first) {
     const turn = await settled(first);

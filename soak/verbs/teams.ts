@@ -32,7 +32,7 @@ const setQuota: Verb = {
 const shareQuota: Verb = {
   name: "share-quota",
   theme: "teams",
-  weight: (situation) => when(!situation.operator.site.isEarlierBuild, atRest(situation, 0.7)),
+  weight: (situation) => when(!situation.operator.site.isEarlierBuild, atRest(situation, 2)),
   async run(first) {
     const { operator, random } = await settled(first);
     const prefix = `spare${operator.nextRelease()}-`;
