@@ -1,6 +1,6 @@
 /**
  * Builds a replacement for the official `postgres:15` image from the host's Debian package, because
- * tests cannot reach a registry. It has the same data directory, reads the same password file, and
+ * tests cannot reach a registry. It has the same data directory, reads the same password or file, and
  * runs the same SQL files when it creates a database.
  */
 import { existsSync } from "node:fs";
@@ -14,11 +14,13 @@ export const hasPostgres: boolean = existsSync(join(programDirectory, "postgres"
 
 const entrypoint = `#!/bin/sh
 set -e
+[ "$1" = postgres ] || exec "$@"
 if [ "$(id -u)" = 0 ]; then
   chown postgres:postgres "$PGDATA" && chmod 700 "$PGDATA"
-  exec /usr/sbin/chroot --userspec=postgres:postgres / "$0"
+  exec /usr/sbin/chroot --userspec=postgres:postgres / "$0" "$@"
 fi
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
+  [ -n "$POSTGRES_PASSWORD_FILE" ] || echo "$POSTGRES_PASSWORD" >"\${POSTGRES_PASSWORD_FILE:=/tmp/password}"
   initdb --no-locale --no-sync --pwfile="$POSTGRES_PASSWORD_FILE" --auth-local=trust --auth-host=scram-sha-256
   echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
   for file in /docker-entrypoint-initdb.d/*.sql; do
@@ -28,7 +30,7 @@ if [ ! -s "$PGDATA/PG_VERSION" ]; then
     pg_ctl --wait stop
   done
 fi
-exec postgres -c listen_addresses='*' -c jit=off
+exec "$@" -c listen_addresses='*' -c jit=off
 `;
 
 const assemble = `
@@ -55,7 +57,8 @@ export async function buildPostgres(directory: string): Promise<readonly string[
   await rm(root, { recursive: true });
   const changes = [
     `ENV PATH=${programDirectory}:/bin PGDATA=/var/lib/postgresql/data PGUSER=postgres TZ=UTC`,
-    'CMD ["/entrypoint"]',
+    'ENTRYPOINT ["/entrypoint"]',
+    'CMD ["postgres"]',
   ].flatMap((change) => ["--change", change]);
   return ["import", ...changes, join(directory, "postgres.tar"), "postgres:15"];
 }

@@ -6,7 +6,6 @@ import { existsSync } from "node:fs";
 import { chmod, mkdtemp, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { parse } from "yaml";
 import { shoalVersion } from "../../src/lib/version.ts";
 import { isLong, must, type Outcome, run, until } from "../lib/command.ts";
 import { DebianHost } from "../lib/debian-host.ts";
@@ -167,12 +166,12 @@ rpmkeys --dbpath "$work" --import shoal.asc; rpmkeys --dbpath "$work" --checksig
   test("deploys a project with the scripts of the pipeline guide", async () => {
     const page = await readPage("docs/start/proxy-and-pipeline.md", { addresses: [], releaseUrl });
     const blocks = [...page.matchAll(/^```\w+\n(.*?)^```$/gms)].map(([, text = ""]) => text);
-    const [createUser, project, github = "", gitlab = ""] = blocks;
-    const script = parse(github).jobs.deploy.steps.at(-1).run;
-    expect(parse(gitlab).deploy.script).toEqual([script]);
+    // cluster-tests/stacks/previews.cluster.ts runs the scripts that log in with a token.
+    const [createUser, project, , , , , issueCertificate, script] = blocks;
     const outcome = await shell(`set -eo pipefail; PATH=~/.local/bin:$PATH
 shoal secret create offsite backups.env
 ${createUser}
+${issueCertificate}
 export SHOAL_CONTEXT_FILE=$(cat shop-ci.txt) DB_PASSWORD=sesame
 mkdir -p runner/checkout; cd runner/checkout
 cat > compose.yaml <<'END'

@@ -61,7 +61,21 @@ export interface GitHubTokens extends HttpsServer {
   sign(claims: Fields, header?: Fields): string;
 }
 
-export async function startGitHubTokens(address = "127.0.0.1"): Promise<GitHubTokens> {
+export function startGitHubTokens(address = "127.0.0.1"): Promise<GitHubTokens> {
+  return startTokens(address, jobClaims, claimsSupported);
+}
+
+/** GitLab announces none of the claims of its jobs, and passes a job its token in a variable. */
+export function startGitLabTokens(address = "127.0.0.1"): Promise<GitHubTokens> {
+  const sub = "project_path:acme/site:ref_type:branch:ref:main";
+  return startTokens(address, { sub }, ["iss", "sub", "aud", "exp", "iat"]);
+}
+
+async function startTokens(
+  address: string,
+  usualClaims: Fields,
+  announced: readonly string[],
+): Promise<GitHubTokens> {
   let key = createSigningKey();
   const jobs = new Map<string, Fields>();
   const audiences: string[] = [];
@@ -71,7 +85,7 @@ export async function startGitHubTokens(address = "127.0.0.1"): Promise<GitHubTo
     const times = { iat, nbf: iat - lifetimeSeconds, exp: iat + lifetimeSeconds };
     const signed = [
       { typ: "JWT", alg: "RS256", kid: key.kid, ...header },
-      { ...jobClaims, iss: server.url, jti: randomUUID(), ...times, ...claims },
+      { ...usualClaims, iss: server.url, jti: randomUUID(), ...times, ...claims },
     ]
       .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
       .join(".");
@@ -86,7 +100,8 @@ export async function startGitHubTokens(address = "127.0.0.1"): Promise<GitHubTo
 
   const answer = ({ url = "", headers }: IncomingMessage): [status: number, body: object] => {
     const { pathname, searchParams } = new URL(url, server.url);
-    if (pathname === "/.well-known/openid-configuration") return [200, describe(server.url)];
+    if (pathname === "/.well-known/openid-configuration")
+      return [200, describe(server.url, announced)];
     if (pathname === "/.well-known/jwks") {
       const { kty, alg, use, kid, n, e } = key;
       return [200, { keys: [{ kty, alg, use, kid, n, e }] }];
@@ -124,13 +139,13 @@ export async function startGitHubTokens(address = "127.0.0.1"): Promise<GitHubTo
 }
 
 /** Like GitHub's, this document names no authorization endpoint and no token endpoint. */
-function describe(issuer: string): object {
+function describe(issuer: string, announced: readonly string[]): object {
   return {
     issuer,
     jwks_uri: `${issuer}/.well-known/jwks`,
     subject_types_supported: ["public", "pairwise"],
     response_types_supported: ["id_token"],
-    claims_supported: claimsSupported,
+    claims_supported: announced,
     id_token_signing_alg_values_supported: ["RS256"],
     scopes_supported: ["openid"],
   };
