@@ -20,10 +20,10 @@ export async function servePageFile(
   folders: readonly string[],
   managerOrigins: readonly string[],
 ): Promise<void> {
-  // In a source checkout, the page is not bundled and imports modules of features, which `folders` must include.
-  const name = path === "/" ? "index.html" : path.replace(/^\/(features\/([\w-]+\/)+)?/, "");
+  const name = path === "/" ? "index.html" : path.replace(/^\//, "");
   const type = contentTypes[name.split(".").at(-1) ?? ""];
-  if (!/^[\w-]+(\.[\w-]+)+$/.test(name) || type === undefined) {
+  // In a source checkout, the page is not bundled and imports modules of features.
+  if (!/^(features\/([\w-]+\/)+)?[\w-]+(\.[\w-]+)+$/.test(name) || type === undefined) {
     throw failure("not-found", `the dashboard has no file ${path}`);
   }
   const content = await readPageFile(name, folders);
