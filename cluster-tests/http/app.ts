@@ -16,7 +16,9 @@ const http1 = http.createServer({ requestTimeout: 0 }, (request, response) => {
   let bytes = 0;
   const reply = () => {
     response.writeHead(Number(status), { "content-type": "text/plain" });
-    response.end(JSON.stringify({ version, task: hostname(), client, bytes, url: request.url }));
+    const headers = request.url?.startsWith("/headers") ? request.headers : undefined;
+    const answer = { version, task: hostname(), client, bytes, url: request.url, headers };
+    response.end(JSON.stringify(answer));
   };
   request.on("data", (chunk: Buffer) => {
     bytes += chunk.length;

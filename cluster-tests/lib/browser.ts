@@ -1,11 +1,12 @@
 /** A headless Chromium for dashboard tests, controlled through the DevTools protocol. */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
-import { WebSocket } from "ws";
+import type { Readable, Writable } from "node:stream";
 
+const startMsMax = 120_000;
 const answerMsMax = 30_000;
 const askEveryMs = 50;
 
@@ -24,7 +25,7 @@ interface Answer {
 export class Browser {
   readonly #process: ChildProcess;
   readonly #folder: string;
-  readonly #socket: WebSocket;
+  readonly #commands: Writable;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
   /** The page's errors, which are included in test failure messages. */
   readonly troubles: string[] = [];
@@ -34,24 +35,33 @@ export class Browser {
   /** Chromium aborts its requests when another test adds or removes a network interface. */
   #wasScriptAborted = false;
 
-  private constructor(process: ChildProcess, folder: string, socket: WebSocket) {
+  private constructor(process: ChildProcess, folder: string) {
     this.#process = process;
     this.#folder = folder;
-    this.#socket = socket;
-    socket.on("message", (data) => {
-      const answer = JSON.parse(String(data)) as Answer;
-      if (answer.id !== undefined) this.#waiting.get(answer.id)?.(answer);
-      if (answer.method === "Page.loadEventFired") this.#onLoad();
-      const trouble =
-        answer.params?.exceptionDetails?.exception?.description ?? answer.params?.entry?.text;
-      if (trouble !== undefined) this.troubles.push(trouble);
-      const isScript = /\.m?js$/.test(answer.params?.entry?.url ?? "");
-      if (isScript && trouble?.includes("ERR_NETWORK_CHANGED")) this.#wasScriptAborted = true;
+    // A command to a browser that has ended fails by its deadline.
+    this.#commands = (process.stdio[3] as Writable).on("error", () => {});
+    let rest = "";
+    const answers = (process.stdio[4] as Readable).setEncoding("utf8").on("error", () => {});
+    answers.on("data", (chunk: string) => {
+      const messages = (rest + chunk).split("\0");
+      rest = messages.pop() ?? "";
+      for (const message of messages) this.#receive(JSON.parse(message) as Answer);
     });
   }
 
-  /** Opens an empty page. Rejects when `program` is missing. */
-  static async open(program = "chromium", extraFlags: readonly string[] = []): Promise<Browser> {
+  #receive(answer: Answer): void {
+    if (answer.id !== undefined) this.#waiting.get(answer.id)?.(answer);
+    if (answer.method === "Page.loadEventFired") this.#onLoad();
+    const trouble =
+      answer.params?.exceptionDetails?.exception?.description ?? answer.params?.entry?.text;
+    if (trouble !== undefined) this.troubles.push(trouble);
+    const isScript = /\.m?js$/.test(answer.params?.entry?.url ?? "");
+    if (isScript && trouble?.includes("ERR_NETWORK_CHANGED")) this.#wasScriptAborted = true;
+  }
+
+  /** Opens an empty page. `command` may add flags, or run Chromium in another network namespace. */
+  static async open(command: readonly string[] = ["chromium"]): Promise<Browser> {
+    const [program = "", ...args] = command;
     const folder = await mkdtemp(join(tmpdir(), "shoal-browser-"));
     const flags = [
       "--headless=new",
@@ -62,21 +72,14 @@ export class Browser {
       "--disable-component-update",
       "--disable-sync",
       "--no-first-run",
-      ...extraFlags,
     ];
-    const own = [`--user-data-dir=${folder}`, "--remote-debugging-port=0", "about:blank"];
-    const child = spawn(program, [...flags, ...own], { stdio: ["ignore", "ignore", "pipe"] });
-    const address = await new Promise<string>((resolve, reject) => {
-      child.once("error", reject);
-      child.once("exit", (code) => reject(new Error(`${program} ended with ${code}`)));
-      createInterface({ input: child.stderr }).on("line", (line) => {
-        const found = /^DevTools listening on (.+)$/.exec(line)?.[1];
-        if (found !== undefined) resolve(found);
-      });
+    const own = [`--user-data-dir=${folder}`, "--remote-debugging-pipe", "about:blank"];
+    const child = spawn(program, [...args, ...flags, ...own], {
+      stdio: ["ignore", "ignore", "ignore", "pipe", "pipe"],
     });
-    const socket = new WebSocket(address);
-    await new Promise((resolve, reject) => socket.once("open", resolve).once("error", reject));
-    const browser = new Browser(child, folder, socket);
+    await once(child, "spawn");
+    const browser = new Browser(child, folder);
+    await browser.#send("Browser.getVersion", {}, null, startMsMax);
     const { targetId } = await browser.#send("Target.createTarget", { url: "about:blank" });
     const attached = await browser.#send("Target.attachToTarget", { targetId, flatten: true });
     browser.#session = String(attached["sessionId"]);
@@ -98,18 +101,20 @@ export class Browser {
     method: string,
     params: object = {},
     session: string | null | undefined = this.#session,
+    timeoutMs = answerMsMax,
   ): Promise<Record<string, unknown>> {
     this.#last += 1;
     const id = this.#last;
     const answered = new Promise<Answer>((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`${method}: no answer`)), answerMsMax);
+      const timer = setTimeout(() => reject(new Error(`${method}: no answer`)), timeoutMs);
       this.#waiting.set(id, (answer) => {
         clearTimeout(timer);
         this.#waiting.delete(id);
         resolve(answer);
       });
     });
-    this.#socket.send(JSON.stringify({ id, method, params, sessionId: session ?? undefined }));
+    const command = JSON.stringify({ id, method, params, sessionId: session ?? undefined });
+    this.#commands.write(`${command}\0`);
     const { result, error } = await answered;
     if (error !== undefined) throw new Error(`${method}: ${error.message}`);
     return result ?? {};
@@ -212,6 +217,10 @@ export class Browser {
     await this.#send("Input.dispatchKeyEvent", { type: "keyUp", ...enter });
   }
 
+  async clearCookies(): Promise<void> {
+    await this.#send("Network.clearBrowserCookies");
+  }
+
   async deleteCookie(name: string, url: string): Promise<void> {
     await this.#send("Network.deleteCookies", { name, url });
   }
@@ -232,7 +241,6 @@ export class Browser {
 
   async close(): Promise<void> {
     const ended = new Promise((resolve) => this.#process.once("exit", resolve));
-    this.#socket.close();
     this.#process.kill("SIGKILL");
     await ended;
     await rm(this.#folder, { recursive: true, force: true, maxRetries: 5 });

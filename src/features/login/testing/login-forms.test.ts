@@ -13,7 +13,8 @@ describe.skipIf(!hasBrowser)("in a browser", { timeout: 120_000 }, () => {
   let application: HttpsServer;
   beforeAll(async () => {
     application = await serveHttps("127.0.0.1", (_, response) => response.end("Welcome"));
-    browser = await Browser.open("chromium", [
+    browser = await Browser.open([
+      "chromium",
       "--ignore-certificate-errors",
       "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     ]);
