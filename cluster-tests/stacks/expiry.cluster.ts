@@ -21,6 +21,7 @@ const project = {
   services: {
     web: {
       ...sleeper,
+      command: ["httpd", "-f", "-p", "80", "-h", "/site"],
       build: {
         dockerfile_inline:
           "FROM busybox AS a\nRUN --mount=type=cache,target=/c date > /c/f; date > /built\nFROM busybox\nCOPY --from=a /built /\nCOPY site /copied",
@@ -45,19 +46,21 @@ async function deploy(name: string, file: object, ...flags: string[]): Promise<s
   await writeFile(join(directory, "key.txt"), "key");
   await writeFile(join(directory, "compose.yaml"), JSON.stringify(file));
   const path = join(directory, "compose.yaml");
-  const wait = flags.includes("--detach") ? [] : ["--timeout", "90s"];
+  const wait = flags.includes("--detach") ? [] : ["--timeout", "45s"];
   return await cli.shoal("stack", "deploy", ...wait, "-f", path, ...flags, name);
 }
 
 /** Lists the swarm's objects, and the directories of volumes, images and builds on each node. */
 async function listHoldings(): Promise<readonly string[]> {
-  const kinds = ["service", "secret", "network", "volume", "stack", "http"];
-  const objects = kinds.map(async (kind) => {
-    const format = kind === "http" ? "{{.URL}}" : "{{.Name}}";
-    const names = (await cli.shoal(kind, "ls", "--format", format)).split("\n");
+  const lists = ["services", "secrets", "networks", "shoal/v1/volumes", "shoal/v1/stacks"];
+  const objects = lists.map(async (path) => {
+    type Row = { readonly Name?: string; readonly Spec?: { readonly Name: string } };
+    const rows = await swarm.api<Row[]>(cli.manager, `/${path}`);
+    const names = rows.map(({ Name, Spec }) => Name ?? Spec?.Name ?? "");
     // The network of the proxies stays after the first route.
-    return names.filter((name) => /^(pr|shop|https)/.test(name)).map((name) => `${kind} ${name}`);
+    return names.filter((name) => /^(pr-|shop)/.test(name)).map((name) => `${path} ${name}`);
   });
+  const routes = cli.shoal("http", "ls", "--quiet").then((text) => text.split("\n"));
   const paths = ["containers", "volumes", "volumes/.copies", "layers/sha256"];
   const imagePaths = ["records", "blobs/sha256", "build-mounts"].map((path) => `images/${path}`);
   const files = swarm.machines.flatMap((machine) =>
@@ -66,7 +69,7 @@ async function listHoldings(): Promise<readonly string[]> {
       return names.filter((name) => name !== ".copies").map((name) => `${machine} ${path}/${name}`);
     }),
   );
-  return (await Promise.all([...objects, ...files])).flat().sort();
+  return (await Promise.all([...objects, routes, ...files])).flat().sort();
 }
 
 async function expectHoldings(expected: readonly string[]): Promise<void> {
@@ -74,7 +77,7 @@ async function expectHoldings(expected: readonly string[]): Promise<void> {
     expect(await listHoldings()).toEqual(expected);
     return true;
   };
-  await until("the nodes to hold what they held before", check, 60_000);
+  await until("the nodes to hold what they held before", check, 30_000);
 }
 
 const rowsPath = (node: string, volume: string) => join(cli.dataDirectory(node, volume), "rows");
@@ -104,17 +107,29 @@ test(
 );
 
 test("a node refuses an expiring stack a volume that it has not created", options, async () => {
-  // The managers cannot check a name that is a template.
-  await swarm.docker(first, "volume", "create", "pr-2_data-1");
-  await writeFile(rowsPath(first, "pr-2_data-1"), "production");
-  const db = { ...sleeper, image: "busybox", volumes: ["data:/data"], deploy: on(first) };
-  const file = { services: { db }, volumes: { data: { name: "pr-2_data-{{.Task.Slot}}" } } };
-  await deploy("pr-2", file, "--expires", "1h", "--detach");
-  await cli.explained("pr-2_db", /may not write to volume pr-2_data-1, which it has not created/);
-  await deploy("pr-2", file, "--expires", "1h", "--detach");
+  // The managers cannot check a name that is a template. Only the volume of `db` is a managed one.
+  const names = ["pr-2_db-1", "pr-2_agent-1"];
+  for (const name of names) {
+    await swarm.docker(first, "volume", "create", name);
+    await writeFile(rowsPath(first, name), "production");
+  }
+  const base = { image: "busybox", command: sleeper.command, deploy: on(first) };
+  const name = "{{.Service.Name}}-{{.Task.Slot}}";
+  const file = {
+    services: { db: { ...base, volumes: ["a:/data"] }, agent: { ...base, volumes: ["b:/data"] } },
+    volumes: { a: { name, labels: { "shoal.volume": "pinned" } }, b: { name } },
+  };
+  const path = join(swarm.storage, "pr-2.json");
+  await writeFile(path, JSON.stringify(file));
+  await cli.shoal("stack", "deploy", "--resolve-image=never", "--expires=1h", "-c", path, "pr-2");
+  for (const service of ["pr-2_db", "pr-2_agent"]) {
+    await cli.explained(service, /may not write to volume pr-2_\w+-1, which it has not created/);
+  }
   await cli.shoal("stack", "rm", "--volumes", "pr-2");
-  expect(await readFile(rowsPath(first, "pr-2_data-1"), "utf8")).toBe("production");
-  await swarm.docker(first, "volume", "rm", "--force", "pr-2_data-1");
+  for (const volume of names) {
+    expect(await readFile(rowsPath(first, volume), "utf8")).toBe("production");
+    await swarm.docker(first, "volume", "rm", "--force", volume);
+  }
 });
 
 test.runIf(isLong)(

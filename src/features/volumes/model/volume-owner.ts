@@ -53,5 +53,5 @@ export function findLifetimeConflict(
   volume: Pick<Volume, "name" | "lifetimeId">,
 ): string | null {
   if (lifetimeId === undefined || lifetimeId === volume.lifetimeId) return null;
-  return `the stack expires, so it may not write to volume ${volume.name}, which it has not created; use another name, or deploy the stack with --expires never`;
+  return `the stack expires, so it may not write to volume ${volume.name}, which it has not created; give the volume another name in the file`;
 }

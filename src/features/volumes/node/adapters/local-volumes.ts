@@ -188,12 +188,12 @@ export class LocalVolumes {
     }
     if (volume === undefined && state !== "creating") throw problem(`${mountpoint} does not exist`);
     if (volume !== undefined) {
+      const foreign = findLifetimeConflict(lifetimeId, volume);
+      if (foreign !== null) throw problem(foreign);
       if (state !== "creating" && state !== "adopting") throw problem(otherVolumeText(name));
       if (!isPlainDirectory(volume)) throw problem("it has mount options or a volume driver");
       const conflict = findOwnerConflict(labels, volume);
       if (conflict !== null && !(await isEmpty(volume))) throw problem(conflict);
-      const foreign = findLifetimeConflict(lifetimeId, volume);
-      if (foreign !== null) throw problem(foreign);
       if (state === "adopting") return volume;
       // The managers have given up this copy, so it must not come back as the new, empty volume.
       const isLeftOver = isMarked(volume) || (startsEmpty === true && !(await isEmpty(volume)));
