@@ -2,7 +2,7 @@
 
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { isLong, until } from "../lib/command.ts";
 import { ManagedVolumes } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
@@ -74,11 +74,21 @@ async function listHoldings(): Promise<readonly string[]> {
 
 async function expectHoldings(expected: readonly string[]): Promise<void> {
   const check = async () => {
-    expect(await listHoldings()).toEqual(expected);
+    const found = await listHoldings();
+    const added = found.filter((item) => !expected.includes(item));
+    const lost = expected.filter((item) => !found.includes(item));
+    if (added.length + lost.length > 0) throw new Error(JSON.stringify({ added, lost }));
     return true;
   };
   await until("the nodes to hold what they held before", check, 30_000);
 }
+
+// The nodes fetch the manager's busybox for a project. It is no stack's own, so it stays.
+beforeAll(async () => {
+  const { agent } = project.services;
+  await deploy("pr-0", { services: { agent }, volumes: project.volumes });
+  await cli.shoal("stack", "rm", "--volumes", "pr-0");
+}, options.timeout);
 
 const rowsPath = (node: string, volume: string) => join(cli.dataDirectory(node, volume), "rows");
 
@@ -116,8 +126,11 @@ test("a node refuses an expiring stack a volume that it has not created", option
   const base = { image: "busybox", command: sleeper.command, deploy: on(first) };
   const name = "{{.Service.Name}}-{{.Task.Slot}}";
   const file = {
-    services: { db: { ...base, volumes: ["a:/data"] }, agent: { ...base, volumes: ["b:/data"] } },
-    volumes: { a: { name, labels: { "shoal.volume": "pinned" } }, b: { name } },
+    services: {
+      db: { ...base, volumes: ["managed:/data"] },
+      agent: { ...base, volumes: ["local:/data"] },
+    },
+    volumes: { managed: { name, labels: { "shoal.volume": "pinned" } }, local: { name } },
   };
   const path = join(swarm.storage, "pr-2.json");
   await writeFile(path, JSON.stringify(file));
