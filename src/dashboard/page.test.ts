@@ -98,6 +98,13 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
     dashboard.world.routes = [];
   });
 
+  test("shows the end date of a stack that expires", async () => {
+    dashboard.world.stacks = [{ Name: "pr-1", Services: 0, ExpiresAt: "2999-01-02T03:04:05Z" }];
+    await browser.evaluate(`location.hash = "#/stacks/pr-1"`);
+    await browser.untilShown("This stack expires at 2999-01-02 03:04 UTC");
+    dashboard.world.stacks = [];
+  });
+
   test("renders markup in names as plain text", async () => {
     const [service, ...others] = dashboard.world.services;
     if (service === undefined) throw new Error("the world has services");

@@ -45,7 +45,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
     ...fakeAccessControl(),
     managedVolumes: fakeManagedVolumes,
     volumeBackups: fakeVolumeBackups,
-    stacks: fakeStacks,
+    stacks: { ...fakeStacks, list: async () => state.stacks ?? [] },
     http: fakeHttp(state),
     logs: {
       search: async () =>

@@ -3,6 +3,7 @@
 import type { TaskLogLine } from "../../backend/logs.ts";
 import type { LocalNetwork } from "../../backend/networks.ts";
 import type { LocalSwarm } from "../../backend/system.ts";
+import type { StackJson } from "../../features/expiry/model/stack-json.ts";
 import type { RouteStatus } from "../../features/http/model/status.ts";
 import type { NodePathsJson } from "../../features/mesh/model/status.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -31,6 +32,7 @@ import type { Volume } from "../../model/volume.ts";
 /** The data that a test can set. `calls` records the operations that the backend received. */
 export interface FakeState {
   routes?: readonly RouteStatus[];
+  stacks?: readonly StackJson[];
   paths?: readonly NodePathsJson[];
   swarm: LocalSwarm;
   cluster: Cluster;
