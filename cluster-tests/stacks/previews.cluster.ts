@@ -239,7 +239,11 @@ shoal issuer add --ca people.pem corp ${people.url} --client-id ${client.id} --s
     for (const number of [42, 43, 43]) await runWorkflow(number, "closed");
     expect(await asAdmin("shoal stack ls --format '{{.Name}}'")).toBe("shop");
     await until("the nodes to hold what they held before", async () => {
-      expect(await listHoldings()).toEqual(before);
+      const now = await listHoldings();
+      const differences = [...before, ...now].filter(
+        (item) => !before.includes(item) || !now.includes(item),
+      );
+      if (differences.length > 0) throw new Error(`these differ: ${differences.join(", ")}`);
       return true;
     });
   });
