@@ -6,6 +6,7 @@ import { beforeAll, expect, test } from "vitest";
 import { isLong, until } from "../lib/command.ts";
 import { ManagedVolumes } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
+import { busyboxTar } from "../lib/swarm.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
 const swarm = testSwarm("expiry", isLong ? 3 : 1, 2);
@@ -98,8 +99,21 @@ test(
   async () => {
     await swarm.docker(second, "volume", "create", "outside");
     await writeFile(rowsPath(second, "outside"), "kept");
+    // The worker has to fetch this image, and only the manager's copy is a user's.
+    await swarm.docker(
+      cli.manager,
+      "import",
+      "-c",
+      "LABEL db=1",
+      await busyboxTar(swarm.storage),
+      "localhost:9/db:1",
+    );
     const before = await listHoldings();
-    const db = { ...project.services.db, volumes: ["data:/data", "outside:/outside"] };
+    const db = {
+      ...project.services.db,
+      image: "localhost:9/db:1",
+      volumes: ["data:/data", "outside:/outside"],
+    };
     await deploy("pr-1", {
       ...project,
       services: { ...project.services, db },

@@ -19,7 +19,7 @@ import {
 import { client } from "../../src/features/login/testing/provider.ts";
 import { isLong, programs, run, until } from "../lib/command.ts";
 import { ManagedVolumes } from "../lib/managed-volumes.ts";
-import { hasPostgres, loadPostgres } from "../lib/postgres-image.ts";
+import { buildPostgres, hasPostgres } from "../lib/postgres-image.ts";
 import { findHostAddress } from "../lib/receivers.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 import { readPage } from "../lib/tutorial.ts";
@@ -164,7 +164,11 @@ describe.runIf(isLong && hasPostgres)("with --long and postgresql-15", { timeout
     });
     await writeFile(join(swarm.storage, "github.pem"), github.caPem);
     await writeFile(join(swarm.storage, "people.pem"), people.caPem);
-    await loadPostgres(swarm);
+    // Every node has the same image, so that a build has no base image to fetch.
+    const archive = join(swarm.storage, "image.tar");
+    await swarm.docker(volumes.manager, ...(await buildPostgres(swarm.storage)));
+    await swarm.docker(volumes.manager, "save", "--output", archive, "postgres:15");
+    for (const worker of swarm.workers) await swarm.docker(worker, "load", "--input", archive);
     await asAdmin(`mkdir repository
 printf 'RESTIC_REPOSITORY=%s/repository\\nRESTIC_PASSWORD=password\\n' "$PWD" | shoal secret create offsite -
 echo ${client.secret} | shoal secret create oidc_client -

@@ -300,7 +300,7 @@ async function openNode(
     stackHost: new DiskStackHost({
       engine,
       images,
-      collectImages: (ids) => housekeeping.collectImages(ids),
+      collectImages: (...ids) => housekeeping.collectImages(...ids),
       cacheMounts: housekeeping.cacheMounts,
       dataRoot: config.dataRoot,
       clock,

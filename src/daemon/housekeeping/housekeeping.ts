@@ -136,9 +136,15 @@ export class Housekeeping {
   }
 
   /** Removes those of a removed stack's images that are garbage. Returns the problems. */
-  async collectImages(ids: ReadonlySet<string>): Promise<readonly string[]> {
-    for (const id of ids) this.#options.nodeEngine.images.collection.endReservation(id);
-    const source = imageGarbage(this.#imageOptions, ids);
+  async collectImages(
+    builtIds: ReadonlySet<string>,
+    usedIds: ReadonlySet<string>,
+  ): Promise<readonly string[]> {
+    for (const id of builtIds) this.#options.nodeEngine.images.collection.endReservation(id);
+    const source = imageGarbage(
+      this.#imageOptions,
+      ({ id, origin }) => builtIds.has(id) || (usedIds.has(id) && origin === "fetched"),
+    );
     return (await this.#collector.collect(source, "its stack was removed")).problems;
   }
 

@@ -30,10 +30,10 @@ export interface ImageGarbageOptions {
   readonly clock: Clock;
 }
 
-/** With `ids`, it yields only those of these images that nothing needs. */
+/** With `isSelected`, it yields only those of the selected images that nothing needs. */
 export function imageGarbage(
   options: ImageGarbageOptions,
-  ids?: ReadonlySet<string>,
+  isSelected?: (image: StoredImage) => boolean,
 ): GarbageSource {
   const { images, clock } = options;
   return async function* (scope, reportProblem) {
@@ -44,7 +44,7 @@ export function imageGarbage(
         (image) =>
           isRemovable(image) &&
           (scope !== "expired" || image.origin === "fetched") &&
-          ids?.has(image.id) !== false,
+          isSelected?.(image) !== false,
       );
       if (removable.length === 0) return;
       const keys = [...new Set(removable.flatMap((image) => image.keys))];
@@ -61,7 +61,7 @@ export function imageGarbage(
       });
       if (scope === "expired" && needs !== null) await recordUses(images, removable, needs);
       for (const { image, reason, bytes } of removals) {
-        if (ids !== undefined && (!ids.has(image.id) || reason === "on-manager")) continue;
+        if (isSelected !== undefined && (!isSelected(image) || reason === "on-manager")) continue;
         const kind = reason === "cache" ? "build cache" : "image";
         const remove = async () => {
           await options.releaseBlobs(image.id);

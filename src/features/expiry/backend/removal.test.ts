@@ -60,7 +60,13 @@ test("the nodes are told every copy of a volume, also that of a restore in progr
   swarm.cluster.proposer.commit([updateRow("volumes", volume, changes)]);
   await swarm.advance(hourMs);
   expect(listLifetimes(swarm).map(toOrder)).toMatchObject([
-    { deletion: { volumes: "marked", copyIds: [volume.copyId, "incoming"] } },
+    {
+      deletion: {
+        volumes: "marked",
+        images: expect.arrayContaining(["web:1", "db:1"]),
+        copyIds: [volume.copyId, "incoming"],
+      },
+    },
   ]);
 });
 

@@ -12,6 +12,7 @@ import { removeFile } from "../../../manager/control/secrets.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
 import { byObject } from "../../../model/mentions.ts";
 import { listClaimedHosts } from "../../../model/served-spec.ts";
+import { listServiceImages } from "../../../model/service-images.ts";
 import type { Stored } from "../../../model/stored.ts";
 import { isLocalDriver } from "../../../model/volume-driver.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
@@ -132,10 +133,17 @@ function newRemoval(
     }
   }
   const kept = [...reasons].filter(([name]) => !ownNames.has(name));
+  const earlierSpecs = [...view.table("stackRevisions").by("stack", stack)].flatMap(
+    (revision) => revision.services ?? [],
+  );
   const removal = {
     userName,
     deletesVolumes,
     hostNames: [...new Set(services.flatMap(listClaimedHosts))],
+    images: addNames(
+      [],
+      [...services.map(({ spec }) => spec), ...earlierSpecs].flatMap(listServiceImages),
+    ),
     copyIds: [],
     volumeNames: [],
     keptVolumes: kept.map(([name]) => name).filter((name) => isNamedInStack(name, stack)),

@@ -53,6 +53,8 @@ export interface Removal {
   readonly volumeNames: readonly string[];
   /** The names of the volumes that no node may delete. */
   readonly keptVolumes: readonly string[];
+  /** The images of its services and revisions. A node deletes those that it has fetched and nothing needs. */
+  readonly images?: readonly string[];
   /** The patterns whose build cache no other stack that expires still shares. */
   readonly cacheScopes?: readonly string[];
   readonly outcomes: readonly Outcome[];

@@ -16,6 +16,7 @@ export interface Deletion {
   readonly volumes: "marked" | "owned" | "none";
   readonly copyIds: readonly string[];
   readonly keptVolumes: readonly string[];
+  readonly images?: readonly string[];
   /** The patterns whose build cache goes with the stack. */
   readonly cacheScopes?: readonly string[];
 }
@@ -27,9 +28,13 @@ export interface StackReport {
 
 export function toOrder({ id, stack, expiry, removal }: StackLifetime): StackOrder {
   if (removal === null) return { lifetimeId: id, stack, deletion: null };
-  const { deletesVolumes, copyIds, keptVolumes, cacheScopes = [] } = removal;
+  const { deletesVolumes, copyIds, keptVolumes, images = [], cacheScopes = [] } = removal;
   const volumes = expiry !== null ? "marked" : deletesVolumes ? "owned" : "none";
-  return { lifetimeId: id, stack, deletion: { volumes, copyIds, keptVolumes, cacheScopes } };
+  return {
+    lifetimeId: id,
+    stack,
+    deletion: { volumes, copyIds, keptVolumes, images, cacheScopes },
+  };
 }
 
 /**

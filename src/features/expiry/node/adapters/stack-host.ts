@@ -17,9 +17,12 @@ import type { StackHost } from "../agent-part.ts";
 
 export interface DiskStackHostOptions {
   readonly engine: Pick<Engine, "volumes" | "list">;
-  readonly images: Pick<ImageStore, "list">;
-  /** Removes those of the images that Shoal has made or fetched and nothing needs. Returns the errors. */
-  readonly collectImages: (ids: ReadonlySet<string>) => Promise<readonly string[]>;
+  readonly images: Pick<ImageStore, "list" | "find">;
+  /** Removes those of the built and the used images that Shoal has made or fetched and nothing needs. Returns the errors. */
+  readonly collectImages: (
+    builtIds: ReadonlySet<string>,
+    usedIds: ReadonlySet<string>,
+  ) => Promise<readonly string[]>;
   readonly cacheMounts: Pick<CacheMounts, "removeScope">;
   readonly dataRoot: string;
   readonly clock: Clock;
@@ -116,7 +119,12 @@ export class DiskStackHost implements StackHost {
       );
     const before = await list();
     const ids = new Set(before.map(({ id }) => id));
-    const [error] = ids.size === 0 ? [] : await collectImages(ids);
+    const references = deletion?.images ?? [];
+    const usedIds = new Set(references.flatMap((reference) => images.find(reference)?.id ?? []));
+    const [error] = ids.size + usedIds.size === 0 ? [] : await collectImages(ids, usedIds);
+    const fetched = [...usedIds]
+      .filter((id) => !ids.has(id) && images.find(id) === null)
+      .map((id): Outcome => ({ kind: "image", name: nameImage({ id }) }));
     const remaining = new Set((await list()).map(({ id }) => id));
     for (const scope of scopes) await cacheMounts.removeScope(scope);
     const reason = error ?? "a container or another service uses it, or a user has named it";
@@ -126,11 +134,11 @@ export class DiskStackHost implements StackHost {
         const outcome = { kind: "image", name: nameImage(image) } as const;
         return remaining.has(image.id) ? { ...outcome, reason } : outcome;
       });
-    return { outcomes, hasFailed: error !== undefined };
+    return { outcomes: [...outcomes, ...fetched], hasFailed: error !== undefined };
   }
 }
 
-function nameImage({ id }: Image): string {
+function nameImage({ id }: Pick<Image, "id">): string {
   return digestHex(id).slice(0, 12);
 }
 
