@@ -240,6 +240,27 @@ shoal issuer add --ca people.pem corp ${people.url} --client-id ${client.id} --s
     expect(await installed("shop-pr-43")).toBe(await installed("shop-pr-42"));
     expect(await installed("shop-pr-43")).not.toBe(await installed("shop"));
 
+    const login = `shoal login --ca sha256:FINGERPRINT --user previews ${address}`;
+    // A preview that has lost its end date gets one again by the advised commands.
+    const [project = "", , preview = ""] = await readBlocks("docs/operate/previews.md");
+    const files = { "compose.yaml": project, "preview.yaml": preview, "schema.sql": schema };
+    const deploy = "shoal stack deploy -f compose.yaml -f preview.yaml shop-pr-43 --expires";
+    const followAdvice = `eval "$( (${deploy} 1d 2>&1 || true) | sed -n 's/.*start again, run "\\(.*\\)"/\\1/p')"`;
+    const steps = [
+      ...[`${deploy} never`, followAdvice, `${deploy} 1d`],
+      ...[
+        `${deploy} never`,
+        "shoal stack rm shop-pr-43",
+        `until ${followAdvice}; do sleep 1; done`,
+        `${deploy} 1d`,
+      ],
+    ];
+    await runJob(
+      [login, ...steps].join("\n"),
+      files,
+      github.createJob({ event_name: "pull_request" }),
+    );
+
     for (const number of [42, 43, 43]) await runWorkflow(number, "closed");
     expect(await asAdmin("shoal stack ls --format '{{.Name}}'")).toBe("shop");
     await until("the nodes to hold what they held before", async () => {

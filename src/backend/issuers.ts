@@ -3,7 +3,7 @@ import type { Issuer, IssuerSpec } from "../features/login/model/issuer.ts";
 
 /** An issuer, and what its provider and its clients must know about the swarm. */
 export interface IssuerStatus {
-  readonly issuer: Pick<Issuer, "id" | "meta" | "spec">;
+  readonly issuer: Pick<Issuer, "id" | "meta" | "spec" | "claimNames">;
   /** The users and the services that have a rule for it. */
   readonly users: readonly string[];
   readonly services: readonly string[];

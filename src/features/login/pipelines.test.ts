@@ -252,7 +252,8 @@ test("rules and issuers that would be unsafe or useless are refused", async () =
       "user update shop-ci --trust-add github:repository=acme/shop",
       "repository_id or repository_owner_id",
     ],
-    ["user update shop-ci --trust-add github:repository_id=4*", "with the exact ID"],
+    ["user update shop-ci --trust-add github:repository_id=4*", "with the exact, numeric ID"],
+    ["user update shop-ci --trust-add github:repository_id=acme/shop", "numeric ID"],
     ["user update shop-ci --trust-add gitlab:project_id=1", "issuer gitlab does not exist"],
     ["user update shop-ci --trust-rm github:repository_id=1", "has no such entry"],
     [`issuer add a ${github.url.replace("https", "http")}`, "expected https://"],
@@ -311,4 +312,14 @@ test("only admins see or change issuers, and nobody sees their keys", async () =
   const shown = (await swarm.must("issuer inspect github")) + JSON.stringify(swarm.audit);
   expect(shown).toContain(aud);
   expect([issuer?.flowKey, issuer?.siteKey].filter((key) => shown.includes(key ?? ""))).toEqual([]);
+});
+
+test("a rule with a claim that the issuer does not announce gets a warning", async () => {
+  const { swarm } = await setUp();
+  const add = (claim: string) =>
+    swarm.must(`user update shop-ci --trust-add github:repository_id=1,${claim}=a`);
+  expect(await add("event_nam")).toContain(
+    "announces no claim event_nam, so this rule may never match. Did you mean event_name?",
+  );
+  expect(await add("event_name")).not.toContain("WARNING");
 });

@@ -1,6 +1,9 @@
 /** Tells an admin who has given a user a rule how to log in with it. */
+
 import { type Cli, warn } from "../../../cli/cli.ts";
+import { closestNames } from "../../../lib/edit-distance.ts";
 import { type IssuerJson, issuersPath } from "../../login/model/issuer-json.ts";
+import { parseRule } from "../../login/model/rule.ts";
 
 export async function printLoginHints(
   cli: Cli,
@@ -19,5 +22,15 @@ export async function printLoginHints(
         ? `WARNING: people cannot sign in until the dashboard has a host name. Run "shoal swarm update --http-dashboard NAME".`
         : `People log in with "shoal login ${new URL(RedirectURI).host}", or on ${new URL(RedirectURI).origin}.`;
     });
+  for (const { issuer, claims } of rules.map(parseRule)) {
+    const known = issuers.find(({ Spec }) => Spec.Name === issuer)?.Claims ?? [];
+    for (const { name } of claims.filter(({ name }) => known.length > 0 && !known.includes(name))) {
+      const [similar] = closestNames(name, known);
+      warn(
+        cli,
+        `WARNING: issuer ${issuer} announces no claim ${name}, so this rule may never match.${similar ? ` Did you mean ${similar}?` : ""}`,
+      );
+    }
+  }
   for (const hint of new Set(hints)) warn(cli, hint);
 }

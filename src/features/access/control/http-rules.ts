@@ -1,4 +1,5 @@
 /** Decides which host names, secrets and jobs the HTTP labels of a user's service may name. */
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { findChangedPaths } from "../../../model/changed-paths.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import { shoalLabels } from "../../../model/labels.ts";
@@ -50,7 +51,17 @@ function requireDomain(host: string, context: RuleContext): void {
     const domain = grant.startsWith("domain:") ? parseHostName(grant.slice(7)) : undefined;
     return domain === host || (isWildcard(domain ?? "") && host.endsWith(domain?.slice(1) ?? ""));
   });
-  if (!isGranted) requireGrant(context, `domain:${host}`, `use the host name ${host}`);
+  if (isGranted) return;
+  // The name is probably production's, which no preview should be granted.
+  const wildcard = context.user.grants.find((grant) => grant.startsWith("domain:*."));
+  if (wildcard !== undefined && stackExpires(context.view, context.stack)) {
+    throw deny(
+      context.user,
+      "grant domain",
+      `use the host name ${host} in ${context.name}: give this stack, which expires, a name of its own that matches ${wildcard.slice(7)}; was the file that overrides the label left out?`,
+    );
+  }
+  requireGrant(context, `domain:${host}`, `use the host name ${host}`);
 }
 
 function checkReference(key: string, text: string, context: RuleContext): void {

@@ -72,7 +72,9 @@ test("never makes a stack permanent without a new task, and no rollback brings t
 test("a stack that the Docker CLI has made cannot expire", async () => {
   const swarm = new ExpiryFixture();
   await swarm.backend.services.create(createByDocker());
-  await expect(swarm.deployFor(hourMs)).rejects.toThrow("stack st is permanent");
+  await expect(swarm.deployFor(hourMs)).rejects.toThrow(
+    /^stack st is permanent.*use another name$/,
+  );
   await expect(swarm.backend.stacks.beginPeriod("st", hourMs)).rejects.toThrow("is permanent");
   expect(swarm.lifetime()).toBeUndefined();
 });

@@ -4,8 +4,10 @@ import { after, type Clock, type InstantMs, isTrusted } from "../../../lib/clock
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
+import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
+import { findInitialCopy } from "../../volumes/control/initial-copies/state.ts";
 import type { Expiry, ExpiryRequest, StackLifetime } from "../model/lifetime.ts";
 import {
   hasServices,
@@ -91,18 +93,30 @@ export function makePermanent(view: View, row: StackLifetime): Action {
 }
 
 function requireNewStack(view: View, stack: string): void {
+  const volumes = listOwnedVolumes(view, stack);
+  // Only a preview that was deployed without the flag gets the advice to delete its data.
+  const hasOnlyCopies = volumes.length > 0 && volumes.every((name) => isCopy(view, name));
+  const advise = (command: string) =>
+    hasOnlyCopies
+      ? `. Its data began as a copy; to discard that and start again, run "${command}"`
+      : "";
   // A deployment may have pruned all services, and be about to create others.
   const revisions = [...view.table("stackRevisions").by("stack", stack)];
   if (hasServices(view, stack) || revisions.some(({ state }) => state === "written")) {
     throw failure(
       "failed-precondition",
-      `stack ${stack} is permanent, and only the first deployment of a stack can make it expire; deploy it without --expires, or use another name`,
+      `stack ${stack} is permanent, and only the first deployment of a stack can make it expire; deploy it without --expires, or use another name${advise(`shoal stack rm --volumes ${stack}`)}`,
     );
   }
-  const [volume] = listOwnedVolumes(view, stack);
+  const [volume] = volumes;
   if (volume === undefined) return;
   throw failure(
     "failed-precondition",
-    `stack ${stack} cannot expire, because volume ${volume} has the data of an earlier stack of this name; use another name`,
+    `stack ${stack} cannot expire, because volume ${volume} has the data of an earlier stack of this name; use another name${advise(`shoal volume rm ${volumes.join(" ")}`)}`,
   );
+}
+
+function isCopy(view: View, name: string): boolean {
+  const volume = findVolume(view, name);
+  return volume !== undefined && findInitialCopy(volume) !== undefined;
 }

@@ -80,6 +80,7 @@ function writeIssuer({ issuer, ...status }: IssuerStatus): IssuerJson {
       Scopes: client?.scopes ?? [],
       CA: caPem ?? "",
     },
+    Claims: issuer.claimNames ?? [],
     Users: status.users,
     Services: status.services,
     Audience: client?.id ?? status.audience,

@@ -20,6 +20,7 @@ import { type Discovery, type LoadProviders, toProvider } from "./providers.ts";
 
 /** @limit Logins: Size of an issuer's CA certificates, in bytes. */
 export const authoritiesBytesMax: number = 64 * 1024;
+const claimNamesMax = 200;
 
 export function createIssuerBackend(
   { random, view, change }: SwarmAccess,
@@ -40,8 +41,8 @@ export function createIssuerBackend(
       const rows = await view();
       const { id: swarmId, userAuthority } = requireCluster(rows);
       const origin = findLoginOrigin(rows);
-      return [...rows.table("issuers").all()].map(({ id, meta, spec }) => ({
-        issuer: { id, meta, spec },
+      return [...rows.table("issuers").all()].map(({ id, meta, spec, claimNames = [] }) => ({
+        issuer: { id, meta, spec, claimNames },
         ...listDependents(rows, spec.name),
         audience: getAudience(swarmId),
         caFingerprint: userAuthority ? getFingerprint(userAuthority.certificatePem) : null,
@@ -53,10 +54,15 @@ export function createIssuerBackend(
       const checked = withCertificatesOnly(request);
       const found = await discover(checked);
       const spec = { ...withDefaultScopes(checked, found), url: found.url };
+      const ownerClaims = listOwnerClaims(spec, found.claimNames);
       const issuer = {
         id: random.id(),
         spec,
-        ownerClaims: listOwnerClaims(spec, found.claimNames),
+        ownerClaims,
+        // Most providers announce only the standard claims.
+        ...(ownerClaims.some((name) => found.claimNames.includes(name)) && {
+          claimNames: found.claimNames.slice(0, claimNamesMax),
+        }),
         flowKey: randomBytes(32).toString("hex"),
         siteKey: randomBytes(32).toString("hex"),
       };

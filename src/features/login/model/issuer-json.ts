@@ -16,6 +16,8 @@ export interface IssuerJson {
   readonly ID: string;
   readonly Version: { readonly Index: number };
   readonly Spec: IssuerSpecJson;
+  /** The claims of its tokens. The list is empty unless the provider is known to announce all of them. */
+  readonly Claims: readonly string[];
   /** The users and the services that have a rule for the issuer. */
   readonly Users: readonly string[];
   readonly Services: readonly string[];

@@ -25,6 +25,8 @@ export interface Issuer extends Stored {
   readonly spec: IssuerSpec;
   /** A rule must name one of these claims. See `listOwnerClaims`. */
   readonly ownerClaims: readonly string[];
+  /** The claims of its tokens, if the provider is known to announce all of them. */
+  readonly claimNames?: readonly string[];
   /** Signs the values that pass through browsers during a login. Only managers have it. */
   readonly flowKey: string;
   /** The cookies of protected sites are signed with a key that is derived from it. Entry nodes receive it. */
@@ -67,10 +69,10 @@ export function findRuleWeakness(
       ? issuer.ownerClaims
       : listOwnerClaims(issuer.spec, Object.keys(claims));
   const namesOwner = rule.claims.some(
-    ({ name, pattern }) => required.includes(name) && !pattern.includes("*"),
+    ({ name, pattern }) => required.includes(name) && /^\d+$/.test(pattern),
   );
   if (required.length === 0 || namesOwner) return null;
-  return `the rule ${formatRule(rule)} would admit the pipelines of strangers, because anyone can take a free name at ${issuer.spec.url}; add the claim ${required.join(" or ")} with the exact ID`;
+  return `the rule ${formatRule(rule)} would admit the pipelines of strangers, because anyone can take a free name at ${issuer.spec.url}; add the claim ${required.join(" or ")} with the exact, numeric ID`;
 }
 
 /** Throws ShoalError("invalid") for the first validation error. */

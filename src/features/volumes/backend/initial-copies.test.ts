@@ -304,6 +304,26 @@ describe("a deployer", () => {
     },
   );
 
+  test("is not advised to get production's host name for a stack that expires", async () => {
+    const swarm = new CopySwarm();
+    const { stacks } = addUser(swarm, {
+      shares: ["copy:shop_db"],
+      grants: ["managers", "domain:*.pr.test"],
+    });
+    const deploy = (host: string) =>
+      stacks.deploy(
+        {
+          ...defineStack(copyFile(`deploy: {labels: {shoal.http: "${host}:80"}}`)),
+          expires: 3_600_000,
+        },
+        noOptions,
+      );
+    await expect(deploy("shop.test")).rejects.toThrow(
+      /a name of its own that matches \*\.pr\.test;[^`]*$/,
+    );
+    expect((await deploy("st.pr.test")).ExpiresAt).toBeDefined();
+  });
+
   test("inherits the backup labels of production only in a stack that expires, where they are dropped", async () => {
     const swarm = new CopySwarm();
     const { stacks } = addUser(swarm, { shares: ["copy:shop_db"] });
