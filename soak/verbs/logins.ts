@@ -29,9 +29,9 @@ async function restartManager({ operator, random }: Turn): Promise<void> {
 
 const logInPipeline: Verb = {
   name: "log-in-pipeline",
-  theme: "teams",
+  theme: "previews",
   needsRealNodes: true,
-  weight: (situation) => when(situation.book.team.user !== "root", atRest(situation, 3)),
+  weight: (situation) => when(situation.book.team.user !== "root", atRest(situation, 0.8)),
   async run(first) {
     const turn = await settled(first);
     const { operator, random, book } = turn;
