@@ -191,6 +191,11 @@ export interface View {
   readonly index: number;
   /** The features whose rules apply to these rows. */
   readonly features: readonly Feature[];
+  /**
+   * Set if this view has only the rows that a user can see. It is for rules whose result depends on
+   * other rows, and reveals nothing of them.
+   */
+  readonly unrestricted?: View;
   table<T extends TableName>(name: T): TableView<T>;
 }
 

@@ -10,7 +10,8 @@ import type { View } from "../../store/types.ts";
 
 /** Returns the lifetime of a stack that expires or is being removed. */
 export function findLifetime(view: View, stack: string | undefined): StackLifetime | undefined {
-  for (const row of view.table("stackLifetimes").by("current", stack ?? "")) return row;
+  const table = (view.unrestricted ?? view).table("stackLifetimes");
+  for (const row of table.by("current", stack ?? "")) return row;
   return undefined;
 }
 
@@ -32,11 +33,20 @@ export function findVolumeLifetime(view: View, volume: ManagedVolume): StackLife
  */
 export function findWithheldVolumes(view: View, nodeId: string): (name: string) => boolean {
   const rows = [...view.table("stackLifetimes").by("node", nodeId)];
-  return (name) =>
-    rows.some(
-      ({ stack, removal }) =>
-        removal?.deletesVolumes === true &&
-        isNamedInStack(name, stack) &&
-        !removal.keptVolumes.includes(name),
-    );
+  return (name) => rows.some((row) => deletesVolume(row, name));
+}
+
+/** Returns true if the removal of a stack is about to delete the node's volume of this name. */
+export function awaitsDeletion(view: View, nodeId: string, name: string): boolean {
+  return [...view.table("stackLifetimes").all()].some(
+    (row) => (row.state === "removing" || row.nodeIds.includes(nodeId)) && deletesVolume(row, name),
+  );
+}
+
+function deletesVolume({ stack, removal }: StackLifetime, name: string): boolean {
+  return (
+    removal?.deletesVolumes === true &&
+    isNamedInStack(name, stack) &&
+    !removal.keptVolumes.includes(name)
+  );
 }

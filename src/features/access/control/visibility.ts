@@ -41,6 +41,7 @@ export function isVisible<T extends TableName>(
 export function restrictView(view: View, user: UserSpec): View {
   return {
     ...view,
+    unrestricted: view.unrestricted ?? view,
     table: (name) => filterTable(view.table(name), (row) => isVisible(user, view, name, row)),
   };
 }

@@ -9,6 +9,7 @@ import { insertRow, updateRow } from "../../../store/actions.ts";
 import { stackLabel } from "../../access/model/user.ts";
 import { findCacheScope } from "../../builds/control/rights.ts";
 import { volumeAssignments } from "../../volumes/control/assignments.ts";
+import { registerVolume } from "../../volumes/control/register.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { doubtLifetimes } from "../control/controller.ts";
 import { warnAboutRemovals } from "../control/leftovers.ts";
@@ -68,6 +69,19 @@ test("the nodes are told every copy of a volume, also that of a restore in progr
       },
     },
   ]);
+});
+
+test("a kept copy that a node announces before it deletes it gets no new row", async () => {
+  const swarm = new ExpiryFixture();
+  await swarm.deployFor(hourMs);
+  const announce = (name: string) => {
+    const random = { id: () => "id", below: () => 0 };
+    const labels = { "shoal.volume": "pinned" };
+    return registerVolume({ name, labels }, "n1", swarm.view(), random) !== null;
+  };
+  expect(announce("st_data-replaced-a")).toBe(true);
+  await swarm.advance(hourMs);
+  expect(["st_data-replaced-a", "other_data"].map(announce)).toEqual([false, true]);
 });
 
 test("the volumes of an expiring stack go at its date after a plain removal", async () => {

@@ -8,7 +8,9 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
+import { restrictView } from "../../access/control/visibility.ts";
 import { findAuthService } from "./forward-auth.ts";
+import { withLoginProblem } from "./login.ts";
 import { getHttpSettings } from "./lookup.ts";
 import { resolveRoutes, toProxyService } from "./routes.ts";
 import { warnAboutRoutes } from "./spec-warnings.ts";
@@ -82,6 +84,18 @@ test("the proxies get the subnets only with the login, so one that ignores it ad
     warnings: [],
     health: { state: "healthy", error: null },
   });
+});
+
+test("a user who cannot see the issuers gets the same verdict", async () => {
+  const swarm = await LoginFixture.create();
+  await swarm.put(site());
+  const rights = { stacks: [], shares: [], ports: [], grants: [] };
+  const view = restrictView(swarm.view, { name: "ana", role: "viewer", ...rights });
+  const verdict = swarm.describe().health;
+  const context = { service: swarm.service("shop_web"), blocked: null, view };
+  expect(withLoginProblem(verdict, { ...context, now: swarm.cluster.clock.now() })).toEqual(
+    verdict,
+  );
 });
 
 test("the proxies learn of each change of the rules, the issuers and the dashboard's name", async () => {

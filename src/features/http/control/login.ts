@@ -18,7 +18,8 @@ export interface LoginState {
 }
 
 /** Returns null without the label. */
-export function findLoginState(view: View, labels: Labels): LoginState | null {
+export function findLoginState(visible: View, labels: Labels): LoginState | null {
+  const view = visible.unrestricted ?? visible;
   const rules = readLabel(shoalLabels.httpLogin, labels);
   if (rules === null) return null;
   // An earlier release has stored the label without these checks.

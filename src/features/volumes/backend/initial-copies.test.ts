@@ -251,6 +251,34 @@ test("a copy whose node is lost starts again from the newest backup once it is f
   expect(swarm.volume().lineage).not.toBe(lost.lineage);
 });
 
+test.for<[number | "never", string]>([
+  ["never", '"shoal stack rm st" and deploy'],
+  [3_600_000, '"shoal stack rm --volumes st" and deploy'],
+])(
+  "a stack with a release step gets a second copy only as a whole (%s)",
+  async ([expires, advice]) => {
+    const swarm = new CopySwarm();
+    const deploy = async () => {
+      await swarm.backend.stacks.deploy({ ...defineStack(copyFile(step)), expires }, noOptions);
+      await swarm.settle();
+    };
+    await deploy();
+    const nodeId = swarm.volume().nodeId ?? "";
+    swarm.cluster.offlineNodes.add(nodeId);
+    swarm.cluster.setNode(nodeId, { state: "down" });
+    expect((await swarm.backend.managedVolumes.get("st_db")).notice).toContain(advice);
+    await swarm.backend.managedVolumes.forget("st_db", false);
+    await swarm.settle();
+    await deploy();
+    expect([state(swarm), swarm.restores.size]).toEqual(["failed", 1]);
+    expect((await swarm.backend.managedVolumes.get("st_db")).notice).toContain(advice);
+    await swarm.backend.services.remove("st_db");
+    await swarm.settle();
+    await deploy();
+    expect([state(swarm), swarm.restores.size]).toEqual(["ready", 2]);
+  },
+);
+
 test.for<[string, string, ((swarm: CopySwarm) => void)?]>([
   [copyFile("", "shop_x"), "the swarm has no managed volume shop_x"],
   [copyFile("", "shop_db", "name: shop_db"), "a volume cannot be a copy of itself"],
@@ -303,6 +331,15 @@ describe("a deployer", () => {
       expect(runsOn(swarm)).toHaveLength(1);
     },
   );
+
+  test("sees that a copy waits for a node, although it sees neither the source nor the users", async () => {
+    const swarm = new CopySwarm();
+    const backend = addUser(swarm, { shares: ["copy:shop_db"] });
+    const keys = "deploy: {placement: {constraints: [node.labels.a==b]}}";
+    await swarm.begin(copyFile(keys), "st", backend);
+    await swarm.settle();
+    expect((await backend.managedVolumes.get("st_db")).state).toBe("unplaced");
+  });
 
   test("is not advised to get production's host name for a stack that expires", async () => {
     const swarm = new CopySwarm();

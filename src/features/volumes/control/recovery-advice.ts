@@ -3,16 +3,18 @@
  * it gives up, so that the advice is safe to follow in any order.
  */
 
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { readCopySource } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { findSpareCopy, listOldCopies } from "../model/copies.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { directoryCaveat } from "./backups/status.ts";
+import { describeRestart } from "./initial-copies/state.ts";
 import { findListedCopies, findSilentNodes } from "./node-lists.ts";
 
 export function recoveryAdvice(volume: ManagedVolume, view: View): string {
-  const commands = [...listDatedCommands(volume, view), describeReset(volume)].join(", or ");
+  const commands = [...listDatedCommands(volume, view), describeReset(volume, view)].join(", or ");
   const unknownBackup = mayRestore(volume) ? "" : " (or restore a backup, if it has one)";
   return `run ${commands}${unknownBackup}${describeAbsentSpare(volume, view)}`;
 }
@@ -68,14 +70,22 @@ function listSearchCommands(volume: ManagedVolume, view: View): readonly string[
   return [
     ...listDatedCommands(volume, view),
     ...(dataNodeIds.length > 0 ? [adoptionAdvice(volume, view)] : []),
-    ...(nodeId === null ? [describeReset(volume)] : []),
+    ...(nodeId === null ? [describeReset(volume, view)] : []),
   ];
 }
 
-function describeReset({ name, labels }: ManagedVolume): string {
-  const sourceName = readCopySource(labels);
+function describeReset(volume: ManagedVolume, view: View): string {
+  const sourceName = readCopySource(volume.labels);
+  const restart = sourceName === null ? null : describeRestart(volume, view);
+  const forget = `"shoal volume forget ${volume.name}"`;
+  const commands =
+    restart === null
+      ? forget
+      : stackExpires(view, volume.stack)
+        ? restart
+        : `${forget}, ${restart}`;
   const start = sourceName === null ? "without the data" : `with a new copy of ${sourceName}`;
-  return `"shoal volume forget ${name}" to start ${start}, which gives up all writes`;
+  return `${commands} to start ${start}, which gives up all writes`;
 }
 
 function listDatedCommands(volume: ManagedVolume, view: View): readonly string[] {

@@ -3,6 +3,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
+import { awaitsDeletion } from "../../../manager/common/expiring-stacks.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -32,6 +33,7 @@ export function registerVolume(
 ): Action | null {
   const { name, labels } = announced;
   if (!areManagedLabels(labels) || findVolume(view, name) !== undefined) return null;
+  if (awaitsDeletion(view, nodeId, name)) return null;
   if (view.table("volumes").size >= managedVolumesMax) return null;
   if (!managersHaveLevel(view, featureLevels.storage)) return null;
   const location = { state: "adopting", nodeId, nodeName: nodeName(view, nodeId) } as const;

@@ -18,7 +18,8 @@ export function checkInitialCopies(view: View, spec: ServiceSpec, current: Servi
     if (before.some((one) => one.name === name && one.sourceName === sourceName)) continue;
     const subject = `cannot copy volume ${name} from ${sourceName}`;
     if (name === sourceName) {
-      const advice = "give the copy another name, for example by removing the key name";
+      const advice =
+        "deploy the file under another stack name, or remove the key name from the volume";
       throw failure("invalid", `${subject}: a volume cannot be a copy of itself; ${advice}`);
     }
     const source = hasData(view, name) ? null : findCopySource(view, sourceName);

@@ -1,7 +1,9 @@
 /** Decides whether a volume still needs its initial copy, and whether that has failed. */
 
+import { stackExpires } from "../../../../manager/common/expiring-stacks.ts";
 import { findVolume } from "../../../../manager/common/task-volumes.ts";
-import type { Service } from "../../../../model/service.ts";
+import { readLabel, shoalLabels } from "../../../../model/labels.ts";
+import { isJob, type Service } from "../../../../model/service.ts";
 import type { Task } from "../../../../model/task.ts";
 import { mountedVolumes, readCopySource } from "../../../../model/volume-declarations.ts";
 import type { View } from "../../../../store/types.ts";
@@ -29,7 +31,8 @@ export type NextCopy =
  * Returns what happens next to a volume that waits for its initial copy, and null for any other.
  * Only a volume for which no node has data is unplaced, so a copy never replaces data.
  */
-export function findNextCopy(volume: ManagedVolume, view: View): NextCopy | null {
+export function findNextCopy(volume: ManagedVolume, visible: View): NextCopy | null {
+  const view = visible.unrestricted ?? visible;
   const sourceName = readCopySource(volume.labels);
   if (sourceName === null || volume.state !== "unplaced" || volume.transfer !== null) return null;
   const source = findAllowedSource(volume, sourceName, view);
@@ -38,6 +41,11 @@ export function findNextCopy(volume: ManagedVolume, view: View): NextCopy | null
   const services = servicesUsing(volume.name, view);
   const specVersion = services.reduce((newest, one) => Math.max(newest, one.specVersion), 0);
   const last = findInitialCopy(volume);
+  const restart = last === undefined ? describeRestart(volume, view) : null;
+  if (restart !== null) {
+    const cause = `the jobs and release steps of stack ${volume.stack} would not run on a new copy`;
+    return { kind: "failed", reason: `${cause}; run ${restart}` };
+  }
   // A newer backup or a deployment may have removed the cause of a failure.
   const isRepeated = last?.snapshot.id === snapshot.id && last.specVersion >= specVersion;
   const attempt = isRepeated ? last.attempt + 1 : 1;
@@ -52,6 +60,24 @@ export function findNextCopy(volume: ManagedVolume, view: View): NextCopy | null
   const remedy =
     'to try again, deploy the stack again, or run "docker service update --force SERVICE"';
   return { kind: "failed", reason: `${cause}; ${remedy}` };
+}
+
+/**
+ * Returns the commands without which the volume gets no second copy, or null if it needs none. A job
+ * may have removed personal data from the first copy, and the services must not serve that data.
+ */
+export function describeRestart(volume: ManagedVolume, view: View): string | null {
+  const { name, stack, initialCopy } = volume;
+  if (initialCopy === undefined || !stack) return null;
+  const hasUsedCopy = servicesUsing(name, view).some(
+    ({ meta }) => (meta.createdVersion ?? 0) <= initialCopy.specVersion,
+  );
+  const isPrepared = [...view.table("services").by("stack", stack)].some(
+    ({ spec }) => isJob(spec) || (readLabel(shoalLabels.preStart, spec.labels) ?? []).length > 0,
+  );
+  if (!hasUsedCopy || !isPrepared) return null;
+  const flags = stackExpires(view, stack) ? "--volumes " : "";
+  return `"shoal stack rm ${flags}${stack}" and deploy the stack again`;
 }
 
 /** A deployer's spec outlives the check of its rights, and each new slot gets a newer backup. */
