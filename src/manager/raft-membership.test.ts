@@ -21,6 +21,7 @@ const peer = (id: string, changed: Partial<Progress> = {}): Progress => ({
   pendingSnapshot: 0,
   inflight: 0,
   inflightFull: false,
+  silent: false,
   ...changed,
 });
 function statusOf(progress: readonly Progress[]): RaftStatus {

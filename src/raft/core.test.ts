@@ -25,6 +25,21 @@ import type { Message, PeerId, Ready } from "./types.ts";
 
 const TICKS = RAFT_DEFAULTS.electionTicks;
 
+test("a follower is silent only after a whole period without a response", () => {
+  const cluster = Cluster.of(ABC);
+  cluster.elect("a");
+  const core = cluster.core("a");
+  const listSilent = () => core.status().progress.flatMap(({ id, silent }) => (silent ? id : []));
+  for (let i = 0; i < 3 * TICKS; i += 1) {
+    core.tick();
+    expect(listSilent()).toEqual([]);
+    cluster.settle();
+  }
+  cluster.isolate("c");
+  cluster.tick(2 * TICKS);
+  expect(listSilent()).toEqual(["c"]);
+});
+
 describe("a single manager", () => {
   test("elects itself, and commits only what is durable", () => {
     const core = standaloneCore("a", bootstrap("a"));

@@ -82,6 +82,8 @@ export class Progress {
   learner: boolean;
   /** True if the peer has responded since the leader last checked its quorum. */
   active = false;
+  /** The value of `active` at that check. */
+  wasActive = false;
   /** If true, no appends are sent until the peer answers a heartbeat or an append. */
   appendFlowPaused = false;
   /** The index of the snapshot in flight, in the "snapshot" state. */
@@ -215,6 +217,7 @@ export function toPeerProgress(peer: Progress): PeerProgress {
     match: peer.match,
     next: peer.next,
     active: peer.active,
+    silent: !peer.active && !peer.wasActive,
     learner: peer.learner,
     paused: peer.isPaused(),
     pendingSnapshot: peer.pendingSnapshot,

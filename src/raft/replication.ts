@@ -178,7 +178,10 @@ export function quorumActive(r: RaftState): boolean {
 
 /** Resets the peers' `active` flags for the next quorum check. */
 export function resetActive(r: RaftState): void {
-  for (const peer of r.peers.values()) peer.active = peer.id === r.id;
+  for (const peer of r.peers.values()) {
+    peer.wasActive = peer.active;
+    peer.active = peer.id === r.id;
+  }
 }
 
 /** Whether `acknowledged` and the leader itself are a quorum. */

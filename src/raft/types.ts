@@ -198,8 +198,10 @@ export interface RaftStatus {
     readonly state: "probe" | "replicate" | "snapshot";
     readonly match: number;
     readonly next: number;
-    /** True if the peer responded within the last election timeout. */
+    /** True if the peer has responded since the last quorum check, so false for a moment after each. */
     readonly active: boolean;
+    /** True if the peer has responded neither since that check nor in the period before it. */
+    readonly silent: boolean;
     readonly learner: boolean;
     /** True if only heartbeats are sent until the peer responds. */
     readonly paused: boolean;

@@ -46,6 +46,7 @@ const status = (role: RaftStatus["role"], up: readonly string[]): RaftStatus => 
           pendingSnapshot: 0,
           inflight: 0,
           inflightFull: false,
+          silent: false,
         })),
 });
 

@@ -104,8 +104,7 @@ export class LeaderNotifier {
     const { id, membership, progress } = this.#context.raft.status();
     const { peers, state, mode } = this.#context.raft.diskStatus();
     const lost = progress.filter(
-      (peer) =>
-        peer.id !== id && !peer.learner && (!peer.active || peers.get(peer.id) === "failed"),
+      (peer) => peer.id !== id && !peer.learner && (peer.silent || peers.get(peer.id) === "failed"),
     );
     return {
       lostPeers: new Set(lost.map((peer) => peer.id)),

@@ -33,6 +33,7 @@ import {
   visibleRows,
 } from "./deployment-steps.ts";
 import { withoutImpliedChange } from "./implied-labels.ts";
+import { findLostLogin } from "./lost-login.ts";
 import {
   describeReleaseSteps,
   findIgnoredNetworkChanges,
@@ -145,6 +146,7 @@ export function* collectWarnings(
       if (before !== undefined) {
         if (step.origin === "file") refuseEmptyStart(view, before, step.spec);
         add([...findHiddenData(view, before, step.spec), ...findUnmountedData(before, step.spec)]);
+        add(findLostLogin(before.spec.labels, step.spec.labels));
       }
     } else if (step.kind !== "remove-service") add(labelWarnings(step.kind, step.spec.labels));
     const network = step.kind === "network" ? view.table("networks").get(id) : undefined;
