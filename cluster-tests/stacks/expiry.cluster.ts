@@ -164,7 +164,8 @@ test.runIf(isLong)(
   options,
   async () => {
     const db = { ...project.services.db, deploy: on(first) };
-    const permanent = { services: { db }, volumes: { data: null } };
+    // An image that a permanent stack uses stays on each node that has fetched it.
+    const permanent = { services: { db, agent: project.services.agent }, volumes: project.volumes };
     await deploy("shop", permanent, "--expires", "1m");
     await writeFile(rowsPath(first, "shop_data"), "production");
     expect(await deploy("shop", permanent, "--expires", "never")).toContain("does not expire");
@@ -184,7 +185,7 @@ test.runIf(isLong)(
     expect(JSON.parse(urls)).toMatchObject({ URL: expect.stringContaining("https://pr-3.test") });
     await deploy("pr-3", project, "--expires", "1m", "--detach");
     await deploy("pr-4", movable, "--expires", "1m", "--detach");
-    expect(await cli.shoal("stack", "ls")).toMatch(/pr-3 +3 +\d{4}-.* UTC\n.*\nshop +1 +never/);
+    expect(await cli.shoal("stack", "ls")).toMatch(/pr-3 +3 +\d{4}-.* UTC\n.*\nshop +2 +never/);
 
     const leader = (await swarm.leader(cli.manager)) ?? "";
     cli.manager = swarm.managers.find((manager) => manager !== leader) ?? "";

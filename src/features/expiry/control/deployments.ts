@@ -112,7 +112,7 @@ function requireNewStack(view: View, stack: string): void {
   if (volume === undefined) return;
   throw failure(
     "failed-precondition",
-    `stack ${stack} cannot expire, because volume ${volume} has the data of an earlier stack of this name; use another name${advise(`shoal volume rm ${volumes.join(" ")}`)}`,
+    `stack ${stack} cannot expire, because volume ${volume} has the data of an earlier stack of this name; use another name${advise(`shoal volume rm --force ${volumes.join(" ")}`)}`,
   );
 }
 
