@@ -149,6 +149,9 @@ function isRestoredFor(job: Service, service: Service, view: View): boolean {
 export function hasFailedSteps(dependency: Service, service: Service): boolean {
   const { failedSteps: steps } = dependency;
   if (steps == null || service.specVersion > steps.endedVersion) return false;
+  // A version that a rollback has restored meanwhile is older than the steps, and may have no task left.
+  const isRolledBack = service.updateStatus?.state.startsWith("rollback") === true;
+  if (isRolledBack && service.specVersion > steps.requestedVersion) return false;
   return mayAwaitSteps(service, steps.requestedVersion);
 }
 

@@ -197,3 +197,18 @@ test("an update stops no task while a new dependency does not run, and lost task
   expect(stack.images("st_web")).toEqual(["app:1"]);
   expect(stack.events).not.toContain("stop st_web app:1");
 });
+
+test("a rollback brings back a dependent that the failed deployment had scaled to zero", async () => {
+  const text = (image: string, workers: number) => `
+services:
+  web:
+    image: ${image.replace("-broken", "")}
+    pre_start: [{command: [migrate]}]
+    deploy: {labels: {shoal.depends_on: "seed:completed"}}
+  seed: {image: "${image}", deploy: {mode: replicated-job, restart_policy: {condition: none}}}
+  worker: {image: "worker:1", depends_on: [web], deploy: {replicas: ${workers}}}`;
+  const stack = new ReleaseFixture();
+  await stack.deployAtomically(text("app:1", 1));
+  await stack.deployAtomically(text("app:2-broken", 0));
+  expect([stack.images("st_web"), stack.images("st_worker")]).toEqual([["app:1"], ["worker:1"]]);
+});

@@ -1,7 +1,7 @@
 /** Reads the services and tasks of a stack, for the commands that wait for it. */
 
 import type { Cli } from "../../../cli/cli.ts";
-import { filterQuery } from "../../../cli/client.ts";
+import { DaemonError, filterQuery } from "../../../cli/client.ts";
 import { parseDependencies } from "../../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
@@ -60,7 +60,15 @@ export async function fetchTasks(
 ): Promise<TaskJson[]> {
   const query = { filters: filterQuery({ service: { [ID]: true } }) };
   const createdAt = ({ CreatedAt = "" }: TaskJson) => Date.parse(CreatedAt);
-  return (await cli.engine().json<TaskJson[]>("GET", "/tasks", { query }))
+  const tasks = await cli
+    .engine()
+    .json<TaskJson[]>("GET", "/tasks", { query })
+    .catch((error: unknown) => {
+      // A rollback removes the services that the failed deployment has added.
+      if (error instanceof DaemonError && error.status === 404) return [];
+      throw error;
+    });
+  return tasks
     .filter((task) => createdAt(task) >= Date.parse(since) && task.OneOff?.Kind !== "run")
     .sort((a, b) => createdAt(a) - createdAt(b));
 }

@@ -2,9 +2,13 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { serve } from "../../../api/testing/serve.ts";
+import type { Cli } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
 import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { failure } from "../../../lib/errors.ts";
+import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
+import { fetchTasks } from "./stack-state.ts";
 import { readPatiently, type Wait } from "./wait.ts";
 
 async function open() {
@@ -89,6 +93,12 @@ test("a failed atomic deployment ends with the last lines and the cause, after i
   expect(code).toBe(1);
   expect(err).toMatch(lastLines);
   expect(err).toMatch(/exited with code 3; the stack has returned to revision 1\n$/);
+});
+
+test("a service that a rollback has removed between two requests has no tasks", async () => {
+  const json = () => Promise.reject(new DaemonError(404, "service x not found"));
+  const cli = { engine: () => ({ json }) } as unknown as Cli;
+  expect(await fetchTasks(cli, { ID: "x" } as ServiceJson, "")).toEqual([]);
 });
 
 test("a return names the steps that stay, and the revision that it comes from", async () => {
