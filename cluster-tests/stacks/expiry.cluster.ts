@@ -163,9 +163,12 @@ test.runIf(isLong)(
   "expired stacks leave nothing, with a worker down and a new leader meanwhile",
   options,
   async () => {
-    const db = { ...project.services.db, deploy: on(first) };
-    // An image that a permanent stack uses stays on each node that has fetched it.
-    const permanent = { services: { db, agent: project.services.agent }, volumes: project.volumes };
+    // An image that the previews shared with a permanent stack would stay on the nodes.
+    const image = "localhost:9/shop:1";
+    const tar = await busyboxTar(swarm.storage);
+    await swarm.docker(cli.manager, "import", "-c", "LABEL shop=1", tar, image);
+    const db = { ...project.services.db, image, deploy: on(first) };
+    const permanent = { services: { db }, volumes: { data: null } };
     await deploy("shop", permanent, "--expires", "1m");
     await writeFile(rowsPath(first, "shop_data"), "production");
     expect(await deploy("shop", permanent, "--expires", "never")).toContain("does not expire");
@@ -185,7 +188,7 @@ test.runIf(isLong)(
     expect(JSON.parse(urls)).toMatchObject({ URL: expect.stringContaining("https://pr-3.test") });
     await deploy("pr-3", project, "--expires", "1m", "--detach");
     await deploy("pr-4", movable, "--expires", "1m", "--detach");
-    expect(await cli.shoal("stack", "ls")).toMatch(/pr-3 +3 +\d{4}-.* UTC\n.*\nshop +2 +never/);
+    expect(await cli.shoal("stack", "ls")).toMatch(/pr-3 +3 +\d{4}-.* UTC\n.*\nshop +1 +never/);
 
     const leader = (await swarm.leader(cli.manager)) ?? "";
     cli.manager = swarm.managers.find((manager) => manager !== leader) ?? "";
