@@ -208,3 +208,22 @@ test.runIf(isLong)(
     expect(await readFile(rowsPath(first, "shop_data"), "utf8")).toBe("production");
   },
 );
+
+test("the advised commands delete the volumes that a plain removal has left", options, async () => {
+  const before = await listHoldings();
+  const { db, agent } = project.services;
+  await deploy("pr-5", { services: { db, agent }, volumes: project.volumes });
+  await writeFile(rowsPath(second, "pr-5_data"), "rows");
+  await writeFile(rowsPath(first, "pr-5_cache"), "rows");
+  await cli.shoal("stack", "rm", "pr-5");
+  await until("the containers to go", async () =>
+    (await listHoldings()).some((item) => item.includes(" containers/") && !before.includes(item))
+      ? null
+      : true,
+  );
+  const output = await cli.shoal("stack", "rm", "--volumes", "pr-5");
+  const commands = [...output.matchAll(/run "shoal (.*)"/g)].map(([, words = ""]) => words);
+  expect(commands).toHaveLength(swarm.machines.length + 1);
+  for (const words of commands) await cli.shoal(...words.split(" "));
+  expect((await listHoldings()).filter((item) => item.includes("pr-5"))).toEqual([]);
+});

@@ -111,13 +111,15 @@ test("what another service uses is kept, with a warning until it is removed", as
     expect.stringMatching(
       /network st_default was kept.*by service neighbor.*shoal network rm st_default/,
     ),
-    expect.stringMatching(/volume st_data was kept.*by service neighbor.*shoal volume rm st_data/),
+    expect.stringMatching(
+      /volume st_data was kept.*by service neighbor.*volume rm --force st_data/,
+    ),
   ]);
   await swarm.backend.services.remove("neighbor");
   await swarm.backend.networks.remove("st_default");
   const volume = present([...swarm.view().table("volumes").all()][0], "a volume");
   swarm.cluster.proposer.commit([updateRow("volumes", volume, { state: "unplaced" })]);
-  await swarm.backend.managedVolumes.remove({ name: "st_data", node: null, isForced: false });
+  await swarm.backend.managedVolumes.remove({ name: "st_data", node: null, isForced: true });
   await swarm.settle();
   expect([warnAboutRemovals(swarm.view()), listLifetimes(swarm)]).toEqual([[], []]);
 });

@@ -30,6 +30,7 @@ import {
   wasCreatedDuring,
   withOutcomes,
 } from "../model/lifetime.ts";
+import { describeEarlierVolumes } from "./leftovers.ts";
 import { hasServices, isAtWork, listNodeIds, listOwnedVolumes, requireSupport } from "./lookup.ts";
 import { findOrigin } from "./mounts.ts";
 
@@ -92,15 +93,6 @@ export function continueRemoval(view: View, row: Removing): ActionGroup {
   const removals = objects.filter(({ group }) => group.length > 0);
   if (removals.length > 0) return record(row, removals);
   return handOver(view, row, users, listOutcomes(objects));
-}
-
-/** Describes the volumes that are left of a stack whose services were removed earlier. */
-export function describeEarlierVolumes(view: View, stack: string): readonly Outcome[] {
-  return listOwnedVolumes(view, stack).map((name) => ({
-    kind: "volume",
-    name,
-    reason: `it may have the data of an earlier stack; to delete it, run "shoal volume rm ${name}"`,
-  }));
 }
 
 /** Returns the secrets, configs and networks that have the label of the stack. */
