@@ -89,6 +89,8 @@ export interface BuildConfinement {
   readonly allowsHostNetwork: boolean;
   /** True if the Dockerfile runs no command, so that the build need not wait. */
   readonly onlyCopies?: boolean;
+  /** True if other builds may pass it in the queue. */
+  readonly hasLowPriority?: boolean;
 }
 
 export interface BuildRequest {

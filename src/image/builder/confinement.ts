@@ -73,7 +73,9 @@ export class Confinement {
     emit: Emit,
     build: (request: BuildRequest, emit: Emit, guard: StepGuard) => Promise<T>,
   ): Promise<T> {
-    const leave = confinement.onlyCopies ? null : await this.#queue.enter(emit, request.signal);
+    const leave = confinement.onlyCopies
+      ? null
+      : await this.#queue.enter(emit, request.signal, confinement.hasLowPriority);
     const watch = new BuildWatch(this.#options, confinement);
     try {
       const { keptContainers: _, ...rest } = request;

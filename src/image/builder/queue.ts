@@ -13,22 +13,29 @@ const queueMsMax = 7_200_000;
 export class BuildQueue {
   readonly #clock: Clock;
   /** The first build is running. Each is woken when a build leaves. */
-  readonly #builds: { wake: () => void }[] = [];
+  readonly #builds: { wake: () => void; readonly hasLowPriority: boolean }[] = [];
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /** Resolves when it is the build's turn, with the function that ends it. */
-  async enter(emit: (line: BuildLine) => Promise<void>, signal: AbortSignal): Promise<() => void> {
+  async enter(
+    emit: (line: BuildLine) => Promise<void>,
+    signal: AbortSignal,
+    hasLowPriority = false,
+  ): Promise<() => void> {
     if (this.#builds.length >= queuedBuildsMax) {
       throw failure(
         "unavailable",
         `the node already has ${queuedBuildsMax} builds; try again later`,
       );
     }
-    const build = { wake: () => {} };
-    this.#builds.push(build);
+    const build = { wake: () => {}, hasLowPriority };
+    const predecessor = this.#builds.findLastIndex(
+      (other, place) => place === 0 || hasLowPriority || !other.hasLowPriority,
+    );
+    this.#builds.splice(predecessor + 1, 0, build);
     const leave = () => {
       this.#builds.splice(this.#builds.indexOf(build), 1);
       for (const { wake } of this.#builds) wake();

@@ -1,6 +1,7 @@
 /** Runs one build on a node for a client, and stores its image on the managers. */
 
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { listLogins } from "../../../manager/control/registry-logins.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
 import { isDigest } from "../../../specs/image/content-store.ts";
@@ -88,7 +89,16 @@ async function buildOn(
   const { stack, cacheScope, user, job, client } = build;
   const platform = architecture && `linux/${architecture}`;
   const rights = { isAdmin: user === null, allowsHostNetwork: mayUseHostNetwork(user) };
-  await builder.send({ type: "build", stack, cacheScope, job, platform, ...rights });
+  const hasLowPriority = stackExpires(build.nodes.view(), stack);
+  await builder.send({
+    type: "build",
+    stack,
+    cacheScope,
+    hasLowPriority,
+    job,
+    platform,
+    ...rights,
+  });
   // The node receives only data from the client, which therefore cannot speak for the manager.
   const passData = async () => {
     for (;;) await builder.sendData(await client.receiveData());

@@ -108,6 +108,8 @@ export type NodeRequest =
       readonly stack: string;
       /** Builds with the same value share their cache. The default is the stack. */
       readonly cacheScope?: string;
+      /** True for a stack that expires, whose builds must not delay a fix of production. */
+      readonly hasLowPriority?: boolean;
       readonly job: BuildJob;
       /** Null for the node's own platform. */
       readonly platform: string | null;

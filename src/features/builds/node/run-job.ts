@@ -76,7 +76,12 @@ export async function runJob(
         ...describeBuild(stack, job, source, options.capabilities),
         platform,
         take,
-        confinement: { scope: cacheScope, allowsHostNetwork, onlyCopies },
+        confinement: {
+          scope: cacheScope,
+          allowsHostNetwork,
+          onlyCopies,
+          hasLowPriority: request.hasLowPriority === true,
+        },
         async resolveImage(name, wanted, signal) {
           const context = { job, ask, print, signal };
           const id = await abortable(resolveBaseImage(options, context, name, wanted), signal);
