@@ -56,7 +56,7 @@ export interface UserBackend {
     name: string,
   ): Promise<readonly { readonly name: string; readonly hasRights: boolean }[]>;
   /** Returns the valid logins of people and pipelines as this user. */
-  listLogins(name: string): Promise<readonly Admission[]>;
+  listLogins(name: string): Promise<readonly (Admission & { readonly serial: string })[]>;
   inspectAuthority(): Promise<AuthorityStatus>;
   startRotation(): Promise<void>;
   /** Returns the valid certificates that it has revoked, which requires `isForced`. */

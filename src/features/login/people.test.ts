@@ -299,3 +299,26 @@ test("the text of a request stays text in a page", async () => {
   expect(body).toContain("&#60;script&#62;alert(1)");
   expect(headers["content-security-policy"]).toContain("default-src 'none'");
 });
+
+test.for(["Serial", "Name"])(
+  "a login to the dashboard is revoked alone by its %s",
+  async (field) => {
+    const { swarm, signIn, openDashboard } = await setUp();
+    await swarm.must("user update developers --trust-add corp:groups=guests");
+    const whoami = await openDashboard(await signIn("/login"));
+    const list = async () => JSON.parse(await swarm.must("user inspect developers"))[0].Logins;
+    const [login] = await list();
+    await signIn("/login", "bob");
+    expect(await swarm.must(`user revoke developers ${login[field]}`)).toContain(login.Serial);
+    expect((await whoami()).message).toContain("this login has been revoked");
+    expect(await list()).toMatchObject([{ Subject: "bob" }]);
+    expect(await swarm.must("user revoke developers")).not.toContain("no certificates");
+  },
+);
+
+test("a claim that resembles a usual one gets a warning", async () => {
+  const { swarm } = await setUp();
+  const add = (claim: string) => swarm.must(`user update developers --trust-add corp:${claim}=a`);
+  expect(await add("group")).toContain("Did you mean groups?");
+  for (const claim of ["groups", "team", "hd"]) expect(await add(claim)).not.toContain("WARNING");
+});

@@ -82,7 +82,7 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
       const Logins = (await users.listLogins(user.id)).map((login) => ({
         ...writeIdentity(login.identity),
         Rule: login.rule,
-        Serial: login.certificate?.serial ?? "",
+        Serial: login.serial,
         ExpiresAt: formatTime(login.expiresAt),
       }));
       return sendJson(reply, { ...writeUser(user), Services, ...(user.spec.trust && { Logins }) });

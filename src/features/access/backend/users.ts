@@ -10,6 +10,7 @@ import { joinAddress } from "../../../lib/host-port.ts";
 import type { Random } from "../../../lib/random.ts";
 import { mapInSteps } from "../../../lib/steps.ts";
 import { requireSigningTime } from "../../../model/clock-doubt.ts";
+import { getSerial } from "../../login/model/login.ts";
 import { hasDelegation, listDelegates } from "../control/delegation.ts";
 import { listValidLogins } from "../control/logins.ts";
 import { computeQuotaUsage } from "../control/quota-usage.ts";
@@ -114,7 +115,7 @@ export function createUserBackend(
     async listLogins(name) {
       const rows = await view();
       const logins = listValidLogins(rows, findUser(rows, name), clock.now());
-      return logins.map(({ admission }) => admission);
+      return logins.map((login) => ({ ...login.admission, serial: getSerial(login) }));
     },
     inspectAuthority: async () => describeAuthority(await view(), clock.now()),
     async startRotation() {

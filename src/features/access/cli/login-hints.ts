@@ -5,6 +5,9 @@ import { closestNames } from "../../../lib/edit-distance.ts";
 import { type IssuerJson, issuersPath } from "../../login/model/issuer-json.ts";
 import { parseRule } from "../../login/model/rule.ts";
 
+/** Most providers for people announce only some of their claims. */
+const usualClaims = ["groups", "email"];
+
 export async function printLoginHints(
   cli: Cli,
   userName: string,
@@ -24,11 +27,16 @@ export async function printLoginHints(
     });
   for (const { issuer, claims } of rules.map(parseRule)) {
     const known = issuers.find(({ Spec }) => Spec.Name === issuer)?.Claims ?? [];
-    for (const { name } of claims.filter(({ name }) => known.length > 0 && !known.includes(name))) {
-      const [similar] = closestNames(name, known);
+    for (const { name } of claims) {
+      const [similar] = closestNames(name, known.length > 0 ? known : usualClaims);
+      if (similar === name || (known.length === 0 && similar === undefined)) continue;
+      const problem =
+        known.length > 0
+          ? `issuer ${issuer} announces no claim ${name}`
+          : `few providers send the claim ${name}`;
       warn(
         cli,
-        `WARNING: issuer ${issuer} announces no claim ${name}, so this rule may never match.${similar ? ` Did you mean ${similar}?` : ""}`,
+        `WARNING: ${problem}, so this rule may never match.${similar ? ` Did you mean ${similar}?` : ""}`,
       );
     }
   }

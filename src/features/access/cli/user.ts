@@ -204,8 +204,9 @@ const context: CommandSpec = {
 
 const revoke: CommandSpec = {
   name: "revoke",
-  usage: "NAME [SERIAL]",
-  summary: "Revoke one certificate of a user, or all of them and the rights of its tasks",
+  usage: "NAME [SERIAL|EMAIL]",
+  summary:
+    "Revoke one certificate of a user, one person's logins, or all of them and the rights of its tasks",
   arguments: [1, 2],
   run: async ({ cli, args: [name = "", serial] }) => {
     const { Serials, Warnings = [] } = await cli

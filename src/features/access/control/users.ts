@@ -15,6 +15,7 @@ import type { UserAuthority } from "../../../model/cluster.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
+import { getSerial } from "../../login/model/login.ts";
 import {
   type User,
   type UserCertificate,
@@ -151,7 +152,8 @@ export function confirmSigner(
 
 /**
  * Revokes one certificate, or all of the user's certificates if `serial` is null. If no valid
- * certificate remains, the tasks that act as the user lose their rights too.
+ * certificate remains, the tasks that act as the user lose their rights too. `serial` can also be
+ * the name of a person or a repository, which selects all its logins.
  */
 export function revokeCertificates(
   view: View,
@@ -165,12 +167,15 @@ export function revokeCertificates(
   const revoked = user.certificates.filter((entry) => wanted === null || entry.serial === wanted);
   const logins = listValidLogins(view, user, now);
   const ended = logins.filter(
-    ({ admission }) => wanted === null || admission.certificate?.serial === wanted,
+    (login) =>
+      serial === null ||
+      getSerial(login) === wanted ||
+      login.admission.identity.name.toLowerCase() === serial.toLowerCase(),
   );
   if (serial !== null && revoked.length + ended.length === 0) {
     throw failure(
       "not-found",
-      `user ${user.spec.name} has no certificate with the serial number ${serial}`,
+      `user ${user.spec.name} has no certificate with the serial number ${serial}${user.spec.trust ? `, and no such login; see \`shoal user inspect ${user.spec.name}\`` : ""}`,
     );
   }
   const certificates = user.certificates.filter((entry) => !revoked.includes(entry));
@@ -185,9 +190,7 @@ export function revokeCertificates(
   const endedRows = wanted === null ? [] : ended;
   const rules = new Set(wanted === null ? trust : ended.map(({ admission }) => admission.rule));
   return {
-    serials: [...revoked, ...ended.flatMap(({ admission }) => admission.certificate ?? [])].map(
-      (entry) => entry.serial,
-    ),
+    serials: [...revoked.map((entry) => entry.serial), ...ended.map(getSerial)],
     warnings: [
       ...describeDelegates(view, user, isComplete),
       ...[...rules].map(

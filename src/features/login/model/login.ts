@@ -48,3 +48,8 @@ export const clockToleranceMs: number = 60_000;
 export function getAudience(swarmId: string): string {
   return `shoal:${swarmId}`;
 }
+
+/** Returns the number by which a login is revoked. A session of the dashboard has no certificate. */
+export function getSerial({ id, admission }: Login): string {
+  return admission?.certificate?.serial ?? id.slice(0, 32);
+}
