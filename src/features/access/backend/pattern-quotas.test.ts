@@ -177,3 +177,31 @@ test("a pattern is checked when it is set", async () => {
   swarm.cluster.setNode("n1", { description, manager: { raftId: "r", address: "192.0.2.2:2377" } });
   await expect(set("x*")).rejects.toThrow("does not support quotas for a pattern");
 });
+
+test.for([false, true])(
+  "a stack whose first migration has failed takes no room (atomic: %s)",
+  async (isAtomic) => {
+    const swarm = await start(2);
+    const deploy = async (state: "failed" | "complete") => {
+      swarm.cluster.plan = {
+        ...swarm.cluster.plan,
+        end: ({ oneOff }) => (oneOff?.kind === "step" ? { afterMs: 500, state } : null),
+      };
+      const file = sleepy.replace(
+        "image: a,",
+        `image: ${state}, pre_start: [{command: [migrate]}],`,
+      );
+      const options = { ...noOptions, ...(isAtomic && { atomic: { wantsBackup: false } }) };
+      await swarm.backend.stacks.deploy(defineStack(file, false, "pr-1"), options);
+      await swarm.cluster.clock.advance(30_000);
+    };
+    await deploy("failed");
+    await swarm.setAsleep(true, "pr-1_db");
+    expect(await swarm.usage()).toEqual({ "pr-*": 0 });
+    await swarm.deployAs("pr-2", sleepy);
+    await deploy("complete");
+    expect(swarm.running()).toEqual(["pr-2_db", "pr-2_web"]);
+    await swarm.setAsleep(true, "pr-2_web", "pr-2_db");
+    expect(swarm.running()).toEqual(["pr-1_db", "pr-1_web"]);
+  },
+);

@@ -52,11 +52,21 @@ export function listCoveredStacks(
  */
 export function selectCounted(
   services: readonly Service[],
-  sleeps: (service: Service) => boolean = isAsleep,
+  sleeps: (service: Service) => boolean,
 ): readonly Service[] {
   const sleepers = new Set(services.filter(({ spec }) => canSleep(spec.labels)));
   if (sleepers.size === 0 || ![...sleepers].every(sleeps)) return services;
   return services.filter((service) => !sleepers.has(service) && !isJob(service.spec));
+}
+
+/** A service whose first release step has failed cannot sleep, but starts nothing until it is deployed again. */
+function isDormant(view: View, service: Service): boolean {
+  if (isAsleep(service)) return true;
+  if (service.release?.phase !== "failed") return false;
+  for (const { desired } of view.table("tasks").by("service", service.id)) {
+    if (!isTerminal(desired)) return false;
+  }
+  return true;
 }
 
 /** Returns what services use once their updates have ended. */
@@ -75,7 +85,9 @@ export function computeQuotaUsage(
   woken: string = quota.stack,
 ): QuotaUsage {
   const stacks = [...listCoveredStacks(view, quota)];
-  const counted = stacks.flatMap(([stack, all]) => (stack === woken ? all : selectCounted(all)));
+  const counted = stacks.flatMap(([stack, all]) =>
+    stack === woken ? all : selectCounted(all, (one) => isDormant(view, one)),
+  );
   const usage = { ...computeSpecUsage(view, counted) };
   for (const service of stacks.flatMap(([, all]) => all)) {
     for (const resource of quotaResources)
@@ -101,7 +113,7 @@ export function measureGrowth(
   const grown = quotaResources.filter((resource) => usage[resource] > oldUsage[resource]);
   if (grown.length === 0 || !isPattern(quota.stack)) return { usage, grown };
   const others = [...listCoveredStacks(view, quota)].flatMap(([other, services]) =>
-    other === stack ? [] : selectCounted(services),
+    other === stack ? [] : selectCounted(services, (one) => isDormant(view, one)),
   );
   return { usage: computeSpecUsage(view, [...after, ...others]), grown };
 }
