@@ -247,3 +247,17 @@ test("another stack cannot reach a site with a login by forward authentication",
   const asking = routedSpec("blog_web", "b.test:80", { "shoal.http.forward-auth": "shop_web:80" });
   expect(findAuthService(swarm.view, asking)).toContain("is in another stack");
 });
+
+test.for<[Labels, number, number]>([
+  [{ "shoal.http.login": staff }, 80, 1],
+  [{ "shoal.http.auth": "users" }, 80, 1],
+  [{ "shoal.http.allow": "192.0.2.0/24" }, 80, 1],
+  [{ "shoal.http.login": staff }, 22, 0],
+  [{}, 80, 0],
+])("a site with %j that publishes its port %i has %i warnings", async ([labels, target, count]) => {
+  const { view } = await LoginFixture.create();
+  const ports = [{ name: "", protocol: "tcp", target, published: 8080, mode: "ingress" }] as const;
+  expect(warnAboutRoutes({ ...routedSpec("shop_web", "a.test:80", labels), ports }, view)).toEqual(
+    Array(count).fill(expect.stringContaining("port 8080 reaches the site without")),
+  );
+});

@@ -20,11 +20,25 @@ export function warnAboutRoutes(spec: ServiceSpec, view: View): readonly string[
   return [
     ...(loginProblem === null ? [] : [loginProblem]),
     ...(typeof authService === "string" ? [describeClosure(authService)] : []),
+    ...listOpenPorts(spec),
     ...listForeignRestrictions(spec),
     ...listWideSubnets(spec),
     ...listQuotedHeaders(spec),
     ...listHiddenWildcards(spec, view),
   ].slice(0, warningsMax);
+}
+
+/** A project often keeps the port that it publishes during development. */
+function listOpenPorts({ labels, ports }: ServiceSpec): readonly string[] {
+  if (!hasRestriction(labels)) return [];
+  return ports
+    .filter(
+      ({ protocol, target }) => protocol === "tcp" && readRouting(labels).ports.includes(target),
+    )
+    .map(
+      ({ published, target }) =>
+        `its published port ${published || `for ${target}`} reaches the site without the HTTP proxy, so no login, password or allowed subnet applies there; remove the port, which the routes do not need`,
+    );
 }
 
 const foreignRestriction = /auth(?!or)|allowlist|whitelist|remote_ip/i;
