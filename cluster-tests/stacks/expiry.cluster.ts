@@ -209,6 +209,24 @@ test.runIf(isLong)(
   },
 );
 
+test("a deployment that changes a host name prints only the new URL", options, async () => {
+  const deployAt = async (host: string, ...flags: string[]) => {
+    const web = {
+      ...sleeper,
+      image: "busybox",
+      command: ["httpd", "-f"],
+      environment: { HOST: host },
+      pre_start: [{ command: ["true"] }],
+      deploy: { labels: { "shoal.http": `${host}:80` }, update_config: { monitor: "1s" } },
+    };
+    return (await deploy("pr-6", { services: { web } }, ...flags)).match(/https:\S+/g) ?? [];
+  };
+  await deployAt("a.test");
+  expect(await deployAt("b.test")).toEqual(["https://b.test"]);
+  expect(await deployAt("c.test", "--detach")).not.toContain("https://b.test");
+  await cli.shoal("stack", "rm", "--volumes", "pr-6");
+});
+
 test("the advised commands delete the volumes that a plain removal has left", options, async () => {
   const before = await listHoldings();
   const { db, agent } = project.services;

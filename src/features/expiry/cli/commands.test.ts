@@ -70,3 +70,11 @@ test("stack rm -v lists what it has removed and kept, and succeeds for a stack t
   ]);
   expect(await run("stack rm -v st")).toMatchObject({ code: 0, out: `${absent}\n` });
 });
+
+test.for(["rm -v", "history", "rollback", "abort"])(
+  "stack %s refuses an empty name",
+  async (words) => {
+    const { run } = await open();
+    expect((await run(`stack ${words} `)).err).toContain('invalid stack name: ""');
+  },
+);

@@ -20,6 +20,7 @@ import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 import { withDependencyHashes } from "../project/pins.ts";
+import { checkStackName } from "./source-files.ts";
 import { warnAboutStepRegistries } from "./step-images.ts";
 
 export interface StackOptions extends DeployOptions {
@@ -42,6 +43,7 @@ export interface RevisionOptions {
 }
 
 export function stackPath(name: string, operation: string): string {
+  checkStackName(name);
   return `/shoal/v1/stacks/${encodeURIComponent(name)}/${operation}`;
 }
 

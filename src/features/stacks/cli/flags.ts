@@ -165,7 +165,7 @@ export function parseWaitFlags(
       else report.say("end", `Stack ${stack} ${await waitForServices(wait, goal)}`);
     } finally {
       if (cli.signal.aborted && (goal.kind === "atomic" || goal.kind === "deploy")) {
-        const advice = `see "shoal stack history ${stack}", or undo it with "shoal stack abort ${stack}"`;
+        const advice = `see "shoal stack history ${stack}", or, if the stack ran before, undo it with "shoal stack abort ${stack}"`;
         warn(cli, `The deployment continues; ${advice}`);
       }
       await report.close();

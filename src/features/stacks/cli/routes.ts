@@ -1,7 +1,7 @@
 /** Describes the URLs of a stack that has been deployed. */
 import type { Cli } from "../../../cli/cli.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
-import { isRouted } from "../../../model/http-routes.ts";
+import { isRouted, readRouting } from "../../../model/http-routes.ts";
 import { httpApiPath, type RouteList } from "../../http/model/status.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 
@@ -18,8 +18,13 @@ export async function describeRoutes(
     .engine()
     .json<RouteList>("GET", `${httpApiPath}/routes`)
     .catch(() => null);
+  const hosts = new Map(
+    services.map(({ Name, Labels }) => [Name, readRouting(Labels ?? {}).hosts]),
+  );
   for (const { Stack, Port, Service, URL, Route, Host, Problems } of list?.Routes ?? []) {
-    if (Stack !== name) continue;
+    // The previous version keeps its routes while the new one waits for a release step.
+    const isOutdated = hosts.get(Service ?? "")?.includes(Host) === false;
+    if (Stack !== name || isOutdated) continue;
     if (Port !== null) urls.push(`Routing ${URL} to service ${Service}`);
     for (const { Message } of Problems.filter(({ NeedsAction }) => NeedsAction)) {
       if (printed.includes(`${Host}: ${Message}`)) continue;

@@ -25,6 +25,7 @@ import { unbuiltDigest } from "./project-images.ts";
 import { describeBuild, formatNotes } from "./project-output.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { describeRoutes } from "./routes.ts";
+import { checkStackName } from "./source-files.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
 
 const deploy: CommandSpec = {
@@ -91,8 +92,9 @@ const deploy: CommandSpec = {
       changed.some(({ Name }) => Service === null || Name === Service),
     );
     if (!flags.isEnabled("quiet")) cli.out.write(formatNotes(notes));
-    const { urls, warnings } = await describeRoutes(cli, stack, result?.Warnings ?? []);
-    for (const warning of warnings) warn(cli, warning);
+    const readRoutes = () => describeRoutes(cli, stack, result?.Warnings ?? []);
+    const early = await readRoutes();
+    for (const warning of early.warnings) warn(cli, warning);
     const revision = result?.IsAtomic ? result.Revision : null;
     const since = result?.StartedAt;
     await wait?.(
@@ -106,6 +108,8 @@ const deploy: CommandSpec = {
       const command = `shoal stack history ${stack.name}`;
       printLine(cli, `The managers deploy revision ${revision}; "${command}" shows its outcome`);
     }
+    const { urls, warnings } = wait === null ? early : await readRoutes();
+    for (const warning of warnings) if (!early.warnings.includes(warning)) warn(cli, warning);
     for (const url of urls) printLine(cli, url);
     return 0;
   },
@@ -164,7 +168,10 @@ const rm: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) =>
     await forEach(cli, args, async (stack) => {
-      if (flags.isEnabled("volumes")) return await removeWithVolumes(cli, stack);
+      if (flags.isEnabled("volumes")) {
+        checkStackName(stack);
+        return await removeWithVolumes(cli, stack);
+      }
       const filters = filterQuery({ label: { [`${stackLabel}=${stack}`]: true } });
       let removedCount = 0;
       for (const kind of ["service", "secret", "config", "network"]) {

@@ -71,7 +71,7 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
     if (cli.now() >= wait.deadline) {
       throw failure(
         "unavailable",
-        `stack ${stack} did not converge within ${wait.timeoutMs / 1000} s: revision ${number} is in the phase "${phase}", and the managers continue it; repeat the command to wait again, or run "shoal stack abort ${stack}"`,
+        `stack ${stack} did not converge within ${wait.timeoutMs / 1000} s: revision ${number} is in the phase "${phase}", and the managers continue it; repeat the command to wait again or, if the stack ran before, run "shoal stack abort ${stack}"`,
       );
     }
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
