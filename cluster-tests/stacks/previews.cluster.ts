@@ -227,12 +227,14 @@ shoal issuer add --ca people.pem corp ${people.url} --client-id ${client.id} --s
       asAdmin(`shoal service exec ${stack}_web sh -c '${probe}' 2>/dev/null`);
     expect([await reach("shop"), await reach("shop-pr-42")]).toEqual(["open", "closed"]);
 
-    await query("shop-pr-42", "INSERT INTO customers VALUES (2, 'Test', 't@example.invalid')");
+    await query("shop-pr-42", "INSERT INTO customers VALUES (2, 'Test', 'tester@corp.test')");
     await runWorkflow(
       42,
       "synchronize",
-      `${schema}${migration} UPDATE customers SET tier = 'tin';`,
+      `${schema}${migration} UPDATE customers SET tier = 'tin'; ALTER TABLE customers RENAME email TO mail;`,
     );
+    // The job that scrubs the copy names a column that is gone now.
+    await runWorkflow(42, "synchronize", schema);
     expect(await visit(host)).toMatch(/^200 1\|Customer 1\|.*\|tin\n2\|Test\|.*\|tin$/);
 
     await runWorkflow(43, "opened");
