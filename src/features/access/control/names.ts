@@ -1,5 +1,6 @@
 /** Checks that the names which a user chooses belong to the user's stacks. */
 
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findVolume, serviceVolumes } from "../../../manager/common/task-volumes.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
@@ -54,10 +55,13 @@ export function requireOwnName(
 export function checkVolumeName(source: string, context: RuleContext): void {
   const { user, stack, name } = context;
   if (isShared(user, "volume", source) || isOwnVolumeName(source, context)) return;
+  const own = stackExpires(context.view, stack)
+    ? "give this stack, which expires, a volume of its own, without the keys name and external; "
+    : "";
   throw deny(
     user,
     "share volume",
-    `mount volume ${source} in ${name}: the name must begin with ${stack}_ and must not belong to another stack or to the admins, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
+    `mount volume ${source} in ${name}: ${own}the name must begin with ${stack}_ and must not belong to another stack or to the admins, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
   );
 }
 

@@ -1,6 +1,7 @@
 /** The allow lists for the specs that a user who is limited to some stacks may write. */
 
 import { parseCidr } from "../../../lib/ipv4.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { encryptedOption } from "../../../model/encryption.ts";
 import { isClusterNetwork } from "../../../model/endpoint.ts";
 import { forwardsLogs } from "../../../model/log-options.ts";
@@ -282,27 +283,41 @@ function checkAttachment(attachment: NetworkAttachmentSpec, context: RuleContext
 }
 
 /** Returns the same error for a missing object and for another stack's, to reveal neither. */
-export function notShared(kind: SharedKind, reference: string, { user, name }: RuleContext): Error {
+export function notShared(
+  kind: SharedKind,
+  reference: string,
+  { user, name, view, stack }: RuleContext,
+): Error {
+  const own = stackExpires(view, stack)
+    ? `give this stack, which expires, a ${kind} of its own, or `
+    : "";
   // The Docker CLI refers to a network by its ID, and a share needs the name.
   const sharedName = /^[a-z0-9]{25}$/.test(reference) ? "NAME" : reference;
   return deny(
     user,
     `share ${kind}`,
-    `use ${kind} ${reference} in ${name}: it is not in the user's stacks; ${describeSharing(user, kind, sharedName)}`,
+    `use ${kind} ${reference} in ${name}: it is not in the user's stacks; ${own}${describeSharing(user, kind, sharedName)}`,
   );
 }
 
-function checkPort({ published, target }: PublishedPort, { user, name }: RuleContext): void {
+function checkPort(
+  { published, target }: PublishedPort,
+  { user, name, view, stack }: RuleContext,
+): void {
   if (user.ports.some(({ from, to }) => from <= published && published <= to)) return;
   const port = published === 0 ? `an automatically chosen port for ${target}` : `port ${published}`;
   const allowed = user.ports.map(formatPortRange).join(", ") || "none";
   const attempt = `publish ${port} in ${name}`;
-  const refusal = deny(
-    user,
-    "ports",
-    `${attempt}: the user's ports are ${allowed}; an admin can add ports with \`shoal user update ${user.name} --ports-add ${published || "RANGE"}\``,
-  );
-  throw published === 0 ? refusal : new AdditionNeeded(refusal, { port: published }, attempt);
+  const refuse = (advice: string) =>
+    deny(user, "ports", `${attempt}: the user's ports are ${allowed}; ${advice}`);
+  if (stackExpires(view, stack)) {
+    throw refuse(
+      'remove the port from this stack, which expires, for example with "ports: !reset []"',
+    );
+  }
+  const advice = `an admin can add ports with \`shoal user update ${user.name} --ports-add ${published || "PORT"}\``;
+  if (published === 0) throw refuse(`name one of them, as in PORT:${target}; ${advice}`);
+  throw new AdditionNeeded(refuse(advice), { port: published }, attempt);
 }
 
 export function checkUlimits(ulimits: ContainerSpec["ulimits"], context: RuleContext): void {

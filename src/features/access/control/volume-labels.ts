@@ -72,11 +72,16 @@ export function omitUnsharedBackups(mount: Mount, context: RuleContext): Mount {
 /** Throws if the labels describe backups to a destination that is not shared with the user. */
 function requireSharedDestination(labels: Labels, attempt: string, context: RuleContext): void {
   if (!Object.keys(labels).some(isBackupLabel)) return;
-  const { user, view, name } = context;
+  const { user, view, name, stack } = context;
   const destination = labelText(shoalLabels.backup, labels);
   if (!destination) requireAdmin(context, `${attempt} without the label shoal.backup`);
   if (!isShared(user, "backup", destination)) {
-    const advice = describeSharing(user, "backup", destination);
+    const mayBePreview = user.shares.some((one) => one.startsWith("copy:"));
+    const hint =
+      mayBePreview && !stackExpires(view, stack)
+        ? "deploy a preview with --expires, which drops its backups; for a permanent stack, "
+        : "";
+    const advice = hint + describeSharing(user, "backup", destination);
     throw deny(
       user,
       "share backup",

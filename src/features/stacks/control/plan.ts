@@ -33,7 +33,7 @@ import {
   visibleRows,
 } from "./deployment-steps.ts";
 import { withoutImpliedChange } from "./implied-labels.ts";
-import { findLostLogin } from "./lost-login.ts";
+import { findLostBackups, findLostLogin } from "./lost-protections.ts";
 import {
   describeReleaseSteps,
   findIgnoredNetworkChanges,
@@ -137,7 +137,7 @@ export function* collectWarnings(
     if (step.kind === "service") {
       add(specWarnings(written, step.spec));
       add(missingSecretWarnings(step.spec, written));
-      for (const line of describeInitialCopies(step.spec, view, now)) copies.add(line);
+      for (const line of describeInitialCopies(step.spec, written, now)) copies.add(line);
       // In a stack file, the count is known to apply only to a new service.
       const current = step.origin === "update" ? view.table("services").get(id) : undefined;
       if (current !== undefined) add(ignoredCountWarnings(step.spec, current));
@@ -147,6 +147,7 @@ export function* collectWarnings(
         if (step.origin === "file") refuseEmptyStart(view, before, step.spec);
         add([...findHiddenData(view, before, step.spec), ...findUnmountedData(before, step.spec)]);
         add(findLostLogin(before.spec.labels, step.spec.labels));
+        add(findLostBackups(before.spec.task.container.mounts, step.spec.task.container.mounts));
       }
     } else if (step.kind !== "remove-service") add(labelWarnings(step.kind, step.spec.labels));
     const network = step.kind === "network" ? view.table("networks").get(id) : undefined;

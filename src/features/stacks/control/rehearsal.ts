@@ -180,7 +180,8 @@ export function* rehearseDeployment(
         (rows, now) =>
           withAccessRecords(rows, decideStep(rows, step, { ...context, now }).group, context.user),
     );
-  const { now, random } = context;
+  const { now, random, lifetime } = context;
+  if (lifetime !== undefined && lifetime.group.length > 0) writes.unshift(() => lifetime.group);
   let updatedTasks = 0;
   for (const name of changed) {
     const tasks = view

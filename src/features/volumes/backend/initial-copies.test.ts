@@ -28,7 +28,7 @@ test.for(["", step])("no task is assigned before the copy is ready (%s)", async 
   const swarm = new CopySwarm();
   const source = swarm.volume("shop_db");
   const line =
-    "volume st_db starts as a copy of snapshot aaaaaaaa of volume shop_db, which is 1h0m0s old";
+    "volume st_db starts as a copy of snapshot aaaaaaaa of volume shop_db, which is 1h0m0s old; stack st does not expire, so the copy stays until it is removed";
   expect(await swarm.plan(copyFile(keys))).toMatchObject({ Fits: true, Warnings: [line] });
   swarm.restore = () => "hangs";
   expect((await swarm.deploy(copyFile(keys))).Warnings).toEqual([line]);
@@ -58,14 +58,31 @@ test("a later deployment keeps the data, even once the source is gone", async ()
   ]);
 });
 
-test("data that a node has under the name is adopted, and never replaced", async () => {
+test.for(["managed", "removed", "ordinary"])(
+  "the file of a preview is refused for a stack that has its own data (%s)",
+  async (kind) => {
+    const swarm = new CopySwarm();
+    const own = copyFile().replace("volume.from: 'shop_db'", "volume: pinned");
+    const list = { id: "n2", volumes: [{ name: "st_db", stack: "st" }], isTruncated: false };
+    if (kind === "ordinary") swarm.commit(insertRow("nodeVolumes", list));
+    else await swarm.deploy(own);
+    if (kind === "removed") await swarm.backend.services.remove("st_db");
+    const { index } = swarm.view;
+    const file = copyFile().replace("services:", "services:\n  scrub: {image: a}");
+    await expect(swarm.begin(file)).rejects.toThrow("already has data that is no copy");
+    expect(swarm.view.index).toBe(index);
+    await swarm.begin(file, "pr");
+    await swarm.deploy(own);
+    expect([runsOn(swarm).length, runsOn(swarm, "pr_db").length]).toEqual([1, 1]);
+  },
+);
+
+test("data that a node reports only after the deployment is adopted, and never replaced", async () => {
   const swarm = new CopySwarm();
   const list = { volumes: [{ name: "st_db", stack: "st" }], isTruncated: false };
+  await swarm.begin(copyFile());
   swarm.commit(insertRow("nodeVolumes", { id: "n2", ...list }));
-  const { Warnings } = await swarm.deploy(copyFile());
-  expect(Warnings.join()).toContain(
-    "keeps its data; the label shoal.volume.from=shop_db applies only",
-  );
+  await swarm.settle();
   expect([swarm.restores.size, runsOn(swarm)]).toEqual([0, ["n2"]]);
 });
 
@@ -251,6 +268,17 @@ test("a copy whose node is lost starts again from the newest backup once it is f
   expect(swarm.volume().lineage).not.toBe(lost.lineage);
 });
 
+test("any lost volume of a stack that expires gets advice that a deployer may follow", async () => {
+  const swarm = new CopySwarm();
+  const file = copyFile().replace("volume.from: 'shop_db'", "volume: pinned");
+  await swarm.backend.stacks.deploy({ ...defineStack(file), expires: 3_600_000 }, noOptions);
+  await swarm.settle();
+  swarm.cluster.setNode(swarm.volume().nodeId ?? "", { state: "down" });
+  expect((await swarm.backend.managedVolumes.get("st_db")).notice).toContain(
+    'run "shoal stack rm --volumes st" and deploy the stack again',
+  );
+});
+
 test.for<[number | "never", string]>([
   ["never", '"shoal stack rm st" and deploy'],
   [3_600_000, '"shoal stack rm --volumes st" and deploy'],
@@ -361,6 +389,18 @@ describe("a deployer", () => {
     expect((await deploy("st.pr.test")).ExpiresAt).toBeDefined();
   });
 
+  test.for([
+    [copyFile("ports: ['8080:80']"), "remove the port"],
+    [copyFile("", "shop_db", "name: shop_files"), "a volume of its own"],
+  ])(
+    "is first advised to keep a preview apart from production (%#)",
+    async ([file = "", advice]) => {
+      const { stacks } = addUser(new CopySwarm(), { shares: ["copy:shop_db"] });
+      const deployment = stacks.deploy({ ...defineStack(file), expires: 3_600_000 }, noOptions);
+      await expect(deployment).rejects.toThrow(advice);
+    },
+  );
+
   test("inherits the backup labels of production only in a stack that expires, where they are dropped", async () => {
     const swarm = new CopySwarm();
     const { stacks } = addUser(swarm, { shares: ["copy:shop_db"] });
@@ -370,7 +410,10 @@ describe("a deployer", () => {
     );
     const deploy = (expires: number | "never") =>
       stacks.deploy({ ...defineStack(file), expires }, noOptions);
-    await expect(deploy("never")).rejects.toThrow("--share-add backup:offsite");
+    await expect(deploy("never")).rejects.toThrow(/with --expires.*--share-add backup:offsite/);
+    const options = { showValues: false, signal: new AbortController().signal };
+    const plan = await stacks.plan({ ...defineStack(file), expires: 3_600_000 }, options);
+    expect(plan).toMatchObject({ Fits: true, Warnings: [expect.stringMatching(/old$/)] });
     await deploy(3_600_000);
     await swarm.settle();
     expect(runsOn(swarm)).toHaveLength(1);

@@ -3,14 +3,14 @@
  * it gives up, so that the advice is safe to follow in any order.
  */
 
-import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
+import { findVolumeLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { readCopySource } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { findSpareCopy, listOldCopies } from "../model/copies.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { directoryCaveat } from "./backups/status.ts";
-import { describeRestart } from "./initial-copies/state.ts";
+import { describeRedeployment, describeRestart } from "./initial-copies/state.ts";
 import { findListedCopies, findSilentNodes } from "./node-lists.ts";
 
 export function recoveryAdvice(volume: ManagedVolume, view: View): string {
@@ -77,13 +77,11 @@ function listSearchCommands(volume: ManagedVolume, view: View): readonly string[
 function describeReset(volume: ManagedVolume, view: View): string {
   const sourceName = readCopySource(volume.labels);
   const restart = sourceName === null ? null : describeRestart(volume, view);
-  const forget = `"shoal volume forget ${volume.name}"`;
-  const commands =
-    restart === null
-      ? forget
-      : stackExpires(view, volume.stack)
-        ? restart
-        : `${forget}, ${restart}`;
+  // Only an admin may forget a volume, and a deployer must be able to repair a preview.
+  if (findVolumeLifetime(view, volume) !== undefined) {
+    return `${describeRedeployment(volume, view)}, which gives up all writes to the stack's volumes`;
+  }
+  const commands = `"shoal volume forget ${volume.name}"${restart === null ? "" : `, ${restart}`}`;
   const start = sourceName === null ? "without the data" : `with a new copy of ${sourceName}`;
   return `${commands} to start ${start}, which gives up all writes`;
 }

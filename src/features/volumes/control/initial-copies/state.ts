@@ -75,7 +75,10 @@ export function describeRestart(volume: ManagedVolume, view: View): string | nul
   const isPrepared = [...view.table("services").by("stack", stack)].some(
     ({ spec }) => isJob(spec) || (readLabel(shoalLabels.preStart, spec.labels) ?? []).length > 0,
   );
-  if (!hasUsedCopy || !isPrepared) return null;
+  return hasUsedCopy && isPrepared ? describeRedeployment(volume, view) : null;
+}
+
+export function describeRedeployment({ stack }: ManagedVolume, view: View): string {
   const flags = stackExpires(view, stack) ? "--volumes " : "";
   return `"shoal stack rm ${flags}${stack}" and deploy the stack again`;
 }
