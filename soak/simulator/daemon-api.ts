@@ -107,7 +107,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
     cluster.machines.some(({ clusterAddress, isUp }) => clusterAddress === address && isUp);
   const create = (hooks: RequestHooks): Backend => {
     const rows = createClusterBackend({ ...options, hooks });
-    const { change } = createStoreAccess(swarm, clock, hooks);
+    const { change } = createStoreAccess(swarm, { clock, random }, hooks);
     // The keys of the users' authority would be generated in real time.
     const authority = { certificatePem: "", keyPem: "", hosts: [] };
     return {

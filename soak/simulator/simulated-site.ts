@@ -200,12 +200,13 @@ export class SimulatedSite implements Site {
     const serial = random.id();
     const certificate = { serial, fingerprint: serial, expiresAt: world.after(certificateMs) };
     const clock = world.clock({ name: "operator", alive: true, pausedUntil: 0, skewMs: 0 });
-    await createStoreAccess(createSimSwarmNode(this.#cluster, this.#node(node)), clock, {}).change(
-      userName,
-      (view) => ({
-        group: addCertificate(view, findUser(view, userName).id, certificate, null, world.now()),
-      }),
-    );
+    await createStoreAccess(
+      createSimSwarmNode(this.#cluster, this.#node(node)),
+      { clock, random },
+      {},
+    ).change(userName, (view) => ({
+      group: addCertificate(view, findUser(view, userName).id, certificate, null, world.now()),
+    }));
     const credential = { kind: "certificate", userName, ...certificate } as const;
     this.#callers.set(userName, { kind: "user", address: "192.0.2.200", credential });
     return true;

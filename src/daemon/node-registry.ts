@@ -27,6 +27,8 @@ import { type ManagerAccess, SwarmCopies } from "../image/registry-server/swarm-
 import { Uploads } from "../image/registry-server/uploads.ts";
 import { findPeers } from "../image/store/content/peer-images.ts";
 import { outsideFaultScopes } from "../io/faults/fault-scope.ts";
+import { systemClock } from "../io/host/system-clock.ts";
+import { systemRandom } from "../io/host/system-random.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import { commit } from "../manager/control/commit.ts";
@@ -165,6 +167,7 @@ function managerAccess(swarm: SwarmNode): ManagerAccess | null {
     view,
     async change(decide) {
       await retryOnConflict(
+        { clock: systemClock, random: systemRandom },
         async () => decide(await view()),
         async (group) => {
           if (group.length > 0) await commit(manager.raft, group, "of a registry");

@@ -15,9 +15,9 @@ export function openFollowedTags(
   { listRegistryHosts }: Pick<ImageHost, "listRegistryHosts">,
   log: Log,
 ): void {
-  const { swarm, clock } = options;
+  const { swarm } = options;
   const rights = { role: "admin", stacks: [], shares: [], ports: [], grants: [] } as const;
-  const access = createStoreAccess(swarm, clock, { user: { name: followerName, ...rights } });
+  const access = createStoreAccess(swarm, options, { user: { name: followerName, ...rights } });
   const start = async ({ store }: Manager, _term: number, signal: AbortSignal) => {
     const { followTags } = await import("../features/followed-tags/leader/runner.ts");
     await followTags({

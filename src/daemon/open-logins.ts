@@ -1,7 +1,9 @@
 /** Connects the logins with OpenID Connect to this node's manager. */
+
 import type { LoadProviders, Providers } from "../features/login/backend/providers.ts";
 import type { LoginContext } from "../features/login/node/context.ts";
 import { LoginServer } from "../features/login/node/login-server.ts";
+import { systemRandom } from "../io/host/system-random.ts";
 import { Transport } from "../io/http-client/transport.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { Proxies } from "../model/proxies.ts";
@@ -33,7 +35,11 @@ export function openLogins(
     loaded ??= load();
     return loaded;
   };
-  const { view, change } = createStoreAccess(swarm, parts.clock, {});
+  const { view, change } = createStoreAccess(
+    swarm,
+    { clock: parts.clock, random: systemRandom },
+    {},
+  );
   const localView = () => swarm.manager().store.view();
   return {
     server: new LoginServer({ ...parts, view, change, localView, providers }),

@@ -4,6 +4,8 @@
  */
 
 import type { SignInStore } from "../dashboard/sign-in.ts";
+import { systemClock } from "../io/host/system-clock.ts";
+import { systemRandom } from "../io/host/system-random.ts";
 import { failure } from "../lib/errors.ts";
 import { findCluster, requireCluster } from "../manager/common/lookup.ts";
 import { commit } from "../manager/control/commit.ts";
@@ -43,6 +45,7 @@ export function createSignInStore(swarm: SwarmNode): SignInStore {
     read,
     async update(decide) {
       await retryOnConflict(
+        { clock: systemClock, random: systemRandom },
         async () => {
           const cluster = await read();
           return [updateRow("clusters", cluster, { signIns: decide(cluster) })];

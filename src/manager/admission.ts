@@ -98,6 +98,7 @@ export async function admitNode(
   const labels = customToken?.labels ?? {};
   const node = { id, role, availability, labels, address, clusterAddress, raftId };
   await retryOnConflict(
+    { clock, random },
     async () => {
       const view = store.view();
       const joinActions = joinNode(node, view.index);

@@ -26,6 +26,7 @@ export async function handleAttachmentRequest(
   const request = parseRequest(body);
   const commitChange = <T extends { readonly group: ActionGroup }>(decide: (view: View) => T) =>
     retryOnConflict(
+      { clock, random },
       async () => {
         await raft.linearize();
         return decide(store.view());

@@ -125,7 +125,7 @@ export function createClusterBackend(
 > {
   const { swarm, clock, random, logs, localNetworks } = options;
 
-  const store = createStoreAccess(swarm, clock, options.hooks ?? {});
+  const store = createStoreAccess(swarm, { clock, random }, options.hooks ?? {});
   const { linearizedState, view, read, change } = store;
 
   const swarmBackend: SwarmBackend = {

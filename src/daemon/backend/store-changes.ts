@@ -10,10 +10,10 @@ import {
   removeEmptyStackHistory,
 } from "../../features/stacks/control/service-revisions.ts";
 import type { Author } from "../../features/stacks/model/revision.ts";
-import type { Clock, InstantMs } from "../../lib/clock.ts";
+import type { InstantMs } from "../../lib/clock.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { commit } from "../../manager/control/commit.ts";
-import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
+import { type RetryContext, retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
@@ -22,7 +22,7 @@ import type { RequestHooks, StoreAccess, StoreChange } from "../common/store-acc
 
 export function createStoreAccess(
   swarm: Pick<SwarmNode, "manager">,
-  clock: Clock,
+  { clock, random }: RetryContext,
   {
     user,
     identity,
@@ -55,6 +55,7 @@ export function createStoreAccess(
       runInSlices(readPinned((await linearize()).store, (view) => steps(restrict(view)))),
     async change(name, buildActions) {
       const { decision } = await retryOnConflict(
+        { clock, random },
         async () => {
           const manager = await linearize();
           const view = manager.store.view();

@@ -1,14 +1,19 @@
 /** Checks which failures are retried, by making the decision or the write fail. */
+
 import { expect, test } from "vitest";
 import { failure } from "../../lib/errors.ts";
+import { createTestClock } from "../testing/clock.ts";
+import { createTestRandom } from "../testing/random.ts";
 import { retryOnConflict } from "./retry-on-conflict.ts";
 
+const context = { clock: createTestClock(), random: createTestRandom() };
 const stale = () => failure("out-of-sequence", "update out of sequence");
 
 test("a conflicting write is planned again", async () => {
   let decisions = 0;
   const written: number[] = [];
   const decision = await retryOnConflict(
+    context,
     async () => ++decisions,
     async (decided) => {
       written.push(decided);
@@ -21,6 +26,7 @@ test("a conflicting write is planned again", async () => {
 test("errors from the decision and other write errors are not retried", async () => {
   let decisions = 0;
   const refused = retryOnConflict(
+    context,
     async () => {
       decisions++;
       throw stale();
@@ -29,6 +35,7 @@ test("errors from the decision and other write errors are not retried", async ()
   );
   await expect(refused).rejects.toThrow("out of sequence");
   const broken = retryOnConflict(
+    context,
     async () => ++decisions,
     async () => {
       throw failure("unavailable", "no leader");
@@ -41,11 +48,15 @@ test("errors from the decision and other write errors are not retried", async ()
 test("gives up if every attempt conflicts", async () => {
   let decisions = 0;
   const beaten = retryOnConflict(
+    context,
     async () => ++decisions,
     async () => {
       throw stale();
     },
   );
-  await expect(beaten).rejects.toThrow("out of sequence");
-  expect(decisions).toBe(8);
+  await Promise.all([
+    expect(beaten).rejects.toThrow("out of sequence"),
+    context.clock.advance(32_000),
+  ]);
+  expect(decisions).toBe(40);
 });

@@ -1,5 +1,7 @@
 /** Quotas that all stacks with a prefix share, against the real controllers. */
-import { expect, test } from "vitest";
+
+import { expect, test, vi } from "vitest";
+import { sleep } from "../../../lib/clock.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { aDescription } from "../../../model/testing/rows.ts";
 import { updateRow } from "../../../store/actions.ts";
@@ -205,3 +207,25 @@ test.for([false, true])(
     expect(swarm.running()).toEqual(["pr-1_db", "pr-1_web"]);
   },
 );
+
+test("30 deployments at once all succeed, although each needs the quota and the next subnet", async () => {
+  const swarm = await start(30);
+  const { clock, proposer } = swarm.cluster;
+  const { propose } = proposer;
+  vi.spyOn(proposer, "propose").mockImplementation(async (groups) => {
+    await sleep(clock, 20);
+    return await propose(groups);
+  });
+  const results: string[] = [];
+  for (let number = 0; number < 30; number++) {
+    void swarm.backend.stacks
+      .deploy(defineStack(plain(1), false, `pr-${number}`), noOptions)
+      .then(() => "deployed", String)
+      .then((result) => results.push(result));
+  }
+  while (results.length < 30) {
+    await new Promise(setImmediate);
+    await clock.advance(20);
+  }
+  expect(results).toEqual(Array(30).fill("deployed"));
+});

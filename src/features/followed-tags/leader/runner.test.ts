@@ -55,7 +55,11 @@ class Swarm extends ReleaseFixture {
     const rights = { role: "admin", stacks: [], shares: [], ports: [], grants: [] } as const;
     void followTags({
       store,
-      access: createStoreAccess(swarm, clock, { user: { name: followerName, ...rights } }),
+      access: createStoreAccess(
+        swarm,
+        { clock, random: createTestRandom() },
+        { user: { name: followerName, ...rights } },
+      ),
       lookUp: async (request) => {
         this.lookups.push(request);
         if (this.tag === null) throw failure("unavailable", "the registry is down");

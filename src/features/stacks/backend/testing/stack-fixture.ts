@@ -27,6 +27,7 @@ import type { Task } from "../../../../model/task.ts";
 import { isTerminal } from "../../../../model/task-state.ts";
 import { aNetwork } from "../../../../model/testing/rows.ts";
 import { insertRow } from "../../../../store/actions.ts";
+import type { ActionGroup } from "../../../../store/types.ts";
 import type { UserSpec } from "../../../access/model/user.ts";
 import { httpProxyController } from "../../../http/control/proxy-tasks.ts";
 import { sleepingDependencyController } from "../../../sleep/control/dependencies.ts";
@@ -92,7 +93,7 @@ export class StackFixture {
     const manager = {
       store,
       raft: {
-        propose: proposer.propose,
+        propose: (groups: readonly ActionGroup[]) => proposer.propose(groups),
         linearize: () => this.linearize(),
         diskStatus: () => ({ mode: "open" }),
       },
