@@ -31,7 +31,7 @@ const logInPipeline: Verb = {
   name: "log-in-pipeline",
   theme: "previews",
   needsRealNodes: true,
-  weight: (situation) => when(situation.book.team.user !== "root", atRest(situation, 0.8)),
+  weight: (situation) => when(situation.book.team.user !== "root", atRest(situation, 3)),
   async run(first) {
     const turn = await settled(first);
     const { operator, random, book } = turn;
@@ -153,9 +153,9 @@ async function checkVisitors(turn: Turn): Promise<void> {
 
 const protectSite: Verb = {
   name: "protect-site",
-  theme: "routes",
+  theme: "previews",
   needsRealNodes: true,
-  weight: (situation) => when(!situation.operator.site.isEarlierBuild, atRest(situation, 2)),
+  weight: (situation) => when(situation.operator.themes.has("routes"), atRest(situation, 2)),
   async run(first) {
     const turn = await settled(first);
     const { operator } = turn;

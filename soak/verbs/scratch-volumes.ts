@@ -177,6 +177,14 @@ const copyVolume: Verb = {
       const read = async (node: string, { name }: Scratch) =>
         (await operator.site.readVolume(node, name, "rows")).out;
       checkCopy(await read(sourceNode, source), await read(copyNode, copy));
+      const overOriginal = `source=${source.name},target=/data,volume-label=shoal.volume.from=${copy.name}`;
+      const slip = await operator.run(
+        "root",
+        `shoal service update --detach --mount-add ${overOriginal} ${source.name}`,
+      );
+      if (slip.code === 0 || !slip.err.includes("is no copy")) {
+        throw new BrokenPromise("permanence", "an original is taken for a copy", slip.err);
+      }
       await copy.remove();
       await outputOf(operator, "root", `shoal user update --share-rm ${share}`);
       if ((await operator.run(team.user, copy.createLine)).code === 0)
