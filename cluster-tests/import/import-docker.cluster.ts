@@ -42,7 +42,7 @@ services:
       - sh
       - -c
       - >-
-        echo start >>/shared/servers; /entrypoint & server=$$!; trap 'kill -INT $$server' TERM;
+        echo start >>/shared/servers; /entrypoint postgres & server=$$!; trap 'kill -INT $$server' TERM;
         wait $$server; wait $$server; echo stop >>/shared/servers
     environment: { POSTGRES_PASSWORD_FILE: /password }
     configs: [password]
