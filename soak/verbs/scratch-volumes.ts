@@ -144,12 +144,8 @@ async function addRow({ operator }: Turn, port: number, row: string): Promise<vo
 
 const copyVolume: Verb = {
   name: "copy-volume",
-  theme: "volumes",
-  weight: (situation) =>
-    when(
-      situation.book.team.user !== "root" && !situation.operator.site.isEarlierBuild,
-      atRest(situation, 3),
-    ),
+  theme: "previews",
+  weight: (situation) => when(situation.book.team.user !== "root", atRest(situation, 3)),
   async run(first) {
     const turn = await settled(first);
     const {
