@@ -37,6 +37,7 @@ export function route(
   const [path = ""] = url.split("?");
   const query = new URLSearchParams(url.slice(path.length));
   const [, view = "", id = "", section = "", taskId = ""] = path.split("/").map(decodeSegment);
+  const common = { key: id, section, query, overview, propose };
   const isStackForm = view === "deploy" || path === "/services/stack";
   if (isStackForm || path === "/services/new") {
     if (!hasRole("deployer")) return notice("Creating services requires the role deployer.");
@@ -45,28 +46,25 @@ export function route(
       : { title: "New service", content: h(NewService, { overview, propose }) };
   }
   if (view === "stacks" && id !== "") {
-    return {
-      title: id,
-      content: h(StackView, { key: id, name: id, section, query, cluster, overview, propose }),
-    };
+    return { title: id, content: h(StackView, { ...common, name: id, cluster }) };
   }
   if (view === "services" && id !== "") {
     const service = Object.hasOwn(overview.services, id) ? overview.services[id] : undefined;
     if (service === undefined) return notice("This service does not exist.");
     const tasks = cluster.byService.get(id) ?? noTasks;
-    const props = { key: `${id}/${taskId}`, service, tasks, overview, section, taskId, propose };
+    const props = { ...common, key: `${id}/${taskId}`, service, tasks, taskId };
     return { title: service.name, content: h(ServiceView, props) };
   }
   if (view === "nodes" && !["", "disks", "paths"].includes(id)) {
     const node = Object.hasOwn(overview.nodes, id) ? overview.nodes[id] : undefined;
     if (node === undefined) return notice("This node does not exist.");
     const tasks = cluster.byNode.get(id) ?? noTasks;
-    return { title: node.name, content: h(NodeView, { key: id, node, overview, propose, tasks }) };
+    return { title: node.name, content: h(NodeView, { ...common, node, tasks }) };
   }
   if (view === "storage" && id !== "") {
     const row = Object.values(overview.volumes).find(({ name }) => name === id);
     if (row === undefined) return notice("This managed volume does not exist.");
-    return { title: id, content: h(VolumeView, { key: id, row, overview, propose }) };
+    return { title: id, content: h(VolumeView, { ...common, row }) };
   }
   if (view === "logs" && !hasRole("operator")) {
     return notice("Reading logs requires the role operator.");
