@@ -42,6 +42,7 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
   network: ["list", "inspect", "create", "delete"],
   secret: ["list", "create", "update", "delete"],
   config: ["list", "create", "update", "delete"],
+  volume: ["export"],
   registry: ["resolve"],
   user: ["list", "create", "delete"],
   quota: ["list", "update", "delete"],
@@ -53,6 +54,7 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
 };
 /** Other routes with the same operations issue certificates or delete data, which the page never does. */
 const dashboardRoutes: ReadonlySet<string> = new Set([
+  "GET /shoal/v1/http/logs",
   "GET /shoal/v1/nodes/df",
   "GET /shoal/v1/nodes/paths",
   "GET /shoal/v1/reboots",
@@ -123,6 +125,7 @@ async function authorizeDashboard(
   { description, operation, reference }: AccessRequest,
   { containers }: Pick<Backend, "containers">,
 ): Promise<void> {
+  if (operation?.method === "GET" && operation.path?.startsWith("/shoal/v1/metrics/")) return;
   if (dashboardRoutes.has(`${operation?.method} ${operation?.path}`)) return;
   if (!operation || !dashboardActions[operation.resource]?.includes(operation.action)) {
     throw failure("not-found", `no such route in the dashboard: ${description}`);
