@@ -68,6 +68,7 @@ const page = join(share, "dashboard");
 cpSync(join(root, "src/dashboard/page"), page, { recursive: true, filter: (path) => !path.endsWith(".ts") });
 packages.push(...(await bundlePage("src/dashboard/page/main.ts", page)));
 cpSync(join(root, "node_modules/@xterm/xterm/css/xterm.css"), join(page, "xterm.css"));
+cpSync(join(root, "node_modules/uplot/dist/uPlot.min.css"), join(page, "uPlot.min.css"));
 const components = describePackages(packages);
 writeFileSync(join(target, "LICENSES-npm"), licenses(components));
 writeFileSync(join(target, "components.json"), `${JSON.stringify(components, null, 2)}\n`);

@@ -56,6 +56,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   "reflect-metadata":
     "io features/access/node/adapters features/http/node/adapters features/http/issuer/adapters",
   undici: "io features/alerts/notifier/adapters",
+  uplot: "dashboard",
   ws: "io",
   yaml: "engine/adapters features/stacks/files/adapters",
 };

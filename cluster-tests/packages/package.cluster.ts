@@ -334,7 +334,15 @@ async function runService(node: LoneNode, programs: string): Promise<void> {
   node.program = join(programs, "shoald");
   await node.start("--dashboard", "127.0.0.1:8080");
   await shoal("swarm", "init", "--advertise-addr", node.address);
-  for (const file of ["", "main.js", "style.css", "terminal.js", "xterm.css"]) {
+  for (const file of [
+    "",
+    "main.js",
+    "style.css",
+    "terminal.js",
+    "xterm.css",
+    "chart-plot.js",
+    "uPlot.min.css",
+  ]) {
     expect(await node.inside("busybox", "wget", "-qO-", `http://127.0.0.1:8080/${file}`)).not.toBe(
       "",
     );

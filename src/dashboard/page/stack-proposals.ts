@@ -30,6 +30,10 @@ export function stackLink(name: string): string {
   return `#/stacks/${encodeURIComponent(name)}`;
 }
 
+export function deploymentLink(name: string, revision: number): string {
+  return `${stackLink(name)}/deployment?revision=${revision}`;
+}
+
 export function proposeDeployment(input: DeploymentInput): Proposal {
   const { name, message, prune, readSource } = input;
   const resolveImage = input.pinsImages ? "always" : "unless-unpinned";

@@ -37,3 +37,35 @@ export function toFieldTime(text: string): string {
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return local.toISOString().slice(0, 19).replace("T", " ");
 }
+
+/** In Unix seconds. */
+export interface TimeRange {
+  readonly since: number;
+  readonly until: number;
+}
+
+export const defaultSince = "6h";
+
+/** Reads the parameters `since` and `until` of a page with charts. Throws if they are invalid. */
+export function readRange(query: URLSearchParams, nowMs: number): TimeRange {
+  const since = Number(toUnixSeconds("From", query.get("since") || defaultSince, nowMs));
+  const until = Number(toUnixSeconds("To", query.get("until") || "0s", nowMs));
+  if (since >= until) throw new Error("invalid time range: From must be earlier than To");
+  return { since: Math.floor(since), until: Math.ceil(until) };
+}
+
+/** Returns the parameters of a page's URL. The range grows to whole minutes, the finest step of a chart. */
+export function toUrlRange({ since, until }: TimeRange): { since: string; until: string } {
+  const format = (minutes: number) => new Date(minutes * 60_000).toISOString();
+  return { since: format(Math.floor(since / 60)), until: format(Math.ceil(until / 60)) };
+}
+
+export function toApiRange({ since, until }: TimeRange): { since: string; until: string } {
+  return { since: String(since), until: String(until) };
+}
+
+/** Formats Unix seconds to the minute in the browser's time zone, such as `Jan 31 14:00`. */
+export function formatMinute(seconds: number): string {
+  const time = new Date(seconds * 1000);
+  return `${time.toDateString().slice(4, 10)} ${time.toTimeString().slice(0, 5)}`;
+}

@@ -39,6 +39,7 @@ export function findProgramPaths(): ProgramPaths {
       "node_modules/@xterm/xterm/lib",
       "node_modules/@xterm/xterm/css",
       "node_modules/@xterm/addon-fit/lib",
+      "node_modules/uplot/dist",
     ].map((relativePath) => join(directory, relativePath)),
   };
 }

@@ -1,0 +1,97 @@
+/** Decides the state of a stack. Its services can all be healthy although its deployment has failed. */
+import { phaseTexts } from "../../features/stacks/model/rollout-text.ts";
+import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
+import type { HealthSeverity } from "../../model/service-health.ts";
+import type { Overview } from "./overview.ts";
+
+export interface StackHealth {
+  readonly severity: HealthSeverity;
+  /** The text of a badge, such as `healthy` or `partly rolled back`. */
+  readonly state: string;
+  /** Sentences that explain the state. A healthy stack has none. */
+  readonly reasons: readonly string[];
+}
+
+const severities: readonly HealthSeverity[] = ["problem", "notice", "ok"];
+
+/** `revisions` is the stack's history, oldest first. Only the last two are read. */
+export function judgeStack(
+  name: string,
+  { services, health, routes }: Pick<Overview, "services" | "health" | "routes">,
+  revisions: readonly RevisionJson[],
+): StackHealth {
+  const verdicts = Object.values(services).flatMap((service) => {
+    const verdict = service.stack === name ? health[service.id] : undefined;
+    return verdict === undefined ? [] : { ...verdict, name: service.name };
+  });
+  const findings = [
+    ...judgeDeployment(revisions),
+    ...verdicts
+      .filter(({ severity }) => severity !== "ok")
+      .flatMap(({ name, severity, state, summary }) =>
+        finding(severity, state.replaceAll("-", " "), `${name}: ${summary}`),
+      ),
+    ...Object.values(routes)
+      .filter(({ stack, state }) => stack === name && state !== "serving")
+      .flatMap(({ name, state, reason }) =>
+        finding(state === "waiting" ? "problem" : "notice", `route ${state}`, `${name}: ${reason}`),
+      ),
+  ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity));
+  const [worst] = findings;
+  if (worst !== undefined) return { ...worst, reasons: findings.flatMap(({ reasons }) => reasons) };
+  const usual = verdicts.find(({ state }) => state === "healthy") ?? verdicts[0];
+  if (usual === undefined) return { severity: "notice", state: "unknown", reasons: [] };
+  return { severity: "ok", state: usual.state.replaceAll("-", " "), reasons: [] };
+}
+
+function finding(severity: HealthSeverity, state: string, reason: string): StackHealth[] {
+  return [{ severity, state, reasons: [reason.trim()] }];
+}
+
+function judgeDeployment(revisions: readonly RevisionJson[]): StackHealth[] {
+  const [previous, latest] = [revisions.at(-2), revisions.at(-1)];
+  if (latest === undefined) return [];
+  const { Revision, Rollout: rollout, Outcome, Details, Advice = "" } = latest;
+  if (rollout?.IsRestoration) {
+    const [subject, cause] = [
+      `Revision ${Revision - 1}`,
+      previous?.Rollout?.Message || "it failed",
+    ];
+    if (rollout.RestoreError !== "" || Outcome === "failed") {
+      const error = rollout.RestoreError && ` (${rollout.RestoreError})`;
+      return finding(
+        "problem",
+        "rollback failed",
+        `${subject} could not be undone${error}: ${cause}`,
+      );
+    }
+    if (Outcome === "updating")
+      return finding("notice", "rolling back", `${subject} is being undone: ${cause}`);
+    if (Outcome === "deployed")
+      return finding("notice", "rolled back", `${subject} was undone: ${cause}`);
+  }
+  const describe = (text: string) =>
+    `Revision ${Revision} ${text}${Details && ` (${Details})`}. ${Advice}`;
+  switch (Outcome) {
+    case "updating": {
+      const [, activity] = phaseTexts.find(([phase]) => phase === rollout?.Phase) ?? [];
+      return finding(
+        "notice",
+        "deploying",
+        describe(`is being deployed${activity ? `: ${activity}` : ""}`),
+      );
+    }
+    case "incomplete":
+      return finding("notice", Outcome, describe("has not been applied to all services"));
+    case "rolled back":
+      return finding(Advice === "" ? "notice" : "problem", Outcome, describe("was rolled back"));
+    case "partly rolled back":
+      return finding("problem", Outcome, describe("has failed and was only partly rolled back"));
+    case "paused":
+      return finding("problem", "deployment paused", describe("is paused"));
+    case "failed":
+      return finding("problem", "deployment failed", describe("has failed"));
+    default:
+      return [];
+  }
+}
