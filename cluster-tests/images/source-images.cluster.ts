@@ -1,6 +1,8 @@
 /** Images from a project's source, on two managers and a worker that builds. */
+
 import { chmodSync, symlinkSync, utimesSync } from "node:fs";
 import { beforeAll, expect, test } from "vitest";
+import type { BuildJson, BuildListJson } from "../../src/features/builds/model/build-log.ts";
 import type { BuildSource, ImageSource } from "../../src/features/builds/model/source.ts";
 import { TestProject } from "../../src/features/builds/testing/project.ts";
 import { must, programs } from "../lib/command.ts";
@@ -51,6 +53,22 @@ test("the same source gives the same image, and only changed files are uploaded"
   expect(again).toEqual({ references: [web], areNew: [false], output: "" });
   clone.write({ Dockerfile: `# A comment changes no step.\n${files.Dockerfile}` });
   expect((await get(clone, [clone.build("shop_web")])).references).toEqual([web]);
+});
+
+test("another manager shows the output of a build that has succeeded or failed", async () => {
+  const project = new TestProject({});
+  const build = (code: number) => {
+    const text = `FROM busybox\nRUN echo $((6 * 7)); exit ${code}`;
+    return get(project, [project.build("kept_web", { dockerfile: { text } })], { stack: "kept" });
+  };
+  const { references } = await build(0);
+  await expect(build(3)).rejects.toThrow("exit code: 3");
+  const path = "/shoal/v1/stacks/kept/builds";
+  const { Builds, Warnings } = await swarm.api<BuildListJson>(m2, path);
+  expect([Builds.map(({ State }) => State), Warnings]).toEqual([["failed", "succeeded"], []]);
+  expect(references).toEqual([`kept_web@${Builds[1]?.ImageID}`]);
+  const { Output } = await swarm.api<BuildJson>(m2, `${path}/${Builds[0]?.ID}`);
+  expect(Output).toMatch(/^Building kept_web on node .*\n42\n.*exit code: 3/s);
 });
 
 test("an image of files is readable by every user, and keeps links and the executable bit", async () => {

@@ -6,6 +6,7 @@ import type {
   DeploymentJson,
   PlanJson,
   PromotionJson,
+  RevisionDetailsJson,
   RevisionJson,
   StackFileJson,
 } from "../features/stacks/model/stack-plan.ts";
@@ -72,6 +73,7 @@ export interface DeploymentBackend {
   abort(name: string, options: DeploymentOptions): Promise<DeploymentJson>;
   /** Promotes the canaries of all services, or of none. */
   promote(name: string): Promise<PromotionJson>;
+  revision(name: string, number: number): Promise<RevisionDetailsJson>;
   history(name: string): Promise<readonly RevisionJson[]>;
   /** Returns the file of the last deployment, or an export if there is none or `isExport` is true. */
   file(name: string, isExport: boolean): Promise<StackFileJson>;

@@ -1,8 +1,10 @@
 /** Opens this node's builder, and connects it to the swarm. */
 
+import { join } from "node:path";
 import { type Duplex, duplexPair } from "node:stream";
 import type { BuildBackend } from "../backend/builds.ts";
 import type { BuildHost } from "../features/builds/backend/source-images.ts";
+import { BuildLogs } from "../features/builds/node/build-logs.ts";
 import { pullImage } from "../features/builds/node/images.ts";
 import { serveManager } from "../features/builds/node/serve.ts";
 import { openBuilder } from "../image/builder/builder.ts";
@@ -79,11 +81,13 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
       ]),
     ];
   };
+  const buildLogs = new BuildLogs(join(config.dataRoot, "build-logs"), clock, log);
   const serve = (connection: Duplex) =>
     void serveManager(
       {
         ...common,
         builder,
+        buildLogs,
         client: registries,
         capabilities: {
           cpus: host.cpus,
@@ -102,6 +106,7 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
     serve,
     host: {
       ownId,
+      buildLogs,
       async connect(node) {
         if (node.id !== ownId()) {
           const address = dialNode(swarm().state(), node);

@@ -62,6 +62,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
     },
     ...fakeConsole,
     sourceImages: {
+      listBuilds: async () => ({ Builds: [], Warnings: [] }),
       find: async () => [],
       accept: async () => async (_input, output) => void output.end(),
     },

@@ -17,6 +17,7 @@ export const fakeStacks: StackBackend = {
   abort: notFound,
   promote: notFound,
   history: notFound,
+  revision: notFound,
   file: notFound,
   planService: notFound,
   serviceHistory: notFound,

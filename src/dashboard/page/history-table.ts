@@ -10,6 +10,7 @@ import { table } from "./table.ts";
 export function historyTable(
   revisions: readonly RevisionJson[],
   rollBack: ((revision: number) => void) | null,
+  getLink?: (revision: number) => string,
 ): ComponentChild {
   const rows = revisions.toReversed().map((revision, index) => {
     const { Revision, CreatedAt, User, Message, Outcome, Details, RollbackTo, Services } = revision;
@@ -18,7 +19,9 @@ export function historyTable(
     return {
       key: String(Revision),
       cells: [
-        `Revision ${Revision}`,
+        getLink
+          ? h("a", { href: getLink(Revision) }, `Revision ${Revision}`)
+          : `Revision ${Revision}`,
         h("span", { class: "when", title: CreatedAt }, `${formatAge(CreatedAt)} ago`),
         formatUser(User, revision.Identity),
         Details ? `${Outcome} (${Details})` : Outcome,

@@ -65,12 +65,22 @@ function objectHeading({ Kind, Name, Action, Changes }: ObjectPlanJson): Compone
   return heading(Action, `${Kind} ${Name}${Action === "update" ? `: ${parts}` : ""}`);
 }
 
-function serviceSection(service: ServicePlanJson): ComponentChild {
-  const { Name, Action, Changes, Tasks, Unschedulable, Warnings } = service;
-  const omitted = Tasks.length - tasksShownMax;
-  return h("section", null, [
+export function serviceChanges({
+  Name,
+  Action,
+  Changes,
+}: Pick<ServicePlanJson, "Name" | "Action" | "Changes">): ComponentChild {
+  return [
     heading(Action, `service ${Name}`),
     Changes.length > 0 && h("dl", { class: "differences" }, Changes.map(fieldChange)),
+  ];
+}
+
+function serviceSection(service: ServicePlanJson): ComponentChild {
+  const { Tasks, Unschedulable, Warnings } = service;
+  const omitted = Tasks.length - tasksShownMax;
+  return h("section", null, [
+    serviceChanges(service),
     Tasks.length > 0 &&
       h("ul", null, [
         Tasks.slice(0, tasksShownMax).map((task) => h("li", null, describeTask(task))),

@@ -10,5 +10,6 @@ export interface ServicePageProps {
   readonly section: string;
   /** The task in the URL, or an empty string. */
   readonly taskId: string;
+  readonly query: URLSearchParams;
   readonly propose: Propose;
 }

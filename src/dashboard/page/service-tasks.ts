@@ -1,5 +1,7 @@
 /** The section of a service's page that explains its current tasks and lists the finished ones. */
+
 import { type ComponentChild, h } from "preact";
+import { emptyState } from "./empty-state.ts";
 import { apiRequest, type ExplanationJson, listTasks, type TaskJson } from "./engine.ts";
 import { compareNames, formatAge, formatTaskName, formatTaskState, shortId } from "./format.ts";
 import { hasRole } from "./identity.ts";
@@ -53,7 +55,7 @@ function placementTable(
       };
     });
   return rows.length === 0
-    ? h("p", { class: "empty" }, "This service has no active tasks.")
+    ? emptyState("This service has no active tasks. `shoal service explain SERVICE` says why.")
     : table(["Task", "State", "Node", "Reason", "Duration", ""], rows);
 }
 

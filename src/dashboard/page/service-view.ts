@@ -1,7 +1,9 @@
 /** The service page, which shows the verdict, the controls and one section with details. */
 import { type ComponentChild, h } from "preact";
 import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
+import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
+import { HistoryCharts } from "./history-charts.ts";
 import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";
 import { portLinks } from "./lists.ts";
@@ -14,14 +16,14 @@ import { settingsSection } from "./service-settings.ts";
 import { tasksSection } from "./service-tasks.ts";
 import { shellSection } from "./shell-view.ts";
 import { stackLink } from "./stack-proposals.ts";
+import { rangeDetails } from "./stack-requests.ts";
 import { sectionTabs } from "./tabs.ts";
-import { usageSection } from "./usage-view.ts";
 import { verdictPanel } from "./verdict-panel.ts";
 
 export function ServiceView(props: ServicePageProps): ComponentChild {
   const { service, overview, section } = props;
   const isOperator = hasRole("operator");
-  const labels = ["Tasks", ...(isOperator ? ["Logs", "Usage"] : []), "Settings", "History"];
+  const labels = ["Tasks", ...(isOperator ? ["Logs"] : []), "Usage", "Settings", "History"];
   return h("article", { class: "service" }, [
     h("h1", null, service.name),
     h("p", { class: "facts" }, [
@@ -40,12 +42,15 @@ export function ServiceView(props: ServicePageProps): ComponentChild {
 }
 
 function renderSection(props: ServicePageProps): ComponentChild {
-  const { service } = props;
+  const { service, query, overview } = props;
   switch (props.section) {
     case "logs":
       return h(LogView, props);
     case "usage":
-      return usageSection(props);
+      return [
+        h(HistoryCharts, { by: "service", name: service.name, query }),
+        rangeDetails({ stack: "", service: service.name }, query, overview),
+      ];
     case "settings":
       return settingsSection(props);
     case "shell":
@@ -56,7 +61,7 @@ function renderSection(props: ServicePageProps): ComponentChild {
         dependencies: [service],
         render: (revisions) =>
           revisions.length === 0
-            ? h("p", { class: "empty" }, "This service has no recorded revisions.")
+            ? emptyState("This service has no recorded revisions. `shoal service update` adds one.")
             : historyTable(revisions, null),
       });
     default:

@@ -1,50 +1,158 @@
-/** Renders a stack's latest deployment if it is in progress, was undone, or has left services behind. */
+/** The view of one deployment: its author, changes, phases and output, and the ways to undo it. */
 import { type ComponentChild, h } from "preact";
-import { describeSnapshots, phaseTexts } from "../../features/stacks/model/rollout-text.ts";
-import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
-import type { Propose } from "./dialog.ts";
+import { isImageOf } from "../../features/builds/model/build-log.ts";
+import { formatUser } from "../../features/login/model/identity.ts";
+import type {
+  RevisionDetailsJson,
+  RevisionJson,
+  RolloutJson,
+} from "../../features/stacks/model/stack-plan.ts";
+import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
+import { formatAge, plural, withoutDigest } from "./format.ts";
+import { linkWithQuery } from "./forms.ts";
 import { hasRole } from "./identity.ts";
 import { loader } from "./loader.ts";
-import { warningList } from "./plan-view.ts";
-import { proposeStackAbort, stackApiPath } from "./stack-proposals.ts";
+import { serviceChanges } from "./plan-view.ts";
+import { canariesSection } from "./stack-canaries.ts";
+import { buildsSection, stepsSection } from "./stack-output.ts";
+import { listServices, type StackPageProps, withRevisions } from "./stack-page.ts";
+import { proposeStackRollback, stackApiPath, stackLink } from "./stack-proposals.ts";
+import { logsSection } from "./stack-requests.ts";
+import { findRevision, findRollbackTarget, getStart, listPhases } from "./stack-revisions.ts";
+import { statePanel } from "./stack-state.ts";
+import { factList } from "./table.ts";
+import { formatMinute, toUrlRange } from "./time-range.ts";
 
-const intervalMs = 3_000;
+const detailsIntervalMs = 3_000;
+/** The view shows the log lines of this time after the start, and links to the charts around it. */
+const periodSeconds = 15 * 60;
 
-export function deploymentSection(name: string, propose: Propose): ComponentChild {
-  return loader(`deployment/${name}`, {
-    // A stack that has just been removed has no history, which the list of its services shows.
-    load: () => apiRequest<RevisionJson[]>("GET", `${stackApiPath(name)}/history`).catch(() => []),
-    intervalMs,
-    isQuiet: true,
-    render(revisions) {
-      const notices = describe(revisions);
-      const abort = () => propose(proposeStackAbort(name));
-      return (
-        notices.length > 0 &&
-        h("section", { "aria-label": "Deployment" }, [
-          warningList(notices),
-          revisions.at(-1)?.Advice !== undefined &&
-            hasRole("deployer") &&
-            h("p", { class: "controls" }, h("button", { class: "bad", onClick: abort }, "Abort")),
-        ])
-      );
-    },
+export function deploymentSection(props: StackPageProps): ComponentChild {
+  const { name, query } = props;
+  const number = Number(query.get("revision"));
+  const at = /^\d{1,10}(\.\d+)?$/.test(query.get("at") ?? "") ? Number(query.get("at")) : null;
+  return withRevisions(props, (revisions) => {
+    const revision = findRevision(revisions, number, at);
+    const start = revision === undefined ? at : getStart(revision);
+    const next = revision && revisions.find(({ Revision }) => Revision > number);
+    return [
+      revisions.length > 0 && statePanel(props, revisions),
+      h("section", { key: String(number), "aria-label": "Deployment" }, [
+        revision === undefined
+          ? emptyState(
+              `This revision is not stored, so it cannot be shown or restored. \`shoal stack history ${name}\` lists those that are.`,
+            )
+          : renderRevision(props, revision, revisions),
+        start !== null && renderLogs(props, start, next, revision?.Outcome === "updating"),
+      ]),
+    ];
   });
 }
 
-function describe(revisions: readonly RevisionJson[]): readonly string[] {
-  const { Revision, Rollout: rollout, Advice, Details } = revisions.at(-1) ?? {};
-  const undone = rollout?.IsRestoration ? revisions.at(-2) : undefined;
-  if (undone?.Rollout !== undefined) {
-    const { Message, Snapshots } = undone.Rollout;
-    const outcome = rollout?.RestoreError
-      ? `could not be undone (${rollout.RestoreError})`
-      : "was undone";
-    return [`Revision ${undone.Revision} ${outcome}: ${Message}`, ...describeSnapshots(Snapshots)];
-  }
-  const [, activity] = phaseTexts.find(([phase]) => phase === rollout?.Phase) ?? [];
-  if (activity !== undefined) return [`Revision ${Revision} is being deployed: ${activity}.`];
-  if (Advice === undefined && rollout?.Phase !== "failed") return [];
-  return [`Revision ${Revision} has failed (${Details}). ${Advice ?? ""}`];
+function renderRevision(
+  props: StackPageProps,
+  revision: RevisionJson,
+  revisions: readonly RevisionJson[],
+): ComponentChild {
+  const { name } = props;
+  const { Revision, Outcome, Details, Rollout, RollbackTo, Services } = revision;
+  const start = getStart(revision);
+  const around = toUrlRange({ since: start - periodSeconds, until: start + periodSeconds });
+  const failedTask = hasRole("operator") && Rollout?.Task;
+  return [
+    h("h2", null, `Revision ${Revision}`),
+    factList({
+      Author: formatUser(revision.User, revision.Identity) || null,
+      Message: revision.Message || null,
+      Restores: RollbackTo !== null && `Revision ${RollbackTo}`,
+      Started: [
+        `${formatMinute(start)}, ${formatAge(revision.CreatedAt)} ago. `,
+        h("a", { href: linkWithQuery(stackLink(name), around) }, "Show the charts of that time"),
+      ],
+      Outcome: Details === "" ? Outcome : `${Outcome} (${Details})`,
+      "Failed task":
+        failedTask &&
+        h(
+          "a",
+          { href: `${stackLink(name)}/logs?task=${failedTask.ID}` },
+          `Logs of ${failedTask.Service}`,
+        ),
+      Images: h(
+        "code",
+        null,
+        [...new Set(Services.map(({ Image }) => withoutDigest(Image)))].join(", "),
+      ),
+    }),
+    Rollout && phaseList(Rollout),
+    revision === revisions.at(-1) && canariesSection(props, listServices(props)),
+    rollbackControl(props, Revision, revisions),
+    hasRole("operator") &&
+      loader("details", {
+        load: () =>
+          apiRequest<RevisionDetailsJson>("GET", `${stackApiPath(name)}/history/${Revision}`),
+        dependencies: [Outcome],
+        // A release step can outlast the deployment that has started it.
+        intervalMs: detailsIntervalMs * (Outcome === "updating" ? 1 : 10),
+        render: (details) => [changesSection(details), stepsSection(name, details.Steps)],
+      }),
+    buildsSection(name, (builds) =>
+      builds.filter((build) => Services.some(({ Image }) => isImageOf(build, Image))),
+    ),
+  ];
+}
+
+function phaseList(rollout: RolloutJson): ComponentChild {
+  const items = listPhases(rollout).map(({ text, state }) =>
+    h("li", { "data-state": state, "aria-current": state === "running" ? "step" : undefined }, [
+      `${text} `,
+      h("span", { class: "why" }, state),
+    ]),
+  );
+  return items.length > 0 && h("ol", { class: "phases", "aria-label": "Phases" }, items);
+}
+
+function rollbackControl(
+  { name, propose }: StackPageProps,
+  number: number,
+  revisions: readonly RevisionJson[],
+): ComponentChild {
+  const target = findRollbackTarget(revisions, number);
+  if (target === null || !hasRole("deployer")) return null;
+  const later = revisions.filter(({ Revision }) => Revision > number).length;
+  const remark = later === 0 ? "" : `, and also undoes ${plural(later, "later deployment")}`;
+  const onClick = () => propose(proposeStackRollback(name, target));
+  return h("p", { class: "controls" }, [
+    h("button", { onClick }, "Roll back to before this deployment"),
+    h("span", { class: "why" }, `This restores revision ${target}${remark}.`),
+  ]);
+}
+
+function changesSection({ Changes, ComparedWith }: RevisionDetailsJson): ComponentChild {
+  return h("section", { class: "plan", "aria-label": "Changes" }, [
+    h("h2", null, ComparedWith === null ? "Changes" : `Changes since revision ${ComparedWith}`),
+    Changes === null &&
+      h(
+        "p",
+        { class: "empty" },
+        "The settings of this revision or of the one before it are not stored.",
+      ),
+    Changes?.length === 0 &&
+      h("p", { class: "empty" }, "The settings of the services are the same."),
+    Changes?.map(serviceChanges),
+  ]);
+}
+
+function renderLogs(
+  { name, overview }: StackPageProps,
+  start: number,
+  next: RevisionJson | undefined,
+  isActive: boolean,
+): ComponentChild {
+  if (!hasRole("operator")) return null;
+  const end = Math.min(start + periodSeconds, next ? getStart(next) : Number.POSITIVE_INFINITY);
+  const since = new Date(start * 1000).toISOString();
+  const { until } = toUrlRange({ since: start, until: end });
+  const isLive = next === undefined && (isActive || end > Date.now() / 1000);
+  return logsSection(name, isLive ? { since, follow: "1" } : { since, until }, overview);
 }

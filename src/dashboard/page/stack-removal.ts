@@ -35,6 +35,10 @@ export function proposeStackRemoval(name: string, overview: Overview): Proposal 
   };
 }
 
+export async function hasObjects(stack: string): Promise<boolean> {
+  return (await listObjects(stack)).length > 0;
+}
+
 async function listObjects(stack: string): Promise<readonly StackObject[]> {
   const filters = JSON.stringify({ label: { [`com.docker.stack.namespace=${stack}`]: true } });
   const lists = kinds.map(async (kind) => {

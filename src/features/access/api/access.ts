@@ -33,7 +33,7 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
   self: ["inspect"],
   swarm: ["watch"],
   event: ["watch"],
-  stack: ["list", "simulate", "inspect", "update"],
+  stack: ["list", "simulate", "inspect", "logs", "update"],
   node: ["inspect", "simulate", "update"],
   service: ["list", "inspect", "simulate", "logs", "create", "update", "delete"],
   task: ["list", "logs", "stats"],

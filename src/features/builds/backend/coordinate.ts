@@ -38,6 +38,8 @@ export interface Coordination {
   readonly client: Channel<unknown, ClientMessage>;
   readonly nodes: Nodes;
   readonly host: BaseImageHost;
+  /** Receives a copy of the text that the client gets. */
+  readonly print: (text: string) => void;
 }
 
 export async function coordinateBuild(
@@ -57,7 +59,7 @@ export async function coordinateBuild(
       : [chooseBuilder(view, { cacheScope, user, architecture, lostNodes })];
   if (node === undefined) throw failure("unavailable", 'no manager is ready; see "shoal node ls"');
   if (kind === "build")
-    await client.send({ type: "notice", text: `Building ${name} on node ${nameNode(node)}` });
+    await report(build, { type: "notice", text: `Building ${name} on node ${nameNode(node)}` });
   const lost = (message: string) =>
     new RetryableFailure(message, { with: "other-node", nodeId: node.id });
   const builder = await nodes.connect(node).catch((error: unknown) => {
@@ -79,6 +81,14 @@ export async function coordinateBuild(
   } finally {
     builder.close();
   }
+}
+
+async function report(
+  { client, print }: Coordination,
+  message: Extract<ClientMessage, { text: string }>,
+): Promise<void> {
+  print(message.type === "notice" ? `${message.text}\n` : message.text);
+  await client.send(message);
 }
 
 async function buildOn(
@@ -114,6 +124,8 @@ async function followBuild(build: Coordination, builder: NodeChannel) {
     switch (message.type) {
       case "output":
       case "notice":
+        await report(build, message);
+        break;
       case "list":
       case "send":
         await build.client.send(message);
@@ -131,7 +143,7 @@ async function followBuild(build: Coordination, builder: NodeChannel) {
 }
 
 export async function describeBaseImage(
-  { stack, user, job, nodes, host }: Omit<Coordination, "client">,
+  { stack, user, job, nodes, host }: Omit<Coordination, "client" | "print">,
   query: BaseImageQuery,
   signal: AbortSignal,
 ): Promise<BaseImageReply> {

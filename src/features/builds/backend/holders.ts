@@ -103,7 +103,7 @@ async function findOn(nodes: Nodes, node: Node, keys: readonly string[], signal:
   }
 }
 
-async function ask(
+export async function ask(
   nodes: Nodes,
   node: Node,
   request: NodeRequest,

@@ -1,4 +1,5 @@
 /** The manager's part in making images from source: rights, the choice of a node, and the copies. */
+
 import type { Duplex } from "node:stream";
 import type { SourceImageBackend } from "../../../backend/source-images.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
@@ -12,8 +13,10 @@ import { checkSource, checkStack } from "../control/rights.ts";
 import { computeImageKey } from "../digests.ts";
 import type { ClientMessage, ImageLookup } from "../model/messages.ts";
 import { readJob } from "../model/read-messages.ts";
+import type { BuildLogs } from "../node/build-logs.ts";
 import { type BaseImageHost, coordinateBuild } from "./coordinate.ts";
 import { findImages, holdImage, type Nodes } from "./holders.ts";
+import { listBuilds } from "./list-builds.ts";
 
 /** The time in which a client must describe its build. */
 const jobMsMax = 300_000;
@@ -23,6 +26,7 @@ export interface BuildHost extends BaseImageHost {
   ownId(): string;
   /** Opens a connection to the builder of a node, which may be this one. */
   connect(node: Node): Promise<Duplex>;
+  readonly buildLogs: Pick<BuildLogs, "record">;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -32,11 +36,11 @@ export function createSourceImageBackend(
   host: BuildHost | undefined,
 ): SourceImageBackend {
   const user = store.restrictedUser;
-  const open = async (stack: string) => {
+  const open = async (stack: string, { onlyReads = false } = {}) => {
     checkStack(user, stack);
     if (host === undefined) throw failure("not-implemented", "this daemon cannot build images");
     const { manager, view } = await store.linearizedState();
-    requireUpgradedManagers(view);
+    if (!onlyReads) requireUpgradedManagers(view);
     const nodes: Nodes = {
       ownId: host.ownId(),
       view: () => manager.store.view(),
@@ -74,6 +78,10 @@ export function createSourceImageBackend(
       }
       return lookups;
     },
+    async listBuilds(stack, id, signal) {
+      const { nodes } = await open(stack, { onlyReads: true });
+      return await listBuilds(nodes, user, { stack, id }, signal);
+    },
     async accept(stack) {
       const { host, nodes } = await open(stack);
       return async (input, output) => {
@@ -82,7 +90,13 @@ export function createSourceImageBackend(
         const cancelDeadline = clock.wakeAt(after(clock.now(), jobMsMax), () => client.destroy());
         try {
           const job = readJob(await client.receiveMessage().finally(cancelDeadline));
-          const result = await coordinateBuild({ stack, user, job, client, nodes, host });
+          // The record stores the name of the image.
+          checkSource(user, { name: job.name, kind: job.definition.kind });
+          const run = (print: (text: string) => void) =>
+            coordinateBuild({ stack, user, job, client, nodes, host, print });
+          const result = await (job.definition.kind === "build"
+            ? host.buildLogs.record(stack, job.name, run)
+            : run(() => {}));
           await client.send({ type: "done", ...result });
         } catch (error) {
           if (!(error instanceof ShoalError))

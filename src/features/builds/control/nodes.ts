@@ -142,7 +142,7 @@ export function planHolders(view: View, preferred: readonly string[]): HolderPla
   return { candidates, count: Math.min(copiesMin, candidates.length) };
 }
 
-function listManagers(view: View): readonly Node[] {
+export function listManagers(view: View): readonly Node[] {
   return [...view.table("nodes").by("manager", "yes")];
 }
 

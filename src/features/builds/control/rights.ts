@@ -7,7 +7,14 @@ import type { View } from "../../../store/types.ts";
 import { requireBuildGrant } from "../../access/control/image-names.ts";
 import { requireGrant } from "../../access/control/rule.ts";
 import { checkUlimits } from "../../access/control/spec-rules.ts";
-import { listPatterns, notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import {
+  getGrantTime,
+  listPatterns,
+  notFoundError,
+  ownsStack,
+  type UserSpec,
+} from "../../access/model/user.ts";
+import { type BuildJson, isImageOf } from "../model/build-log.ts";
 import type { BuildJob, ImageDefinition } from "../model/messages.ts";
 
 export function checkStack(user: UserSpec | null, stack: string): void {
@@ -56,4 +63,27 @@ export function findCacheScope(view: View, user: UserSpec | null, stack: string)
   const [pattern = stack] =
     user !== null && stackExpires(view, stack) ? listPatterns(user, stack) : [];
   return pattern;
+}
+
+/**
+ * As with the logs of tasks, a user reads what belongs to the current services or is newer than its
+ * right to the stack. An earlier stack with the same name may have had another owner.
+ */
+export function selectReadableBuilds(
+  view: View,
+  user: UserSpec | null,
+  stack: string,
+  builds: readonly BuildJson[],
+): readonly BuildJson[] {
+  if (user === null) return builds;
+  const [row] = view.table("users").by("name", user.name);
+  const patterns = user.stacks.filter((pattern) => ownsStack({ stacks: [pattern] }, stack));
+  if (row === undefined || patterns.length === 0) return [];
+  const grantedAt = Math.min(...patterns.map((pattern) => getGrantTime(row, pattern)));
+  const services = [...view.table("services").by("stack", stack)];
+  return builds.filter(
+    (build) =>
+      Date.parse(build.StartedAt) >= grantedAt ||
+      services.some(({ spec }) => isImageOf(build, spec.task.container.image)),
+  );
 }

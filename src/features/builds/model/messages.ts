@@ -1,6 +1,8 @@
 /** The messages between a client, the manager that it is connected to, and the node that builds. */
+
 import type { ErrorCode } from "../../../lib/errors.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
+import type { BuildJson } from "./build-log.ts";
 import type { BuildSource } from "./source.ts";
 
 /** `value` is the SHA-256 of a file in hexadecimal, the target of a link, or empty. */
@@ -94,6 +96,8 @@ export type ClientMessage =
 
 /** The first message of a manager to a node. */
 export type NodeRequest =
+  /** With an ID, the reply has only that build, with its output. */
+  | { readonly type: "builds"; readonly stack: string; readonly id: string | null }
   | { readonly type: "find"; readonly keys: readonly string[] }
   | {
       readonly type: "hold";
@@ -145,4 +149,5 @@ export type NodeReply =
   | Failed
   | { readonly type: "found"; readonly images: readonly (IndexedImage | null)[] }
   | { readonly type: "held" }
+  | { readonly type: "builds"; readonly builds: readonly BuildJson[] }
   | { readonly type: "built"; readonly imageId: string; readonly contentKey: string };

@@ -1,18 +1,22 @@
-/** Serves a manager's request to find, hold or build an image on this node. */
+/** Serves a manager's request to find, hold or build an image on this node, or to read its build logs. */
+
 import type { Duplex } from "node:stream";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import { toSourceTag } from "../../../specs/image/retention.ts";
 import { Channel, toFailed } from "../channel.ts";
 import type { NodeReply } from "../model/messages.ts";
+import type { BuildLogs } from "./build-logs.ts";
 import { fetchImage } from "./images.ts";
 import { type JobOptions, type ManagerChannel, runJob } from "./run-job.ts";
 
+interface ServeOptions extends JobOptions {
+  readonly buildLogs: BuildLogs;
+  readonly log: Log;
+}
+
 /** Never rejects. Closing the connection cancels the request. */
-export async function serveManager(
-  options: JobOptions & { readonly log: Log },
-  connection: Duplex,
-): Promise<void> {
+export async function serveManager(options: ServeOptions, connection: Duplex): Promise<void> {
   const channel: ManagerChannel = new Channel(connection, connection, "the manager", options.clock);
   try {
     const reply = await handle(options, channel);
@@ -28,7 +32,7 @@ export async function serveManager(
   }
 }
 
-async function handle(options: JobOptions, channel: ManagerChannel): Promise<NodeReply> {
+async function handle(options: ServeOptions, channel: ManagerChannel): Promise<NodeReply> {
   const { images } = options;
   const request = await channel.receiveMessage();
   switch (request.type) {
@@ -46,6 +50,8 @@ async function handle(options: JobOptions, channel: ManagerChannel): Promise<Nod
       return { type: "held" };
     case "build":
       return await runJob(options, channel, request);
+    case "builds":
+      return { type: "builds", builds: await options.buildLogs.read(request.stack, request.id) };
     default:
       throw failure("invalid", "the manager sent an unknown request; upgrade this node");
   }

@@ -12,6 +12,7 @@ export function createUnreachableHost(clock: Clock): BuildHost {
     listRegistryHosts: () => [],
     findImage: fail,
     pullImage: fail,
+    buildLogs: { record: (_stack, _name, run) => run(() => {}) },
     clock,
     log: silentLog,
   };

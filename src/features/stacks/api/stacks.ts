@@ -92,6 +92,17 @@ export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
   routes.get(`${path}/history`, { ...inspect, role: "viewer" }, async (request, reply) =>
     sendJson(reply, await getBackend(request).stacks.history(readStackName(request))),
   );
+  routes.get(
+    `${path}/history/:revision`,
+    { ...inspect, role: "operator" },
+    async (request, reply) => {
+      const [name, number] = [
+        readStackName(request),
+        parseRevision(pathParameter(request, "revision")),
+      ];
+      return sendJson(reply, await getBackend(request).stacks.revision(name, number));
+    },
+  );
   routes.get(`${path}/file`, { ...inspect, role: "operator" }, async (request, reply) => {
     const isExport = getQuery(request).flag("export");
     return sendJson(reply, await getBackend(request).stacks.file(readStackName(request), isExport));
@@ -147,7 +158,10 @@ function readStackName(request: FastifyRequest): string {
 
 function readRevision(request: FastifyRequest): number | null {
   const text = getQuery(request).get("to");
-  if (text === "") return null;
+  return text === "" ? null : parseRevision(text);
+}
+
+function parseRevision(text: string): number {
   if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
   throw failure("invalid", `invalid revision ${JSON.stringify(text)}: expected a positive number`);
 }

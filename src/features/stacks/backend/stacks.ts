@@ -28,6 +28,7 @@ import { hasDrifted, listStackRevisions } from "../control/stack-revisions.ts";
 import { planStackAbort, planStackRollback, wasEdited } from "../control/stack-rollback.ts";
 import type { RevisionOutcome, ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { RevisionJson } from "../model/stack-plan.ts";
+import { describeRevision } from "./revision-details.ts";
 import { describeKeptData, warnAboutRunningSteps, writeRollout } from "./rollout-json.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 import { exportStack } from "./stack-export.ts";
@@ -71,6 +72,10 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
         expires,
       });
       return await deployer.deploy(stack.name, select, rest);
+    },
+    async revision(name, number) {
+      requireOwnStack(name);
+      return await store.readAll((view) => describeRevision(view, name, number));
     },
     async planRollback(name, revision, planOptions) {
       requireOwnStack(name);

@@ -151,3 +151,17 @@ export interface StackFileJson {
   /** The settings that an export cannot express. */
   readonly Warnings: readonly string[];
 }
+
+export interface RevisionDetailsJson {
+  /** The earlier revision that `Changes` refers to. It is null for the first one. */
+  readonly ComparedWith: number | null;
+  /** The services that differ, without sensitive values. It is null if one side is not stored. */
+  readonly Changes: readonly Pick<ServicePlanJson, "Name" | "Action" | "Changes">[] | null;
+  /** The release steps and one-time jobs that began before the next revision, if their tasks still exist. */
+  readonly Steps: readonly {
+    readonly TaskID: string;
+    /** Such as `shop_web step 1 of 2`. */
+    readonly Name: string;
+    readonly State: string;
+  }[];
+}

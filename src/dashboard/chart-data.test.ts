@@ -1,0 +1,42 @@
+import { expect, test } from "vitest";
+import { findLonePoints, listCharts } from "./page/chart-data.ts";
+import { readRange } from "./page/time-range.ts";
+
+test("counts are drawn per minute, gaps stay gaps, and a metric without data has no chart", () => {
+  const Values = {
+    Requests: [600, null, 0, 120],
+    P95: [null, null],
+    Throttled: [0, 0],
+    Replicas: [2],
+  };
+  const charts = listCharts(
+    { Since: 0, Step: 600 },
+    { Values, Total: { Requests: 720 } },
+    { showsTasks: false, now: 1920 },
+  );
+  expect(charts).toMatchObject([{ title: "Requests", lines: [{ values: [60, null, 0, 60] }] }]);
+  expect(charts[0]?.summary).toMatch(/^720 in total, peak 60\/min at /);
+});
+
+test.each([
+  [[1], [0]],
+  [
+    [0, null, 1, 1, null, 2, null],
+    [0, 5],
+  ],
+  [[null, null], []],
+])("the lone points of %j are %j", (values, expected) => {
+  expect(findLonePoints(values)).toEqual(expected);
+});
+
+test.each([
+  ["", 78_400, 100_000],
+  ["since=2h&until=1h", 92_800, 96_400],
+  ["since=1970-01-01T00:01:00Z", 60, 100_000],
+])("the range of %j", (query, since, until) => {
+  expect(readRange(new URLSearchParams(query), 1e8)).toEqual({ since, until });
+});
+
+test.each(["since=1h&until=2h", "since=yesterday"])("the range of %j is refused", (query) => {
+  expect(() => readRange(new URLSearchParams(query), 1e8)).toThrow("From");
+});
