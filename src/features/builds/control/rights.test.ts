@@ -23,7 +23,8 @@ test.each([
     role: "operator",
     stacks: [pattern],
     grants: [],
-    labels: {},
+    shares: [],
+    ports: [],
   };
   stack.addUser(user);
   builds.push(build("new", null));

@@ -52,7 +52,8 @@ test("a user does not see the revision of another stack", async () => {
     role: "deployer",
     stacks: ["blog"],
     grants: [],
-    labels: {},
+    shares: [],
+    ports: [],
   });
   await expect(stacks.revision("st", 1)).rejects.toThrow("stack st not found");
 });

@@ -1,6 +1,6 @@
 /** Describes what one revision of a stack has changed, and which release steps it has run. */
 import { listSpecChanges } from "../../../api/convert/spec-changes.ts";
-import { listOneOffTasks } from "../../../manager/common/all-tasks.ts";
+import { listOneOffTasks } from "../../../manager/one-off/one-off-task.ts";
 import { isJob } from "../../../model/service.ts";
 import { normalizeSpec } from "../../../model/spec-comparison.ts";
 import type { Task } from "../../../model/task.ts";
