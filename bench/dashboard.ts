@@ -56,7 +56,7 @@ try {
   for (let round = 0; round < Number(values.rounds); round += 1) {
     await browser.goto("about:blank");
     const before = await browser.processorMs();
-    await browser.goto(await dashboard.link());
+    await browser.goto(`${await dashboard.link()}/cluster`);
     opened.push(await browser.evaluate<number>(untilDrawn));
     spent.push((await browser.processorMs()) - before);
   }

@@ -231,21 +231,13 @@ async function managesAccess(): Promise<void> {
 async function visitsPagesAs(role: string): Promise<void> {
   await shoal(`user create ${role}1 --role ${role} --stack shop`);
   await signIn(`${role}1`);
-  const listLinks = (scope: string) =>
-    browser.evaluate<string[]>(
-      `[...document.querySelectorAll('${scope} a[href^="#/"]')].map(({ hash }) => hash.slice(1))`,
-    );
-  await browser.untilShown("shop_web");
-  const paths = new Set([...(await listLinks("body")), "/stacks/shop", "/storage/shop_data"]);
+  await page.expectText(".application", /^shop/);
+  const paths = new Set([...(await page.listLinks("body")), "/stacks/shop", "/storage/shop_data"]);
   for (const link of paths) {
-    await page.open(link);
-    await browser.evaluate(
-      "new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))",
-    );
-    await browser.until("!/Loading…|Searching…/.test(document.body.innerText)");
+    await page.load(link);
     expect([link, await page.readText(".error")]).toEqual([link, ""]);
     expect(await page.readText("main")).not.toMatch(/render|requires the role|cannot be read/);
-    for (const tab of await listLinks(".tabs")) paths.add(tab);
+    for (const tab of await page.listLinks(".tabs")) paths.add(tab);
   }
   expect(paths.has("/logs")).toBe(role !== "viewer");
   await page.open("/storage/shop_data");

@@ -64,7 +64,7 @@ async function followAlert(name: string, width: number): Promise<void> {
   const service = `shop_${name}`;
   const look = (step: string) => page.checkLayout(`alert-${step}`, [width]);
   await browser.resize(width, 800);
-  await browser.click("Cluster");
+  await browser.click("Applications");
   await createService("shop", name, program);
   await docker("service", "update", "-d", "--env-add", "DATABASE=bd", service);
 
@@ -104,7 +104,7 @@ async function followAlert(name: string, width: number): Promise<void> {
     new RegExp(`no open alerts\\.\\s+Recently resolved[\\s\\S]+${service}`),
     60_000,
   );
-  await page.expectText("header nav", /Alerts\s+Stacks/);
+  await page.expectText("header nav", /Alerts\s+Services/);
   await look("6-resolved");
 }
 
@@ -143,7 +143,7 @@ async function managesAlerts(): Promise<void> {
   await browser.click("Silence", ".alert");
   await page.confirm("Silence");
   await page.expectText(".alert", "Its silence ends in 59 min");
-  await page.expectText("header nav", /Alerts\s+Stacks/);
+  await page.expectText("header nav", /Alerts\s+Services/);
   await browser.click("Silences");
   await page.submit(
     { kind: "stack", target: "shop", duration: "soon", comment: markup },

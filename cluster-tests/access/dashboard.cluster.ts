@@ -131,6 +131,7 @@ async function showsVerdicts(): Promise<void> {
   await expect
     .poll(() => page.readText(".attention"), poll)
     .toMatch(/mailer\s+given up[\s\S]+pay\s+crash loop/);
+  await browser.click("Cluster");
   await expect
     .poll(() => page.readText(".legend"), poll)
     .toMatch(/backup\s+scheduled\s+next run 20[\s\S]+migrate\s+completed/);
@@ -159,7 +160,7 @@ async function showsVerdicts(): Promise<void> {
 }
 
 async function editsStack(): Promise<void> {
-  await browser.click("Stacks");
+  await browser.click("Applications");
   await browser.click("Deploy a stack");
   await browser.fill("name", "shop");
   await browser.fill("text", shopFile.replace("replicas: 2", "replicas: many"));
@@ -377,7 +378,9 @@ async function abortsDeployment(): Promise<void> {
     must(join(programs, "shoal"), ["stack", "deploy", ...flags, "-c", "-", "blog"], { env, input });
   await deploy(file("1", "true"), "--wait");
   await deploy(file("2", "false"));
-  await browser.evaluate(`location.hash = "#/stacks/blog"`);
+  await page.open("/");
+  await page.expectText(".application.problem", /^blog[\s\S]+Revision 2 /);
+  await browser.click("blog", ".application");
   await browser.untilShown("Service blog_worker still has the version of the failed revision 2.");
   await page.checkLayout("stack-left-behind");
   await browser.click("Abort");

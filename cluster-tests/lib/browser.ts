@@ -79,25 +79,25 @@ export class Browser {
     });
     await once(child, "spawn");
     const browser = new Browser(child, folder);
-    await browser.#send("Browser.getVersion", {}, null, startMsMax);
-    const { targetId } = await browser.#send("Target.createTarget", { url: "about:blank" });
-    const attached = await browser.#send("Target.attachToTarget", { targetId, flatten: true });
+    await browser.send("Browser.getVersion", {}, null, startMsMax);
+    const { targetId } = await browser.send("Target.createTarget", { url: "about:blank" });
+    const attached = await browser.send("Target.attachToTarget", { targetId, flatten: true });
     browser.#session = String(attached["sessionId"]);
-    await browser.#send("Page.enable");
-    await browser.#send("Runtime.enable");
-    await browser.#send("Log.enable");
+    await browser.send("Page.enable");
+    await browser.send("Runtime.enable");
+    await browser.send("Log.enable");
     return browser;
   }
 
   /** Returns the total CPU time of all browser processes. */
   async processorMs(): Promise<number> {
-    const { processInfo } = await this.#send("SystemInfo.getProcessInfo", {}, null);
+    const { processInfo } = await this.send("SystemInfo.getProcessInfo", {}, null);
     const processes = processInfo as readonly { readonly cpuTime: number }[];
     return 1000 * processes.reduce((total, { cpuTime }) => total + cpuTime, 0);
   }
 
   /** Sends a command to the page, or to the browser itself if `session` is null. */
-  async #send(
+  async send(
     method: string,
     params: object = {},
     session: string | null | undefined = this.#session,
@@ -125,21 +125,21 @@ export class Browser {
     const loaded = new Promise<void>((resolve) => {
       this.#onLoad = resolve;
     });
-    await this.#send("Page.navigate", { url });
+    await this.send("Page.navigate", { url });
     await loaded;
   }
 
   async resize(width: number, height: number, dark = false): Promise<void> {
     const mobile = width < 600;
     const metrics = { width, height, deviceScaleFactor: mobile ? 2 : 1, mobile };
-    await this.#send("Emulation.setDeviceMetricsOverride", metrics);
+    await this.send("Emulation.setDeviceMetricsOverride", metrics);
     const features = [{ name: "prefers-color-scheme", value: dark ? "dark" : "light" }];
-    await this.#send("Emulation.setEmulatedMedia", { features });
+    await this.send("Emulation.setEmulatedMedia", { features });
   }
 
   /** Evaluates an expression in the page and awaits its result. Rethrows any exception. */
   async evaluate<T>(expression: string): Promise<T> {
-    const { result, exceptionDetails } = (await this.#send("Runtime.evaluate", {
+    const { result, exceptionDetails } = (await this.send("Runtime.evaluate", {
       expression,
       awaitPromise: true,
       returnByValue: true,
@@ -202,40 +202,46 @@ export class Browser {
   async type(selector: string, text: string): Promise<void> {
     const field = `document.querySelector(${JSON.stringify(selector)})`;
     await this.until(`(${field}?.focus(), document.activeElement === ${field})`);
-    await this.#send("Input.insertText", { text });
+    await this.send("Input.insertText", { text });
   }
 
   /** Types the text into the focused element, and presses Enter. */
   async typeLine(text: string): Promise<void> {
-    await this.#send("Input.insertText", { text });
+    await this.send("Input.insertText", { text });
     await this.pressEnter();
   }
 
   async pressEnter(): Promise<void> {
     const enter = { key: "Enter", code: "Enter", windowsVirtualKeyCode: 13 };
-    await this.#send("Input.dispatchKeyEvent", { type: "keyDown", text: "\r", ...enter });
-    await this.#send("Input.dispatchKeyEvent", { type: "keyUp", ...enter });
+    await this.send("Input.dispatchKeyEvent", { type: "keyDown", text: "\r", ...enter });
+    await this.send("Input.dispatchKeyEvent", { type: "keyUp", ...enter });
+  }
+
+  async pressKey(key: "Tab" | "Escape"): Promise<void> {
+    const event = { key, code: key, windowsVirtualKeyCode: key === "Tab" ? 9 : 27 };
+    for (const type of ["keyDown", "keyUp"])
+      await this.send("Input.dispatchKeyEvent", { type, ...event });
   }
 
   async clearCookies(): Promise<void> {
-    await this.#send("Network.clearBrowserCookies");
+    await this.send("Network.clearBrowserCookies");
   }
 
   async deleteCookie(name: string, url: string): Promise<void> {
-    await this.#send("Network.deleteCookies", { name, url });
+    await this.send("Network.deleteCookies", { name, url });
   }
 
   /** Saves the files that the page downloads in `directory`. */
   async saveDownloadsIn(directory: string): Promise<void> {
     const behavior = { behavior: "allow", downloadPath: directory };
-    await this.#send("Browser.setDownloadBehavior", behavior, null);
+    await this.send("Browser.setDownloadBehavior", behavior, null);
   }
 
   /** Saves the whole height of the page, or the visible part while a dialog is open. */
   async screenshot(path: string): Promise<void> {
     const captureBeyondViewport = await this.evaluate(`!document.querySelector("dialog")`);
     const options = { format: "png", captureBeyondViewport };
-    const { data } = await this.#send("Page.captureScreenshot", options);
+    const { data } = await this.send("Page.captureScreenshot", options);
     await writeFile(path, Buffer.from(String(data), "base64"));
   }
 

@@ -75,6 +75,8 @@ export interface DeploymentBackend {
   promote(name: string): Promise<PromotionJson>;
   revision(name: string, number: number): Promise<RevisionDetailsJson>;
   history(name: string): Promise<readonly RevisionJson[]>;
+  /** Returns the last entry of the history of each of the caller's stacks, by the stack's name. */
+  latestRevisions(): Promise<ReadonlyMap<string, RevisionJson>>;
   /** Returns the file of the last deployment, or an export if there is none or `isExport` is true. */
   file(name: string, isExport: boolean): Promise<StackFileJson>;
   /** Plans an update to `spec`, or a rollback to the previous spec. */

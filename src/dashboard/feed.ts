@@ -19,6 +19,7 @@ import {
   writeRoutes,
 } from "./overview.ts";
 import type { Outage, Overview, OverviewChange } from "./page/overview.ts";
+import { StackRowReader } from "./stack-rows.ts";
 
 export type FeedMessage =
   | { readonly kind: "overview"; readonly overview: Overview }
@@ -48,6 +49,7 @@ export class Feed {
   /** Viewers that are waiting for the full overview. They receive no changes until then. */
   readonly #newViewers = new Set<Viewer>();
   readonly #writer = new OverviewWriter();
+  readonly #stacks: StackRowReader;
   #lastOverview: OverviewMaps | null = null;
   /** The cached full overview for new viewers, or null if it must be serialized again. */
   #snapshot: Message | null = null;
@@ -62,6 +64,7 @@ export class Feed {
     this.#options = options;
     this.#backend = options.backend;
     this.#clock = options.clock;
+    this.#stacks = new StackRowReader(options.backend.stacks);
   }
 
   /**
@@ -182,6 +185,7 @@ export class Feed {
       tasks: taskRows,
       loads: this.#loads,
       routes: this.#routes,
+      stacks: await this.#stacks.read(serviceRows, this.#clock.now()),
       networks: networkRows,
       secrets: secretRows,
       configs: configRows,

@@ -59,6 +59,7 @@ export interface ClusterRows {
   readonly configs: readonly Secret[];
   readonly volumes: readonly ManagedVolumeView[];
   readonly routes: OverviewMaps["routes"];
+  readonly stacks: OverviewMaps["stacks"];
 }
 
 /** The server's representation of an overview, with one map per kind, keyed by ID. */
@@ -95,6 +96,7 @@ export class OverviewWriter {
       configs: yield* this.#rowsById(rows.configs, fileRow),
       volumes: byId(yield* mapInSteps(rows.volumes, volumeRow)),
       routes: rows.routes,
+      stacks: rows.stacks,
       upgrades: byId(
         rows.configs.filter(({ spec }) => spec.name === upgradeConfigName).flatMap(upgradeRows),
       ),
@@ -309,6 +311,9 @@ function volumeRow({ volume, state, notice, services, stack }: ManagedVolumeView
     stack,
     services,
     lastBackupAt: volume.backup?.last?.snapshot.time ?? null,
+    backup: volume.backup
+      ? { hasFailed: volume.backup.failure !== null, overdueAt: volume.backup.overdueAt }
+      : null,
   };
 }
 

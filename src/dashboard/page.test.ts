@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Browser } from "../../cluster-tests/lib/browser.ts";
 import { ids } from "../api/testing/fake-state.ts";
+import { aRoute } from "./testing/applications.ts";
 import { largeClusterState, type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
 const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;
@@ -39,11 +40,11 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
 
   test("signs in, shows why a task is pending, and offers no change without a plan", async () => {
     await browser.resize(1280, 800);
-    await browser.goto(await dashboard.link());
+    await browser.goto(`${await dashboard.link()}/cluster`);
     await browser.untilShown("1 task without a node");
     await browser.untilShown("insufficient resources");
     await look("small");
-    expect(await browser.evaluate("location.hash")).toBe("#/");
+    expect(await browser.evaluate("location.hash")).toBe("#/cluster");
     await browser.evaluate(`location.hash = "#/services/${ids.service}"`);
     await browser.untilShown("Task placement");
     await look("service");
@@ -63,25 +64,10 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
 
   test("lists a route with its link and traffic, and its problem on the first page", async () => {
     dashboard.world.routes = [
-      {
-        Route: "shop.test",
-        Host: "shop.test",
-        URL: "https://shop.test",
-        ServiceID: ids.service,
-        Service: "web",
-        Stack: "",
-        Port: 80,
-        Redirect: "",
-        BuiltIn: "",
-        Restrictions: [],
-        Tasks: { Ready: 1, Desired: 2 },
-        TLS: "internal",
-        Certificate: { Issuer: "Test CA", Serial: "0a", NotBefore: "", NotAfter: "2999-01-01" },
-        Issuance: null,
-        Traffic: { Requests: 600, RequestsPerSecond: 10, ErrorRate: 0.025, P95Ms: 25 },
+      aRoute("shop.test", {
         State: "degraded",
         Problems: [{ Summary: "renewal failing", Message: "the CA is down", NeedsAction: true }],
-      },
+      }),
     ];
     await browser.evaluate(`location.hash = "#/"`);
     await browser.untilShown("1 route needs attention");
@@ -118,7 +104,7 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
   });
 
   test("a reload keeps the session, and signing out ends it", async () => {
-    await browser.goto(`${dashboard.origin}/?reloaded`);
+    await browser.goto(`${dashboard.origin}/?reloaded#/cluster`);
     await browser.untilShown("1 task without a node");
     await browser.click("Sign out");
     await browser.untilShown("Not signed in");
@@ -128,7 +114,7 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
   test("shows 200 nodes and 5,000 tasks, including on a phone", async () => {
     const large = await serveDashboard({ world: largeClusterState(200, 5000) });
     try {
-      await browser.goto(await large.link());
+      await browser.goto(`${await large.link()}/cluster`);
       await browser.untilShown("w197");
       const ms = await browser.evaluate<number>(
         `performance.getEntriesByType("navigation")[0].startTime + performance.now()`,
@@ -171,7 +157,7 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
     const served = await serveDashboard({ world });
     try {
       await browser.resize(1280, 800);
-      await browser.goto(await served.link());
+      await browser.goto(`${await served.link()}/cluster`);
       await browser.untilShown("w2");
       await browser.evaluate(`location.hash = "#/nodes"`);
       await browser.untilShown("Paths");
@@ -212,7 +198,7 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
       world: { ...world, swarm: { ...world.swarm, nodeId: "node1" } },
     });
     try {
-      await browser.goto(await first.link());
+      await browser.goto(`${await first.link()}/cluster`);
       await browser.untilShown("w2");
       await browser.evaluate(`location.hash = "#/nodes"`);
       await first.close();

@@ -16,6 +16,7 @@ export const fakeStacks: StackBackend = {
   rollBack: notFound,
   abort: notFound,
   promote: notFound,
+  latestRevisions: async () => new Map(),
   history: notFound,
   revision: notFound,
   file: notFound,

@@ -12,7 +12,7 @@ export function accessView(
   query: URLSearchParams,
   propose: Propose,
 ): ComponentChild {
-  if (!hasRole("admin")) return [h("h1", null, "Quotas"), quotasSection(propose)];
+  if (!hasRole("admin")) return [h("h2", null, "Quotas"), quotasSection(propose)];
   return [
     sectionTabs("#/access", ["Users", "Quotas", "Audit log"], section),
     h(

@@ -3,6 +3,7 @@ import { type ComponentChild, h } from "preact";
 import type { AlertJson, SilenceJson, SilenceRequest } from "../../features/alerts/model/status.ts";
 import { alertIntervalMs, alertsPath } from "./alerts.ts";
 import type { Proposal, Propose } from "./dialog.ts";
+import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
 import { formatTimeLeft } from "./format.ts";
 import { field, onSubmit, selectInput } from "./forms.ts";
@@ -40,7 +41,7 @@ export function silencesSection(propose: Propose): ComponentChild {
       intervalMs: alertIntervalMs,
       render: (silences) =>
         silences.length === 0
-          ? h("p", { class: "empty" }, "There are no silences.")
+          ? emptyState("There are no silences. Add one with `shoal alert silence NAME DURATION`.")
           : table(["Subject", "Ends", "Comment", ""], silences.map(toRow)),
     }),
     hasRole("operator") && h("h2", null, "Add a silence"),

@@ -14,6 +14,7 @@ import {
   subjectLink,
 } from "./alerts.ts";
 import type { Proposal, Propose } from "./dialog.ts";
+import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
 import { formatAge, formatTimeLeft } from "./format.ts";
 import { hasRole } from "./identity.ts";
@@ -48,7 +49,7 @@ function alertsSection(overview: Overview, propose: Propose): ComponentChild {
       );
       return [
         warningList(Warnings),
-        open.length === 0 && h("p", { class: "empty" }, "There are no open alerts."),
+        open.length === 0 && emptyState("There are no open alerts."),
         open.slice(0, shownAlertsMax).map((alert) => alertCard(alert, overview, propose)),
         open.length > shownAlertsMax &&
           h("p", { class: "why" }, `${shownAlertsMax} of ${open.length} open alerts are shown.`),
@@ -57,7 +58,7 @@ function alertsSection(overview: Overview, propose: Propose): ComponentChild {
           headers: ["Subject", "Alert", "Ended", "Duration", ""],
           rows: resolved.map((alert) => toResolvedRow(alert, overview)),
           rowsMax: shownAlertsMax,
-          emptyText: "None.",
+          emptyText: "No alert has ended recently.",
         }),
       ];
     },
@@ -130,7 +131,7 @@ function receiversSection(propose: Propose): ComponentChild {
     intervalMs: alertIntervalMs,
     render: (receivers) =>
       receivers.length === 0
-        ? h("p", { class: "empty" }, [
+        ? h("p", { class: "empty placeholder" }, [
             "There are no receivers, so alerts are not sent anywhere. ",
             h("code", null, "shoal alert receiver create"),
             " adds one.",

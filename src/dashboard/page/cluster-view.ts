@@ -1,7 +1,9 @@
 /** The cluster view, which shows each node with its tasks, colored by service. */
 
 import { Component, type ComponentChild, createRef, h } from "preact";
-import { alertsPanel, listFiring, type OpenAlerts } from "./alerts.ts";
+import type { OpenAlerts } from "./alerts.ts";
+import { attentionPanels } from "./attention.ts";
+import { emptyState } from "./empty-state.ts";
 import {
   compareNames,
   formatCountsByService,
@@ -13,13 +15,11 @@ import {
   serviceHue,
   serviceLetter,
 } from "./format.ts";
-import { attentionPanel, formatTaskCount, healthBadge, needsAttention } from "./health.ts";
-import { hasRole } from "./identity.ts";
-import { meter } from "./meter.ts";
-import { conditionsPanel } from "./node-conditions.ts";
+import { formatTaskCount, healthBadge, needsAttention } from "./health.ts";
+import { noServicesText } from "./lists.ts";
+import { cpuMeter, meter } from "./meter.ts";
 import { formatReservations } from "./node-resources.ts";
 import type { LoadRow, NodeRow, Overview, ServiceRow, TaskRow } from "./overview.ts";
-import { routesPanel } from "./routes-view.ts";
 import { TaskGrid } from "./squares.ts";
 import { type ClusterState, unassignedKey } from "./state.ts";
 
@@ -47,27 +47,14 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     const unassignedTasks = (state.byNode.get(unassignedKey) ?? []).filter(
       ({ serviceId }) => !needsAttention(overview.health[serviceId]),
     );
-    const alerted = new Set(listFiring(alerts.Alerts).map(({ Subject }) => Subject.ID));
     return h("div", { class: "cluster" }, [
-      alertsPanel(alerts, overview),
-      conditionsPanel(Object.values(overview.nodes)),
-      attentionPanel(overview, alerted),
-      routesPanel(overview),
+      attentionPanels(overview, alerts),
       h(
         "ul",
         { class: "legend", key: "legend", "aria-label": "Services" },
         legend(overview, state),
       ),
-      Object.keys(services).length === 0 &&
-        h("p", { class: "empty", key: "empty" }, [
-          "There are no services yet. ",
-          hasRole("deployer") && [
-            h("a", { href: "#/services/new" }, "Create one"),
-            " or ",
-            h("a", { href: "#/deploy" }, "deploy a stack file"),
-            ".",
-          ],
-        ]),
+      Object.keys(services).length === 0 && emptyState(noServicesText),
       unassignedTasks.length > 0 && pendingSection(unassignedTasks, services),
       h(
         "div",
@@ -252,5 +239,5 @@ class NodeCard extends Component<CardProps, { isNear: boolean }> {
 /** Renders a bar for a node's total usage of a resource. */
 function usageBar(label: string, fraction: number | undefined, capacity: string): ComponentChild {
   const text = fraction === undefined ? "unknown" : `${percent(fraction)} of ${capacity}`;
-  return [h("span", null, label), meter(fraction ?? 0, text)];
+  return [h("span", null, label), (label === "CPU" ? cpuMeter : meter)(fraction ?? 0, text)];
 }

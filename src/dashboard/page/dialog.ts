@@ -1,5 +1,5 @@
 /** A confirmation dialog that previews a change and shows the error if the change fails. */
-import { Component, type ComponentChild, h } from "preact";
+import { Component, type ComponentChild, createRef, h } from "preact";
 import { errorText } from "./format.ts";
 import { reloadPolledData } from "./loader.ts";
 
@@ -37,6 +37,7 @@ interface State {
 export class Dialog extends Component<Props, State> {
   override state: State = { change: null, isBusy: false, error: "", warnings: null };
   readonly #opener = document.activeElement;
+  readonly #closeButton = createRef<HTMLButtonElement>();
 
   override componentDidMount(): void {
     this.props.proposal.prepare().then(
@@ -45,10 +46,18 @@ export class Dialog extends Component<Props, State> {
     );
   }
 
+  /** The buttons lose the focus while they are disabled. */
+  override componentDidUpdate(_: Props, { isBusy }: State): void {
+    if (isBusy && !this.state.isBusy) this.#closeButton.current?.focus();
+  }
+
   /** The browser restores the focus only if a dialog is closed before it is removed. */
   override componentWillUnmount(): void {
     const opener = this.#opener;
-    if (opener instanceof HTMLElement) queueMicrotask(() => opener.focus());
+    queueMicrotask(() => {
+      if (opener instanceof HTMLElement && opener.isConnected) opener.focus();
+      else document.querySelector("main")?.focus({ preventScroll: true });
+    });
   }
 
   #run(change: PreparedChange): void {
@@ -93,10 +102,24 @@ export class Dialog extends Component<Props, State> {
       },
       [
         h("h2", null, proposal.title),
-        h("div", { class: "preview" }, this.#renderBody()),
+        h(
+          "div",
+          {
+            class: "preview",
+            tabIndex: 0,
+            role: "group",
+            "aria-label": "Preview",
+            "aria-live": "polite",
+          },
+          this.#renderBody(),
+        ),
         error !== "" && h("p", { class: "error", role: "alert" }, error),
         h("p", { class: "buttons" }, [
-          h("button", { onClick: close, disabled: isBusy }, isApplied ? "Close" : "Cancel"),
+          h(
+            "button",
+            { ref: this.#closeButton, autofocus: true, onClick: close, disabled: isBusy },
+            isApplied ? "Close" : "Cancel",
+          ),
           change !== null &&
             !isApplied &&
             h(

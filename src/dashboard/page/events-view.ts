@@ -20,7 +20,7 @@ export function eventsView(overview: Overview): ComponentChild {
       h(SearchableTable, {
         headers: ["Time", "Event", "Object", "Node", "Details"],
         rows: events.map((event) => toRow(event, overview)),
-        emptyText: "There were no events in the last hour.",
+        emptyText: "There were no events in the last hour. Follow new ones with `docker events`.",
       }),
     ],
   });

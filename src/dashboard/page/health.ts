@@ -67,13 +67,13 @@ export function needsAttention(health: HealthRow | undefined): boolean {
   return health?.severity === "problem" || health?.state === "held";
 }
 
-/** Lists the services that will not recover or continue without an operator, and have no alert yet. */
+/** Lists the services that will not recover or continue without an operator, except the IDs in `omitted`. */
 export function attentionPanel(
   { services, health }: Overview,
-  alerted: ReadonlySet<string>,
+  omitted: ReadonlySet<string>,
 ): ComponentChild {
   const rows = Object.values(health)
-    .filter((verdict) => needsAttention(verdict) && !alerted.has(verdict.id))
+    .filter((verdict) => needsAttention(verdict) && !omitted.has(verdict.id))
     .map((verdict) => ({ verdict, name: services[verdict.id]?.name ?? verdict.id }))
     .sort((a, b) => compareNames(a.name, b.name));
   if (rows.length === 0) return null;

@@ -13,6 +13,9 @@ import type { ClusterState } from "./state.ts";
 import { SearchableTable } from "./table.ts";
 import { sectionTabs } from "./tabs.ts";
 
+export const noServicesText =
+  "There are no services yet. Create one with `docker service create --name NAME IMAGE`.";
+
 export function servicesView(overview: Overview): ComponentChild {
   const openForm = (path: string) => () => location.assign(path);
   return h("div", null, [
@@ -21,7 +24,7 @@ export function servicesView(overview: Overview): ComponentChild {
         h("button", { onClick: openForm("#/services/new"), class: "main" }, "New service"),
         h("button", { onClick: openForm("#/deploy") }, "Deploy a stack"),
       ]),
-    servicesTable(Object.values(overview.services), overview, "There are no services yet."),
+    servicesTable(Object.values(overview.services), overview, noServicesText),
   ]);
 }
 
@@ -29,6 +32,7 @@ export function servicesTable(
   services: readonly ServiceRow[],
   overview: Overview,
   emptyText: string,
+  rowsMax: number = services.length,
 ): ComponentChild {
   const hasSeveralStacks = services.some(({ stack }) => stack !== services[0]?.stack);
   const rows = services.toSorted(byName).map((service) => {
@@ -54,11 +58,11 @@ export function servicesTable(
     };
   });
   const headers = ["Name", "State", "Tasks", "Mode", "Image", "Ports", "Last updated"];
-  return h(SearchableTable, { key: "services", headers, rows, emptyText });
+  return h(SearchableTable, { key: "services", headers, rows, rowsMax, emptyText });
 }
 
 /** Renders the published ports. A TCP port of the routing mesh links to the dashboard's host. */
-export function portLinks({ ports, meshPorts }: ServiceRow): ComponentChild {
+export function portLinks({ ports, meshPorts }: ServiceRow): ComponentChild[] {
   return ports.map((text) => {
     const port = Number.parseInt(text, 10);
     if (!text.endsWith("/tcp") || !meshPorts.includes(port))
@@ -163,6 +167,7 @@ export function networksView(overview: Overview): ComponentChild {
       };
     });
   const headers = ["Name", "Subnet", "Kind", "Services"];
-  const emptyText = "There are no swarm networks yet.";
+  const emptyText =
+    "There are no swarm networks yet. Create one with `docker network create --driver overlay NAME`.";
   return h(SearchableTable, { key: "networks", headers, rows, emptyText });
 }

@@ -11,6 +11,8 @@ interface Props<T> {
   readonly intervalMs?: number;
   /** If set, nothing is shown while the data is first loaded. */
   readonly isQuiet?: boolean;
+  /** If set, it is rendered while the data is first loaded. */
+  readonly initialValue?: T;
   /** If set, a failed request is repeated only when the user asks for it. */
   readonly isExpensive?: boolean;
 }
@@ -33,7 +35,13 @@ export function onReload(listener: () => void): () => void {
 }
 
 class Loader<T> extends Component<Props<T>, State<T>> {
-  override state: State<T> = { result: null, error: "" };
+  override state: State<T> = {
+    result:
+      this.props.initialValue === undefined
+        ? null
+        : { value: this.props.initialValue, loadedAt: Date.now() },
+    error: "",
+  };
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isLoading = false;
   #isOutdated = false;

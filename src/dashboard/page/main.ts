@@ -8,10 +8,11 @@
 
 import { Component, type ComponentChild, h, render } from "preact";
 import type { FeedMessage } from "../feed.ts";
-import { alertCount, noAlerts, type OpenAlerts, watchAlerts } from "./alerts.ts";
+import { noAlerts, type OpenAlerts, watchAlerts } from "./alerts.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
 import { plural } from "./format.ts";
-import { describeIdentity, getIdentity, hasRole } from "./identity.ts";
+import { describeIdentity, getIdentity } from "./identity.ts";
+import { focusView, navigation, skipLink } from "./navigation.ts";
 import { outageBanner } from "./outage-banner.ts";
 import type { Outage, Overview } from "./overview.ts";
 import { route } from "./router.ts";
@@ -19,21 +20,9 @@ import { onSessionChange, signIn, signOut } from "./session.ts";
 import { SignInView } from "./sign-in-view.ts";
 import { ClusterState } from "./state.ts";
 import { type Connection, subscribe } from "./stream.ts";
+import { ThemeSwitch, watchTheme } from "./theme.ts";
 import { findUnsavedText, proposeDiscard } from "./unsaved-edits.ts";
 
-const tabs = [
-  ["#/", "Cluster"],
-  ["#/alerts", "Alerts"],
-  ["#/stacks", "Stacks"],
-  ["#/services", "Services"],
-  ["#/routes", "Routes"],
-  ["#/logs", "Logs"],
-  ["#/nodes", "Nodes"],
-  ["#/networks", "Networks"],
-  ["#/storage", "Storage"],
-  ["#/events", "Events"],
-  ["#/access", "Access"],
-] as const;
 /** The interval at which the page is rendered again, so that the ages on it advance. */
 const ageRefreshIntervalMs = 5_000;
 
@@ -91,6 +80,10 @@ class Page extends Component<object, State> {
     );
   }
 
+  override componentDidUpdate(_: object, { path }: State): void {
+    if (path !== this.state.path) focusView(path, this.state.path);
+  }
+
   #navigate(path: string): void {
     if (path === this.state.path) return;
     // The URL has already changed. It shows the current view until the user has decided.
@@ -129,20 +122,14 @@ class Page extends Component<object, State> {
       route(path, this.#cluster, overview, alerts, (proposal) => this.setState({ proposal }));
     document.title = view === null ? "Shoal" : `${view.title} · Shoal`;
     const identity = getIdentity();
-    const links = tabs
-      .filter(([href]) => href !== "#/logs" || hasRole("operator"))
-      .map(([href, text]) =>
-        h("a", { href, "aria-current": isActiveTab(href, path) ? "page" : undefined }, [
-          text,
-          href === "#/alerts" && alertCount(alerts),
-        ]),
-      );
     return [
       h("header", null, [
+        skipLink(path),
         h("a", { href: "#/", class: "logo" }, "Shoal"),
-        h("nav", { "aria-label": "Views" }, links),
+        navigation(path, alerts),
         h("p", { class: "summary" }, isStale ? "state unknown" : overview && summarize(overview)),
         identity !== null && h("span", { class: "chip" }, describeIdentity(identity)),
+        h(ThemeSwitch, null),
         h(
           "button",
           { class: "sign-out", onClick: () => this.#leave(() => this.#signOut()) },
@@ -153,7 +140,7 @@ class Page extends Component<object, State> {
       signOutError !== "" && h("p", { class: "banner", role: "alert" }, signOutError),
       h(
         "main",
-        { class: isStale ? "stale" : "" },
+        { class: isStale ? "stale" : "", tabIndex: -1, "aria-label": view?.title },
         view === null
           ? !isStale && h("p", { class: "empty" }, "Loading cluster state…")
           : // A disabled fieldset disables all forms and buttons in it.
@@ -188,9 +175,8 @@ function summarize(overview: Overview): string {
 function currentPath(): string {
   return location.hash.startsWith("#/") ? location.hash.slice(1) : "/";
 }
-function isActiveTab(href: string, path: string): boolean {
-  return href === "#/" ? path === "/" : path.startsWith(href.slice(1));
-}
+
+watchTheme();
 
 /**
  * A sign-in link has the form `#TOKEN`, optionally followed by the view to open, as in

@@ -6,10 +6,19 @@ import { percent } from "./format.ts";
 const warningThreshold = 0.9;
 
 export function meter(fraction: number, text: string): ComponentChild {
+  return renderMeter(fraction, text, fraction > warningThreshold);
+}
+
+/** A reading of the CPUs covers a few seconds, in which any build can use them all. It is never a warning. */
+export function cpuMeter(fraction: number, text: string): ComponentChild {
+  return renderMeter(fraction, text, false);
+}
+
+function renderMeter(fraction: number, text: string, isFull: boolean): ComponentChild {
   return h("span", { class: "meter" }, [
     h(
       "span",
-      { class: fraction > warningThreshold ? "bar full" : "bar", "aria-hidden": "true" },
+      { class: isFull ? "bar full" : "bar", "aria-hidden": "true" },
       h("i", { style: `width:${percent(Math.min(1, fraction))}` }),
     ),
     h("span", null, text),

@@ -1,4 +1,5 @@
 /** The cluster overview that is sent to browsers, with a compact row for each object. */
+import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import type { RolloutOperation } from "../../model/service.ts";
 import type { HealthSeverity, ServiceHealth } from "../../model/service-health.ts";
 
@@ -127,6 +128,15 @@ export interface VolumeRow {
   readonly stack: string;
   readonly services: readonly string[];
   readonly lastBackupAt: number | null;
+  /** Null if the volume is not backed up. */
+  readonly backup: { readonly hasFailed: boolean; readonly overdueAt: number | null } | null;
+}
+/** A stack. Its name serves as its ID. */
+export interface StackRow {
+  readonly name: string;
+  /** The end date of a preview, or null for a permanent stack. */
+  readonly expiresAt: string | null;
+  readonly latest: RevisionJson | null;
 }
 /** An HTTP route. Its numbers are formatted as in `shoal http ls`. */
 export interface RouteRow {
@@ -168,6 +178,7 @@ export interface Overview {
   readonly configs: Rows<FileRow>;
   readonly volumes: Rows<VolumeRow>;
   readonly routes: Rows<RouteRow>;
+  readonly stacks: Rows<StackRow>;
   readonly upgrades: Rows<UpgradeRow>;
 }
 /** The rows that were added or changed. Null marks a removed row. */
@@ -185,6 +196,7 @@ export const overviewKinds: readonly (keyof Overview)[] = [
   "configs",
   "volumes",
   "routes",
+  "stacks",
   "upgrades",
 ];
 

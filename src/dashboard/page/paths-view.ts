@@ -1,6 +1,7 @@
 /** Renders the paths between the nodes in the mesh, as `shoal node paths` lists them. */
 import { type ComponentChild, h } from "preact";
 import type { NodePathsJson, PathJson } from "../../features/mesh/model/status.ts";
+import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
 import { compareNames, formatSize } from "./format.ts";
 import { loader } from "./loader.ts";
@@ -19,7 +20,8 @@ export const isInMesh = (node: NodeRow): boolean => node.meshAddress !== "";
 
 /** Renders the paths of all nodes. */
 export function pathsTable(nodes: readonly NodeRow[]): ComponentChild {
-  if (!nodes.some(isInMesh)) return h("p", { class: "empty" }, "The mesh is off.");
+  if (!nodes.some(isInMesh))
+    return emptyState("The mesh is off. Switch it on with `shoal swarm update --mesh on`.");
   if (nodes.length <= listedNodesMax) return loadPaths("");
   const text = `The swarm has more than ${listedNodesMax} nodes. Open a node to see its paths.`;
   return h("p", { class: "empty" }, text);

@@ -1,6 +1,7 @@
 /** Lists the quotas of stacks with their usage, and lets admins set and remove them. */
 import { type ComponentChild, h } from "preact";
 import type { Proposal, Propose } from "./dialog.ts";
+import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
 import { formatBytes, formatCpus } from "./format.ts";
 import { field, onSubmit } from "./forms.ts";
@@ -59,7 +60,7 @@ export function quotasSection(propose: Propose): ComponentChild {
   return [
     loadQuotas((quotas) =>
       quotas.length === 0
-        ? h("p", { class: "empty" }, "No stack has a quota.")
+        ? emptyState("No stack has a quota. An admin sets one with `shoal quota set`.")
         : table(["Stack", ...labels, ""], quotas.map(toRow)),
     ),
     isAdmin && [h("h2", null, "Set a quota"), quotaForm(propose)],

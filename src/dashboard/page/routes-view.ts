@@ -16,7 +16,8 @@ export function routesView(overview: Overview): ComponentChild {
     facets: { State: route.state, Stack: route.stack },
     cells: renderCells(route),
   }));
-  const emptyText = "There are no routes yet. The label shoal.http gives a service one.";
+  const emptyText =
+    "There are no routes yet. Add one with `docker service update --label-add shoal.http=HOST:PORT SERVICE`.";
   return h(SearchableTable, { key: "routes", headers, rows, emptyText });
 }
 
@@ -35,8 +36,13 @@ export function stackRoutes(overview: Overview, name: string): ComponentChild {
 }
 
 /** Lists the routes that wait or are degraded. */
-export function routesPanel(overview: Overview): ComponentChild {
-  const routes = listRoutes(overview).filter(({ state }) => state !== "serving");
+export function routesPanel(
+  overview: Overview,
+  omittedStacks: ReadonlySet<string>,
+): ComponentChild {
+  const routes = listRoutes(overview).filter(
+    ({ state, stack }) => state !== "serving" && !omittedStacks.has(stack),
+  );
   if (routes.length === 0) return null;
   const severity = routes.some(({ state }) => state === "waiting") ? "problem" : "notice";
   const items = routes

@@ -20,7 +20,8 @@ export class ClusterState {
     if (message.kind === "outage") {
       if (before !== null) this.overview = withOutage(before, message.outage);
     } else if (message.kind === "overview") {
-      this.overview = message.overview;
+      // Behind a route, the stream can come from a manager of an earlier release, which sends no stacks.
+      this.overview = { ...message.overview, stacks: message.overview.stacks ?? {} };
       this.byNode.clear();
       this.byService.clear();
       this.#regroup([], Object.values(message.overview.tasks));

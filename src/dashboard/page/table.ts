@@ -1,22 +1,51 @@
-/** Tables, with an optional search field and filters. */
+/** Tables, with an optional search field, filters and sorting. */
 import { Component, type ComponentChild, h } from "preact";
+import { emptyState } from "./empty-state.ts";
+import { cellText, nextOrder, sortRows, type TableOrder } from "./table-order.ts";
 
 export interface TableRow {
   readonly key: string;
   readonly cells: readonly ComponentChild[];
 }
 
-export function table(headers: readonly string[], rows: readonly TableRow[]): ComponentChild {
-  const renderRow = ({ key, cells }: TableRow) =>
+interface Sorting {
+  readonly order: TableOrder | null;
+  readonly onChange: (order: TableOrder | null) => void;
+}
+
+function headerCell(header: string, column: number, sorting?: Sorting): ComponentChild {
+  if (header === "") return h("th", { scope: "col" }, h("span", { class: "unseen" }, "Actions"));
+  if (sorting === undefined) return h("th", { scope: "col" }, header);
+  const { order, onChange } = sorting;
+  return h(
+    "th",
+    { scope: "col", "aria-sort": order?.column === column ? order.direction : undefined },
+    h("button", { type: "button", onClick: () => onChange(nextOrder(order, column)) }, header),
+  );
+}
+
+/** Browsers wrap after a hyphen and before a unit, so a single name or a short value is marked. */
+function isSingleValue(cell: ComponentChild): boolean {
+  return !Array.isArray(cell) && /^(\S*|.{0,12})$/.test(cellText(cell));
+}
+
+/** A table that is too wide scrolls, also by keyboard. */
+export function table(
+  headers: readonly string[],
+  rows: readonly TableRow[],
+  sorting?: Sorting,
+): ComponentChild {
+  const renderCell = (cell: ComponentChild, column: number) =>
     h(
-      "tr",
-      { key },
-      cells.map((cell, index) => h("td", { "data-head": headers[index] }, cell)),
+      "td",
+      { "data-head": headers[column], class: isSingleValue(cell) ? "single" : undefined },
+      cell,
     );
-  const headerCells = headers.map((header) => h("th", { scope: "col" }, header));
+  const renderRow = ({ key, cells }: TableRow) => h("tr", { key }, cells.map(renderCell));
+  const headerCells = headers.map((header, column) => headerCell(header, column, sorting));
   return h(
     "div",
-    { class: "scroll" },
+    { class: "scroll", tabIndex: 0, role: "group", "aria-label": "Scrollable table" },
     h("table", null, [
       h("thead", null, h("tr", null, headerCells)),
       h("tbody", null, rows.map(renderRow)),
@@ -86,31 +115,38 @@ export function filterField(
 interface Props {
   readonly headers: readonly string[];
   readonly rows: readonly SearchableRow[];
-  /** The text that replaces a table without any rows. */
+  /** The text that replaces a table without any rows. Backticks enclose a command. */
   readonly emptyText: string;
-  /** Only this many of the matching rows are shown. */
+  /** Only this many of the matching rows are shown, until the user asks for more. */
   readonly rowsMax?: number;
 }
 interface State {
   query: string;
   filters: Readonly<Record<string, string>>;
+  order: TableOrder | null;
+  extraRows: number;
 }
+const extraRowsStep = 100;
 
 export class SearchableTable extends Component<Props, State> {
-  override state: State = { query: "", filters: {} };
+  override state: State = { query: "", filters: {}, order: null, extraRows: 0 };
 
   override render(
-    { headers, rows, emptyText, rowsMax }: Props,
-    { query, filters }: State,
+    { headers, rows, emptyText, rowsMax = rows.length }: Props,
+    { query, filters, order, extraRows }: State,
   ): ComponentChild {
-    if (rows.length === 0) return h("p", { class: "empty" }, emptyText);
+    if (rows.length === 0) return emptyState(emptyText);
     const labels = Object.keys(rows[0]?.facets ?? {});
     const matching = rows.filter(
       ({ keywords, facets = {} }) =>
         matchesSearch([...keywords, ...Object.values(facets)].join(" "), query) &&
         labels.every((label) => !filters[label] || facets[label] === filters[label]),
     );
-    const shown = matching.slice(0, rowsMax);
+    const shown = (order === null ? matching : sortRows(matching, order)).slice(
+      0,
+      rowsMax + extraRows,
+    );
+    const showMore = () => this.setState({ extraRows: extraRows + extraRowsStep });
     return h("div", null, [
       h("div", { class: "filters" }, [
         searchField(query, (value) => this.setState({ query: value })),
@@ -126,8 +162,10 @@ export class SearchableTable extends Component<Props, State> {
           h("span", { class: "why" }, `${shown.length} of ${rows.length}`),
       ]),
       matching.length === 0
-        ? h("p", { class: "empty" }, "No rows match the search and filters.")
-        : table(headers, shown),
+        ? emptyState("No rows match the search and filters.")
+        : table(headers, shown, { order, onChange: (next) => this.setState({ order: next }) }),
+      shown.length < matching.length &&
+        h("p", null, h("button", { type: "button", onClick: showMore }, "Show more")),
     ]);
   }
 }

@@ -38,7 +38,7 @@ export function usersSection(propose: Propose): ComponentChild {
           rows: users
             .toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name))
             .map((user) => toRow(user, propose)),
-          emptyText: "There are no users yet.",
+          emptyText: "There are no users yet. Create one with `shoal user create`.",
         }),
     }),
     h("h2", null, "Add a user"),

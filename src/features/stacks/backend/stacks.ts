@@ -55,6 +55,18 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       remarks,
     };
   };
+  const writeHistory = (view: View, name: string, revisions: readonly StackRevision[]) => {
+    const outcomes = listStackOutcomes(view, revisions, clock.now());
+    return revisions.map((revision, index) => {
+      const judged = present(outcomes[index], "the outcome of each revision");
+      const Edited = revision === revisions.at(-1) && wasEdited(view, revision);
+      const Rollout = writeRollout(revision, view, user);
+      const Details = Rollout?.Message || describeServices(judged);
+      const Advice = revision === revisions.at(-1) && adviseOnStack(view, name, clock.now());
+      const extras = { ...(Rollout && { Rollout }), ...(Advice && { Advice }) };
+      return { ...writeRevision(revision, judged.outcome), Details, Edited, ...extras };
+    });
+  };
 
   return {
     async plan(stack, planOptions) {
@@ -119,17 +131,22 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       const { view } = await store.linearizedState();
       const revisions = listStackRevisions(view, name);
       if (revisions.length === 0) requireServices(view, name);
-      const outcomes = listStackOutcomes(view, revisions, clock.now());
-      return revisions.map((revision, index) => {
-        const judged = present(outcomes[index], "the outcome of each revision");
-        const Edited = revision === revisions.at(-1) && wasEdited(view, revision);
-        const Rollout = writeRollout(revision, view, user);
-        const Details = Rollout?.Message || describeServices(judged);
-        const Advice = revision === revisions.at(-1) && adviseOnStack(view, name, clock.now());
-        const extras = { ...(Rollout && { Rollout }), ...(Advice && { Advice }) };
-        return { ...writeRevision(revision, judged.outcome), Details, Edited, ...extras };
-      });
+      return writeHistory(view, name, revisions);
     },
+    latestRevisions: () =>
+      store.readAll(function* (view) {
+        const latest = new Map<string, RevisionJson>();
+        for (const { stack } of view.table("stackRevisions").all()) {
+          if (latest.has(stack) || (user !== null && !ownsStack(user, stack))) continue;
+          // The outcome of a revision depends on the one before it.
+          const revision = writeHistory(view, stack, listStackRevisions(view, stack).slice(-2)).at(
+            -1,
+          );
+          if (revision !== undefined) latest.set(stack, revision);
+          yield;
+        }
+        return latest;
+      }),
     async file(name, isExport) {
       requireOwnStack(name);
       return await store.readAll(function* (view) {

@@ -11,7 +11,7 @@ import { createApiServer } from "../../../../api/server.ts";
 import { fakeBackend } from "../../../../api/testing/fake-backend.ts";
 import { aFakeState, aVolume, type FakeState } from "../../../../api/testing/fake-state.ts";
 import type { Backend, ServerBackend } from "../../../../backend/backend.ts";
-import type { Caller } from "../../../../backend/requests.ts";
+import { type Caller, getCredential } from "../../../../backend/requests.ts";
 import {
   type ClusterBackendOptions,
   createClusterBackend,
@@ -69,6 +69,8 @@ export interface AccessFixture {
   call(user: string, method: string, path: string, body?: unknown): Promise<Reply>;
   /** Returns a value for `DOCKER_HOST` on which every request is sent as `user`. */
   listenAs(user: string): Promise<string>;
+  /** Returns the backend as `user` sees it. */
+  backendOf(user: string): Promise<Backend>;
   /** Replaces all rows with those that the fixture started with. */
   reset(): void;
   close(): Promise<void>;
@@ -137,6 +139,11 @@ export async function openAccessFixture(
     open,
     call,
     listenAs: async (user) => `tcp://127.0.0.1:${await listen(user)}`,
+    async backendOf(user) {
+      const credential = present(getCredential(createCaller(user, expiresAt)), "a credential");
+      const principal = await backend.access.authenticate(credential);
+      return { ...backend, ...backend.access.scope(principal, () => {}) };
+    },
     reset() {
       store.load({ ...snapshot, index: store.view().index });
       audit.length = 0;
