@@ -27,6 +27,7 @@ import { serviceRevisionRoutes, stackRoutes } from "../features/stacks/api/stack
 import { swarmBackupRoutes } from "../features/swarm-backups/api/swarm-backups.ts";
 import { managedVolumeRoutes } from "../features/volumes/api/managed-volumes.ts";
 import { volumeBackupRoutes } from "../features/volumes/api/volume-backups.ts";
+import { volumeFileRoutes } from "../features/volumes/api/volume-files.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { unmapIpv4Address } from "../lib/host-port.ts";
@@ -93,6 +94,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   consoleRoutes,
   managedVolumeRoutes,
   volumeBackupRoutes,
+  volumeFileRoutes,
   meshRoutes,
   rebootRoutes,
   swarmBackupRoutes,

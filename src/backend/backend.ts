@@ -38,6 +38,7 @@ import type { SwarmBackend } from "./swarm.ts";
 import type { SwarmBackupBackend } from "./swarm-backups.ts";
 import type { DashboardBackend, SystemBackend } from "./system.ts";
 import type { VolumeBackupBackend } from "./volume-backups.ts";
+import type { VolumeFileBackend } from "./volume-files.ts";
 import type { VolumeBackend } from "./volumes.ts";
 
 /**
@@ -69,6 +70,7 @@ export interface Backend {
   readonly volumes: VolumeBackend;
   readonly managedVolumes: ManagedVolumeBackend;
   readonly volumeBackups: VolumeBackupBackend;
+  readonly volumeFiles: VolumeFileBackend;
   readonly http: HttpBackend;
   readonly logs: LogBackend;
   readonly plugins: PluginBackend;

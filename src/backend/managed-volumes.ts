@@ -1,5 +1,7 @@
 /** The backend contract for the volumes that the managers track. */
+
 import type { ManagedVolume } from "../features/volumes/model/managed-volume.ts";
+import type { MoveTargetJson } from "../features/volumes/model/volume-types.ts";
 
 /** A managed volume with the values that are derived from other rows. */
 export interface ManagedVolumeView {
@@ -23,6 +25,8 @@ export interface ManagedVolumeBackend {
   get(name: string): Promise<ManagedVolumeView>;
   /** Starts a move. If `node` is null, the scheduler chooses one. */
   move(name: string, node: string | null): Promise<StartedTransfer>;
+  /** Returns the other nodes, each with the reason why the volume cannot move there, if any. */
+  listMoveTargets(name: string): Promise<readonly MoveTargetJson[]>;
   /** Starts the switch to the standby copy. */
   promote(name: string): Promise<StartedTransfer>;
   /** Returns warnings about what the tasks would lack after a promotion. It changes nothing. */

@@ -46,7 +46,7 @@ export interface VolumeBackupBackend {
   ): Promise<{ readonly jobId: string; readonly snapshot: RelatedSnapshot }>;
 }
 
-/** A failure to read a repository. Its message may quote the secret, such as the server's address. */
+/** A failure to read a repository or a volume. Its message may quote the secret, or a path on a node. */
 export class RepositoryError extends ShoalError {
   readonly operation: string;
 

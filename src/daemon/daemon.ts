@@ -49,6 +49,7 @@ import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
+import type { VolumeFilesRequest } from "../wire/volume-files.ts";
 import type { VolumeRequest } from "../wire/volumes.ts";
 import { listenForShutdown } from "./adapters/init-system/shutdown-socket.ts";
 import { warnOfMissingRuntimes } from "./adapters/installed-runtimes.ts";
@@ -352,6 +353,7 @@ async function openNode(
     usedImages: (body) => serveUsedImages(swarm, body, (name) => images.collection.keep(name)),
     disk: (body) => housekeeping.handleRequest(body),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
+    volumeFiles: (body, response) => worker.serveVolumeFiles(body as VolumeFilesRequest, response),
     volumes: (body) => worker.handleVolumeRequest(body as VolumeRequest),
     hasVolume: (name) => engine.volumes.list().some((volume) => volume.name === name),
     beforeLeave: () => networks.leaveCluster(),

@@ -18,6 +18,11 @@ import type { NodeMesh } from "../features/mesh/node/node-mesh.ts";
 import { createTaskSources } from "../features/scaling/node/adapters/task-sources.ts";
 import { createSleepHost } from "../features/sleep/node/adapters/core-host.ts";
 import { createResticStore } from "../features/volumes/backup/adapters/restic-store.ts";
+import { createDirectorySource } from "../features/volumes/files/adapters/directory-source.ts";
+import {
+  createFileServer,
+  type FileServer,
+} from "../features/volumes/files/adapters/file-server.ts";
 import { parseBackupRepository } from "../features/volumes/model/backup-repository.ts";
 import type { BackupSnapshot } from "../features/volumes/model/backup-snapshot.ts";
 import { DiskVolumeHost } from "../features/volumes/node/adapters/volume-host.ts";
@@ -64,6 +69,7 @@ export interface WorkerOpener {
   /** Serves a connection from a node that copies a managed volume. */
   serveVolumeCopy(connection: Duplex, peerNodeId: string): void;
   handleVolumeRequest(request: VolumeRequest): Promise<VolumeProbe>;
+  readonly serveVolumeFiles: FileServer;
   /** Returns the IDs of the images that the tasks on this node's standby copies would need. */
   listStandbyImageIds(): readonly string[];
   /** Lists the snapshots of a volume in a backup repository. */
@@ -97,18 +103,19 @@ export function createWorkerOpener(dependencies: {
   let agent: Agent | null = null;
   let currentMesh: NodeMesh | null = null;
   dependencies.conditions.include(() => [currentMesh?.finding ?? []].flat());
+  const backupStore = createResticStore({
+    workDirectory: join(dependencies.roots.dataRoot, "restic"),
+    corePath: dependencies.corePath,
+    proxies: dependencies.proxies,
+    clock,
+  });
   const volumeHost = new DiskVolumeHost({
     engine,
     images: dependencies.images,
     hasImage: (image) => dependencies.findImageId(image) !== null,
     dataRoot: dependencies.roots.dataRoot,
     execRoot: dependencies.roots.execRoot,
-    backupStore: createResticStore({
-      workDirectory: join(dependencies.roots.dataRoot, "restic"),
-      corePath: dependencies.corePath,
-      proxies: dependencies.proxies,
-      clock,
-    }),
+    backupStore,
     corePath: dependencies.corePath,
     connect: ({ address, nodeId }) =>
       openEngineConnection(address, dependencies.identity(), nodeId, clusterPaths.volumeCopy),
@@ -118,8 +125,16 @@ export function createWorkerOpener(dependencies: {
   return {
     async listSnapshots({ secret, volumeName }) {
       const repository = parseBackupRepository(secret.name, secret.data);
-      return await volumeHost.backups.store.snapshots(repository, volumeName);
+      return await backupStore.snapshots(repository, volumeName);
     },
+    serveVolumeFiles: createFileServer(async (origin) =>
+      origin.kind === "volume"
+        ? createDirectorySource(await volumeHost.findDirectory(origin))
+        : backupStore.openSnapshot(
+            parseBackupRepository(origin.secret.name, origin.secret.data),
+            origin.id,
+          ),
+    ),
     listStandbyImageIds: () =>
       listStandbyImages(agent?.parts ?? []).flatMap(
         (image) => dependencies.findImageId(image) ?? [],

@@ -16,6 +16,7 @@ import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/err
 import { getHost, joinAddress } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import { type NodeQueries, SwarmActivity } from "./activity.ts";
+import { DownloadTickets } from "./download-tickets.ts";
 import { Feed } from "./feed.ts";
 import {
   keepAliveIntervalMs,
@@ -185,6 +186,7 @@ class DashboardHandler {
   readonly #options: HandlerOptions;
   readonly #site: Site;
   readonly #signIns: SignIns;
+  readonly #downloads: DownloadTickets;
   readonly #openResponses: OpenResponses;
   readonly #outages: OutageProbe;
   readonly #activity: SwarmActivity;
@@ -197,6 +199,7 @@ class DashboardHandler {
     this.#site = site;
     this.#options = options;
     this.#signIns = new SignIns(options.signIns, options.clock);
+    this.#downloads = new DownloadTickets(options.clock);
     this.#openResponses = new OpenResponses(options.signIns, this.#signIns, options.clock);
     this.#outages = new OutageProbe(options.node, options.clock);
     this.#activity = new SwarmActivity(options.nodes, options.clock);
@@ -215,6 +218,7 @@ class DashboardHandler {
   }
 
   async handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    this.#redeemTicket(request);
     const [path = "/"] = (request.url ?? "/").split("?");
     const method = request.method ?? "GET";
     response.setHeader("x-content-type-options", "nosniff");
@@ -258,6 +262,15 @@ class DashboardHandler {
     );
   }
 
+  /** Turns a request with a download ticket into the request that the ticket stands for. */
+  #redeemTicket(request: IncomingMessage): void {
+    const ticket = /^GET \/download\/(.+)/.exec(`${request.method} ${request.url}`)?.[1];
+    const download = ticket === undefined ? null : this.#downloads.redeem(ticket);
+    if (download === null) return;
+    request.url = download.url;
+    request.headers[tokenHeader] = download.token;
+  }
+
   /** A manager's own port only refers to the route, whose name the providers redirect to. */
   #handleLogin(request: IncomingMessage, response: ServerResponse): boolean {
     const { logins } = this.#options;
@@ -287,6 +300,15 @@ class DashboardHandler {
         await admit("simulate", "stack");
         const body = await readLimitedBody(request, stackBytesMax);
         return sendJsonText(response, 200, await this.#options.planStack(body, closed.signal));
+      }
+      case "POST /download": {
+        await admit("export", "volume");
+        const url = new URLSearchParams(query).get("url") ?? "";
+        return sendJsonText(
+          response,
+          200,
+          JSON.stringify(this.#downloads.issue(session.token, url)),
+        );
       }
       case "GET /stream": {
         const admission = await admit("watch", "swarm");

@@ -34,6 +34,7 @@ export function createClusterHandlers(options: {
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
+  readonly volumeFiles: ClusterHandlers["volumeFiles"];
   readonly volumes: ClusterHandlers["volumes"];
 }): Omit<ClusterHandlers, "access"> {
   function requireManager(): Manager {
@@ -97,6 +98,7 @@ export function createClusterHandlers(options: {
     registryLogins: options.registryLogins,
     usedImages: options.usedImages,
     snapshots: options.snapshots,
+    volumeFiles: options.volumeFiles,
     volumes: options.volumes,
     imageHolders: (image, nodeId, isNear) =>
       (isNear ? findNearImageSources : findImageHolders)(

@@ -87,6 +87,7 @@ function open(dataRoot: string): SwarmNode {
     registryLogins: async () => ({ logins: [] }),
     usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],
+    volumeFiles: async (_body, response) => void response.end(),
     volumes: async () => ({}),
     engine: () => {},
     onFatal: (error) => {

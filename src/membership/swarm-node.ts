@@ -73,6 +73,7 @@ export interface SwarmNodeOptions
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
+  readonly volumeFiles: ClusterHandlers["volumeFiles"];
   readonly volumes: ClusterHandlers["volumes"];
   /** Returns true if this host has a local volume of that name. */
   readonly hasVolume: (name: string) => boolean;
@@ -173,6 +174,7 @@ class DefaultSwarmNode implements SwarmNode {
         registryLogins: options.registryLogins,
         usedImages: options.usedImages,
         snapshots: options.snapshots,
+        volumeFiles: options.volumeFiles,
         volumes: options.volumes,
       }),
       changes: this.#changes,

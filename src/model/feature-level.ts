@@ -56,6 +56,8 @@ export const featureLevels = {
   logins: 16,
   /** Stacks that expire, volumes that start as a copy, and quotas for a pattern of stacks. */
   previews: 16,
+  /** Reading the files of volumes and snapshots. */
+  volumeFiles: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 

@@ -479,6 +479,8 @@ export const clusterPaths = {
   snapshots: "/shoal/v1/snapshots",
   /** POST a VolumeRequest with a manager's certificate. Earlier releases return 404. */
   volumes: "/shoal/v1/volumes",
+  /** POST a VolumeFilesRequest with a manager's certificate. Earlier releases return 404. */
+  volumeFiles: "/shoal/v1/volume-files",
   /**
    * POST an AttachmentRequest with any node's certificate, for that node's standalone containers.
    */

@@ -14,7 +14,7 @@ import { fakeConsole } from "./fake-console.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";
 import { fakeHttp } from "./fake-http.ts";
 import { fakeImages } from "./fake-images.ts";
-import { fakeManagedVolumes, fakeVolumeBackups } from "./fake-managed-volumes.ts";
+import { fakeManagedVolumes, fakeVolumeBackups, fakeVolumeFiles } from "./fake-managed-volumes.ts";
 import { fakePlugins } from "./fake-plugins.ts";
 import { fakeReboots } from "./fake-reboots.ts";
 import { fakeRegistry } from "./fake-registry.ts";
@@ -45,6 +45,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
     ...fakeAccessControl(),
     managedVolumes: fakeManagedVolumes,
     volumeBackups: fakeVolumeBackups,
+    volumeFiles: fakeVolumeFiles,
     stacks: { ...fakeStacks, list: async () => state.stacks ?? [] },
     http: fakeHttp(state),
     logs: {

@@ -2,6 +2,7 @@
 
 import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
 import type { VolumeBackupBackend } from "../../backend/volume-backups.ts";
+import type { VolumeFileBackend } from "../../backend/volume-files.ts";
 import { failure } from "../../lib/errors.ts";
 
 const notFound = (name: string) =>
@@ -11,6 +12,7 @@ export const fakeManagedVolumes: ManagedVolumeBackend = {
   list: async () => [],
   get: notFound,
   move: notFound,
+  listMoveTargets: notFound,
   promote: notFound,
   checkPromotion: notFound,
   cancel: notFound,
@@ -27,3 +29,5 @@ export const fakeVolumeBackups: VolumeBackupBackend = {
   restore: notFound,
   verify: notFound,
 };
+
+export const fakeVolumeFiles: VolumeFileBackend = { openVolume: notFound, openSnapshot: notFound };

@@ -38,6 +38,10 @@ import {
   createVolumeDataBackend,
   type VolumeRequester,
 } from "../../features/volumes/backend/volume-data.ts";
+import {
+  createVolumeFileBackend,
+  type FileRequester,
+} from "../../features/volumes/backend/volume-files.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps } from "../../lib/steps.ts";
@@ -86,6 +90,7 @@ export interface ClusterBackendOptions {
   readonly restoreHost?: RestoreHost;
   readonly buildHost?: BuildHost;
   readonly listSnapshots?: SnapshotLister;
+  readonly requestFiles?: FileRequester;
   readonly askNode?: VolumeRequester;
   readonly readAccessLog?: NodeLogReader;
   readonly shownTasks?: ShownTasks;
@@ -110,6 +115,7 @@ export function createClusterBackend(
   | "sourceImages"
   | "managedVolumes"
   | "volumeBackups"
+  | "volumeFiles"
   | "http"
   | "logs"
   | "tasks"
@@ -253,6 +259,7 @@ export function createClusterBackend(
     { clock, random, change, view },
     options.restoreHost?.openRepository,
   );
+  const volumeBackups = createVolumeBackupBackend({ ...options, ...store });
   return {
     swarm: swarmBackend,
     nodes,
@@ -277,7 +284,8 @@ export function createClusterBackend(
       ...createManagedVolumeBackend({ clock, random, change, read }),
       ...createVolumeDataBackend({ swarm, store, random, askNode: options.askNode }),
     },
-    volumeBackups: createVolumeBackupBackend({ ...options, ...store }),
+    volumeBackups,
+    volumeFiles: createVolumeFileBackend({ ...options, ...store }, volumeBackups),
     http: createHttpBackend({ ...options, store }),
     alerts: createAlertBackend({ ...options, store }),
     logs: createLogBackend({ ...options, store }),

@@ -2,10 +2,19 @@
 import { type ComponentChild, h } from "preact";
 import { byName, formatAge, formatSize } from "./format.ts";
 import { serviceLinks } from "./lists.ts";
-import type { Overview, ServiceRow } from "./overview.ts";
+import type { Overview, ServiceRow, VolumeRow } from "./overview.ts";
 import type { ClusterState } from "./state.ts";
 import { type SearchableRow, SearchableTable } from "./table.ts";
 import { volumeLink } from "./volume-proposals.ts";
+
+const emptyTexts = {
+  "Managed volumes":
+    "There are no managed volumes. Give a volume the label `shoal.volume`, and run `shoal stack deploy`.",
+  "Other service volumes":
+    "No service mounts another volume. Add one with `docker service update --mount-add`.",
+  Secrets: "There are no secrets. Create one with `docker secret create NAME FILE`.",
+  Configs: "There are no configs. Create one with `docker config create NAME FILE`.",
+} as const;
 
 /** Lists the names of volumes, secrets and configs, with the services that use them. */
 export function storageView(state: ClusterState, overview: Overview): ComponentChild {
@@ -38,10 +47,11 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
           `${formatAge(updatedAt)} ago`,
         ],
       }));
-  const section = (title: string, headers: readonly string[], rows: readonly SearchableRow[]) => [
-    h("h2", null, title),
-    h(SearchableTable, { headers, rows, emptyText: "None." }),
-  ];
+  const section = (
+    title: keyof typeof emptyTexts,
+    headers: readonly string[],
+    rows: readonly SearchableRow[],
+  ) => [h("h2", null, title), h(SearchableTable, { headers, rows, emptyText: emptyTexts[title] })];
   return h("div", { class: "parts" }, [
     section(
       "Managed volumes",
@@ -56,7 +66,7 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
           volume.sizeBytes === null ? "" : formatSize(volume.sizeBytes),
           serviceLinks(overview, ({ name }) => volume.services.includes(name)),
           volume.lastBackupAt === null ? "none" : `${formatAge(volume.lastBackupAt)} ago`,
-          volume.notice || volume.state,
+          stateCell(volume),
         ],
       })),
     ),
@@ -75,5 +85,14 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
     ),
     section("Secrets", ["Name", "Mounted by", "Last updated"], fileRows("secrets")),
     section("Configs", ["Name", "Mounted by", "Last updated"], fileRows("configs")),
+  ]);
+}
+
+/** A notice can have several sentences, so only the volume's page shows it. */
+function stateCell({ name, state, notice }: VolumeRow): ComponentChild {
+  const severity = state === "ready" && notice === "" ? "ok" : "notice";
+  return h("span", null, [
+    h("span", { class: `state ${severity}` }, state),
+    notice !== "" && [" ", h("a", { href: volumeLink(name) }, "Details")],
   ]);
 }

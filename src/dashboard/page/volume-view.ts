@@ -1,4 +1,5 @@
-/** The page of a managed volume, with its location, its copies and its backups. */
+/** The page of a managed volume, with its location, its copies, its backups and its files. */
+
 import { type ComponentChild, h } from "preact";
 import type {
   ManagedVolumeJson,
@@ -7,8 +8,9 @@ import type {
 } from "../../features/volumes/model/volume-types.ts";
 import type { Propose } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
-import { byName, formatAge, formatSize, formatTimeLeft } from "./format.ts";
-import { field, onSubmit, selectInput } from "./forms.ts";
+import { formatAge, formatSize, formatTimeLeft } from "./format.ts";
+import { onSubmit } from "./forms.ts";
+import { HistoryCharts } from "./history-charts.ts";
 import { hasRole } from "./identity.ts";
 import { serviceLinks } from "./lists.ts";
 import { loader } from "./loader.ts";
@@ -16,12 +18,14 @@ import type { Overview, VolumeRow } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { stackLink } from "./stack-proposals.ts";
 import { factList, SearchableTable } from "./table.ts";
+import { sectionTabs } from "./tabs.ts";
 import { toFieldTime } from "./time-range.ts";
+import { filesLink, filesSection } from "./volume-files.ts";
+import { moveSection } from "./volume-move.ts";
 import {
   formatSnapshotId,
   proposeBackup,
   proposeCancel,
-  proposeMove,
   proposeRestore,
   volumeApiPath,
   volumeLink,
@@ -29,6 +33,8 @@ import {
 
 interface Props {
   readonly row: VolumeRow;
+  readonly section: string;
+  readonly query: URLSearchParams;
   readonly overview: Overview;
   readonly propose: Propose;
 }
@@ -37,21 +43,32 @@ const refreshIntervalMs = 2_000;
 const shownSnapshotsMax = 50;
 
 export function VolumeView(props: Props): ComponentChild {
-  const { row } = props;
+  const { row, section, query } = props;
+  const tabs = ["Overview", ...(hasRole("deployer") ? ["Files"] : [])];
   return h("article", null, [
     h("h1", null, row.name),
+    sectionTabs(volumeLink(row.name), tabs, section),
+    section === "files" ? filesSection(row.name, query) : overviewSection(props),
+  ]);
+}
+
+function overviewSection(props: Props): ComponentChild {
+  const { row, query, propose } = props;
+  return [
     loader("volume", {
       load: () => apiRequest<ManagedVolumeJson>("GET", volumeApiPath(row.name)),
       intervalMs: refreshIntervalMs,
       render: (volume) => [
         statusPanel(volume, props),
         factList(listFacts(volume, props)),
-        hasRole("admin") && moveForm(volume, props),
+        hasRole("admin") && moveSection(volume, propose),
         h("h2", null, "Backups"),
         backupSection(volume, props),
       ],
     }),
-  ]);
+    h("h2", null, "Disk use"),
+    h(HistoryCharts, { by: "volume", name: row.name, query }),
+  ];
 }
 
 function statusPanel(volume: ManagedVolumeJson, { propose }: Props): ComponentChild {
@@ -100,30 +117,6 @@ function listFacts(volume: ManagedVolumeJson, { row, overview }: Props) {
     "Kept copy of": KeptFrom && [link(KeptFrom.Name), `set aside ${formatAge(KeptFrom.At)} ago`],
     "Kept copies": KeptCopies.length > 0 && KeptCopies.map(link),
   };
-}
-
-function moveForm(volume: ManagedVolumeJson, { overview, propose }: Props): ComponentChild {
-  const targets = Object.values(overview.nodes)
-    .filter(
-      ({ id, state, availability }) =>
-        id !== volume.NodeID && state === "ready" && availability === "active",
-    )
-    .sort(byName);
-  if (targets.length === 0 || volume.State !== "ready" || volume.Transfer !== null) return null;
-  const submit = onSubmit(({ target }) => {
-    const node = targets.find(({ id }) => id === target);
-    if (node !== undefined) propose(proposeMove(volume, node));
-  });
-  return h("form", { class: "fields", onSubmit: submit }, [
-    field(
-      "Move to node",
-      selectInput(
-        "target",
-        targets.map(({ id, name }) => [id, name]),
-      ),
-    ),
-    h("button", null, "Move"),
-  ]);
 }
 
 function backupSection(volume: ManagedVolumeJson, { propose }: Props): ComponentChild {
@@ -179,6 +172,7 @@ function snapshotList(name: string, snapshots: readonly SnapshotJson[], propose:
         h("time", { title: Time }, `${toFieldTime(Time)} (${formatAge(Time)} ago)`),
         Size === null ? "" : formatSize(Size),
         Data,
+        h("a", { href: filesLink({ volume: name, snapshot: ID, path: "" }) }, "Browse"),
         h("form", { class: "actions", onSubmit: submit }, [
           h("input", input),
           h("button", null, "Restore"),
@@ -187,9 +181,9 @@ function snapshotList(name: string, snapshots: readonly SnapshotJson[], propose:
     };
   });
   return h(SearchableTable, {
-    headers: ["ID", "Time", "Size", "Data", "Restore into"],
+    headers: ["ID", "Time", "Size", "Data", "Files", "Restore into"],
     rows,
     rowsMax: shownSnapshotsMax,
-    emptyText: "The repository has no snapshot of this volume.",
+    emptyText: `The repository has no snapshot of this volume. Take one with \`shoal volume backup ${name}\`.`,
   });
 }

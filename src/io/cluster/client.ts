@@ -16,6 +16,7 @@ import {
 import { WebSocket } from "ws";
 import { isMeshAddress } from "../../features/mesh/model/addresses.ts";
 import type { BackupSnapshot } from "../../features/volumes/model/backup-snapshot.ts";
+import { fileIdleMsMax } from "../../features/volumes/model/volume-files.ts";
 import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { joinAddress } from "../../lib/host-port.ts";
 import type { Identity } from "../../wire/authority.ts";
@@ -38,6 +39,7 @@ import {
   type ToManager,
 } from "../../wire/session.ts";
 import type { UsedImagesReply, UsedImagesRequest } from "../../wire/used-images.ts";
+import type { FileContent, VolumeFilesRequest } from "../../wire/volume-files.ts";
 import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
 import { identityFromSubject, rootDigest } from "./certificates.ts";
@@ -250,6 +252,29 @@ export async function requestVolume(
   const timeoutMs = request.operation === "remove" ? volumeRemovalTimeoutMs : requestTimeoutMs;
   const options = postToNode(address, identity, nodeId, clusterPaths.volumes, timeoutMs);
   return (await requestJson(options, request, operation)) as VolumeProbe;
+}
+
+/** Requests a file or a list of files from node `nodeId`. Aborting `signal` closes the connection. */
+export async function requestVolumeFiles(
+  address: string,
+  identity: TlsIdentity,
+  nodeId: string,
+  request: VolumeFilesRequest,
+  operation: string,
+  signal: AbortSignal,
+): Promise<FileContent> {
+  // The node's own deadline comes first, because its error has the reason.
+  const options = postToNode(
+    address,
+    identity,
+    nodeId,
+    clusterPaths.volumeFiles,
+    fileIdleMsMax * 1.5,
+  );
+  const response = await send({ ...options, signal }, request, operation);
+  if (response.statusCode !== 200)
+    throw toResponseError(response.statusCode ?? 500, await readText(response), operation);
+  return { sizeBytes: Number(response.headers["content-length"]), chunks: response };
 }
 
 /** Asks node `nodeId` to measure or prune its disk. */

@@ -98,6 +98,7 @@ beforeAll(async () => {
       registryLogins: async () => ({ logins: [] }),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
+      volumeFiles: async (_body, response) => void response.end(),
       volumes: async () => ({}),
       engine: () => {},
       relay: (socket) => socket.close(),

@@ -62,6 +62,8 @@ export interface ClusterHandlers {
   snapshots(body: unknown): Promise<unknown>;
   /** Probes or removes one of this node's volumes on behalf of a manager. */
   volumes(body: unknown): Promise<unknown>;
+  /** Sends a manager a file of a volume or of a snapshot, or the list of a directory. */
+  volumeFiles(body: unknown, response: ServerResponse): Promise<void>;
   /** Accepts the session of a node's agent. */
   session(socket: WebSocket, peer: Identity, address: string): void;
   /** Accepts the connection over which a follower relays its nodes' sessions. */
@@ -125,6 +127,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.disk]: "manager",
   [clusterPaths.snapshots]: "manager",
   [clusterPaths.volumes]: "manager",
+  [clusterPaths.volumeFiles]: "manager",
   [clusterPaths.session]: "node",
   [clusterPaths.raft]: "raft",
   [clusterPaths.relay]: "manager",
@@ -385,6 +388,9 @@ class MutualTlsListener implements ClusterListener {
     if (path === clusterPaths.snapshots) {
       return reply(response, 200, await handlers.snapshots(await readBody(request)));
     }
+    if (path === clusterPaths.volumeFiles) {
+      return await handlers.volumeFiles(await readBody(request), response);
+    }
     if (path === clusterPaths.volumes) {
       return reply(response, 200, await handlers.volumes(await readBody(request)));
     }
@@ -530,7 +536,7 @@ function firstValue(value: string | string[] | undefined): string | undefined {
 
 async function readBody(request: IncomingMessage): Promise<unknown> {
   let text = "";
-  for await (const chunk of request) {
+  for await (const chunk of request.setEncoding("utf8")) {
     text += String(chunk);
     if (text.length > joinBodyBytesMax) {
       throw failure("invalid", `the request is longer than ${joinBodyBytesMax} bytes`);

@@ -197,6 +197,7 @@ async function open(
       registryLogins: async () => ({ logins: [] }),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
+      volumeFiles: async (_body, response) => void response.end(),
       volumes: async () => ({}),
       engine: () => {},
       relay: () => {},

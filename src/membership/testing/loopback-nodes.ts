@@ -114,6 +114,7 @@ export class LoopbackNodes {
       registryLogins: async () => ({ logins: [] }),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
+      volumeFiles: async (_body, response) => void response.end(),
       volumes: async () => ({}),
       engine: () => {},
       onFatal: (error) => {

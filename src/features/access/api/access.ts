@@ -61,6 +61,7 @@ const dashboardRoutes: ReadonlySet<string> = new Set([
   "GET /shoal/v1/users/:name",
   "POST /shoal/v1/users/:name/revoke",
   "GET /shoal/v1/volumes/:name",
+  "GET /shoal/v1/volumes/:name/move",
   "GET /shoal/v1/volumes/:name/snapshots",
   "POST /shoal/v1/volumes/:name/backup",
   "POST /shoal/v1/volumes/:name/cancel",

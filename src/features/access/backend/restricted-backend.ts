@@ -51,7 +51,7 @@ import {
   type UserSpec,
 } from "../model/user.ts";
 import { reserveForAdmins } from "./admin-only.ts";
-import { restrictVolumeBackups } from "./restricted-backups.ts";
+import { restrictVolumeData } from "./restricted-backups.ts";
 import { restrictBuilds } from "./restricted-builds.ts";
 import {
   type ImageAccess,
@@ -118,7 +118,7 @@ export function restrictBackend(
     secrets: restrictFiles(backend.secrets, "secret", scope),
     configs: restrictFiles(backend.configs, "config", scope),
     managedVolumes: restrictManagedVolumes(backend.managedVolumes, scope),
-    volumeBackups: restrictVolumeBackups(backend.volumeBackups, user, view),
+    ...restrictVolumeData(backend, user, view),
     registryLogins: {
       ...backend.registryLogins,
       async set(spec) {

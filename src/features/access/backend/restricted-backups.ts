@@ -1,12 +1,14 @@
 /**
- * The backups of volumes for a user who is limited to some stacks. Rights follow the stack that a
+ * The backups and files of volumes for a user who is limited to some stacks. Rights follow the stack that a
  * volume or a snapshot records. The user neither chooses a repository nor learns where it is.
  */
+import type { Backend } from "../../../backend/backend.ts";
 import {
   type BackupLimits,
   RepositoryError,
   type VolumeBackupBackend,
 } from "../../../backend/volume-backups.ts";
+import type { VolumeFileBackend } from "../../../backend/volume-files.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -23,13 +25,16 @@ import {
   requireOwnVolumeName,
   requireRestoreNode,
 } from "../control/volume-backups.ts";
+import { checkFileAccess } from "../control/volume-files.ts";
 import { AccessDenied, deny, notFoundError, type UserSpec } from "../model/user.ts";
 
-export function restrictVolumeBackups(
-  backups: VolumeBackupBackend,
+type VolumeData = Pick<Backend, "volumeBackups" | "volumeFiles">;
+
+export function restrictVolumeData(
+  { volumeBackups: backups, volumeFiles: files }: VolumeData,
   user: UserSpec,
   view: () => View,
-): VolumeBackupBackend {
+): VolumeData {
   /** Returns the user's volume of this name. Throws if the name has another owner's volume. */
   function findOwnVolume(name: string) {
     const volume = findVolume(view(), name);
@@ -85,7 +90,18 @@ export function restrictVolumeBackups(
     }
   }
 
-  return {
+  const volumeFiles: VolumeFileBackend = {
+    async openVolume(name, query) {
+      if (findVolume(view(), name) === undefined)
+        throw notFoundError(user, `volume ${name} not found`, false);
+      return await hideDetails(
+        files.openVolume(name, query, (volume) => checkFileAccess(user, view(), volume)),
+      );
+    },
+    openSnapshot: async (name, id, query) =>
+      hideDetails(files.openSnapshot(name, id, query, findLimits(name, null))),
+  };
+  const volumeBackups: VolumeBackupBackend = {
     async backUp(name) {
       requireOwnVolume(name);
       findLimits(name, null);
@@ -113,4 +129,5 @@ export function restrictVolumeBackups(
       return await hideDetails(backups.verify(name, { ...query, limits: findLimits(name, null) }));
     },
   };
+  return { volumeBackups, volumeFiles };
 }

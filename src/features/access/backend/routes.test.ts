@@ -169,6 +169,9 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       } else if (name.endsWith("/signal")) {
         expect(text, name).toContain("is not attached");
         expect(results, name).toEqual([`${role} failed`]);
+      } else if (route.resource === "volume" && route.action === "export") {
+        expect(text, name).toContain("cannot read the files of volume shop_a: its state is");
+        expect(results, name).toEqual([`${role} failed`]);
       } else if (needsRestore.test(name)) {
         expect(text, name).toMatch(/none is in progress|is not a kept copy/);
         expect(results, name).toEqual([`${role} failed`]);

@@ -24,6 +24,9 @@ export interface AuditEntry {
   /** The kind of object, such as `service`. */
   readonly Kind: string;
   readonly Object: string;
+  /** The file or directory of a volume that was requested, and the snapshot that was to be read. */
+  readonly Path?: string;
+  readonly Snapshot?: string;
   /** The stack of `Object`, or else the only stack that the request concerns. */
   readonly Stack: string;
   /** The stacks of a request that concerns several. */

@@ -28,6 +28,12 @@ export function managedVolumeRoutes(routes: RouteTable): void {
         writeManagedVolume(await getVolumes(request).get(pathParameter(request, "name"))),
       ),
   );
+  routes.get(
+    "/shoal/v1/volumes/:name/move",
+    { action: "inspect", resource: "volume", role: "admin" },
+    async (request, reply) =>
+      sendJson(reply, await getVolumes(request).listMoveTargets(pathParameter(request, "name"))),
+  );
   routes.post(
     "/shoal/v1/volumes/:name/move",
     { ...administer, role: "admin" },

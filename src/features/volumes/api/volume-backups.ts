@@ -77,6 +77,10 @@ function readSnapshotSelector(request: FastifyRequest): RestoreQuery["at"] {
   const untilNs = parseTimestamp("until", query.get("until"));
   if (id === "") return untilNs === null ? null : (Number(untilNs / 1_000_000n) as InstantMs);
   if (untilNs !== null) throw failure("invalid", "specify either snapshot or until, not both");
+  return requireSnapshotId(id);
+}
+
+export function requireSnapshotId(id: string): string {
   if (/^[0-9a-f]{8,64}$/.test(id)) return id;
   throw failure("invalid", `invalid snapshot ID ${id}: expected 8 to 64 hexadecimal digits`);
 }

@@ -1,4 +1,5 @@
 /** The backend operations for managed volumes. */
+
 import type {
   ManagedVolumeBackend,
   ManagedVolumeView,
@@ -11,6 +12,7 @@ import { nodeName } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
 import { getVolumeStack, requireVolume, serviceVolumes } from "../control/lookup.ts";
 import { displayState, listKeptCopies, volumeNotice } from "../control/status.ts";
+import { findGroup, findVolumeUsers, targetProblem } from "../control/targets.ts";
 import {
   cancelTransfer,
   forgetVolume,
@@ -40,6 +42,19 @@ export function createManagedVolumeBackend({
         name,
         await change(name, (view) => moveVolume(view, name, node, clock.now(), random)),
       ),
+    listMoveTargets: (name) =>
+      read(function* (view) {
+        const volume = requireVolume(view, name);
+        const group = findGroup(volume, findVolumeUsers(view), view);
+        const targets = [];
+        for (const { id } of view.table("nodes").all()) {
+          if (id === volume.nodeId) continue;
+          const problem = targetProblem(group, id, view, clock.now());
+          targets.push({ NodeID: id, Node: nodeName(view, id), Problem: problem });
+          yield;
+        }
+        return targets;
+      }),
     promote: async (name) =>
       findStartedTransfer(name, await change(name, (view) => promoteStandby(view, name, random))),
     async cancel(name) {

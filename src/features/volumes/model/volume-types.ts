@@ -38,6 +38,11 @@ export interface ManagedVolumeJson extends NodeReferenceJson {
   readonly Backup: VolumeBackupJson | null;
 }
 
+export interface MoveTargetJson extends NodeReferenceJson {
+  /** The reason why the volume and its tasks cannot move to the node, or null. */
+  readonly Problem: string | null;
+}
+
 export interface SnapshotJson {
   readonly ID: string;
   readonly Time: string;

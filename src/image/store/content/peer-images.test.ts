@@ -117,6 +117,7 @@ async function listen(store: PeerStore): Promise<string> {
     registryLogins: async () => ({ logins: [] }),
     usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],
+    volumeFiles: async (_body, response) => void response.end(),
     volumes: async () => ({}),
     engine: () => {},
     relay: () => {},

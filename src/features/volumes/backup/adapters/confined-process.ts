@@ -173,6 +173,8 @@ function waitForExit(child: ChildProcessWithoutNullStreams, signal: AbortSignal)
     };
     interrupt = () => {
       child.kill("SIGINT");
+      // Output that nobody reads any longer would delay the end until the program is killed.
+      child.stdout.unpipe().resume();
       timers.push(setTimeout(kill, interruptGraceMs));
     };
     signal.addEventListener("abort", interrupt, { once: true });

@@ -8,6 +8,8 @@ import { type Clock, isTrusted } from "../../../../lib/clock.ts";
 import { errorMessage, failure } from "../../../../lib/errors.ts";
 import { Semaphore } from "../../../../lib/semaphore.ts";
 import type { Proxies } from "../../../../model/proxies.ts";
+import { createSnapshotSource } from "../../files/adapters/snapshot-source.ts";
+import type { FileSource } from "../../files/file-source.ts";
 import type { BackupRepository } from "../../model/backup-repository.ts";
 import type { BackupStore, OnActivity, RestoreRequest } from "../backup-store.ts";
 import { backUp } from "./back-up.ts";
@@ -37,7 +39,11 @@ export interface ResticStoreOptions {
   readonly timeouts?: BackupTimeouts;
 }
 
-export function createResticStore(options: ResticStoreOptions): BackupStore {
+export interface ResticStore extends BackupStore {
+  openSnapshot(repository: BackupRepository, id: string): FileSource;
+}
+
+export function createResticStore(options: ResticStoreOptions): ResticStore {
   const {
     workDirectory,
     corePath,
@@ -75,6 +81,7 @@ export function createResticStore(options: ResticStoreOptions): BackupStore {
       const listing = await open(repository).snapshots(volumeName, signal).finally(release);
       return readSnapshotList(listing).complete;
     },
+    openSnapshot: (repository, id) => createSnapshotSource(open(repository), id),
     async backup(request, signal) {
       await leftoversRemoved;
       const { repository, volumeName, onActivity } = request;

@@ -226,6 +226,25 @@ export class Restic {
     return id;
   }
 
+  /** Lists a path of a snapshot and its direct entries, until `onLine` returns false. */
+  async list(
+    id: string,
+    path: string,
+    format: "--json" | "--long",
+    signal: AbortSignal,
+    onLine: (line: string) => boolean,
+  ): Promise<void> {
+    const done = new AbortController();
+    await this.#run(["ls", "--no-lock", format, id, path], {
+      signal: AbortSignal.any([signal, done.signal]),
+      onLine(line) {
+        if (!done.signal.aborted && !onLine(line)) done.abort();
+      },
+    }).catch((error: unknown) => {
+      if (!done.signal.aborted) throw error;
+    });
+  }
+
   /** Reads a file of a snapshot, or a directory as a tar archive. restic verifies all that it reads. */
   async dump(
     id: string,

@@ -74,10 +74,7 @@ export class DiskVolumeHost implements VolumeHost {
     this.backups = {
       store: options.backupStore,
       freezer: this.#timedFreezer("backup"),
-      findDirectory: async ({ name, copyId }) => {
-        await this.verify(name, copyId);
-        return engine.volumes.get(name).mountpoint;
-      },
+      findDirectory: (copy) => this.findDirectory(copy),
       listWriters: async (name) =>
         (await engine.list())
           .filter((container) => container.state === "running" && canWrite(container, name))
@@ -127,6 +124,15 @@ export class DiskVolumeHost implements VolumeHost {
 
   verify(name: string, copyId: string): Promise<void> {
     return this.#local.verify(name, copyId);
+  }
+
+  /** Returns the directory of a volume. Throws unless this node has that copy, and it is not sealed. */
+  async findDirectory({
+    name,
+    copyId,
+  }: Pick<HolderAssignment, "name" | "copyId">): Promise<string> {
+    await this.verify(name, copyId);
+    return this.#options.engine.volumes.get(name).mountpoint;
   }
 
   async measure(name: string, signal: AbortSignal): Promise<number> {

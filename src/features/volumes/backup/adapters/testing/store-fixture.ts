@@ -10,7 +10,7 @@ import { type BackupRepository, parseBackupRepository } from "../../../model/bac
 import { anOwner } from "../../../model/testing/snapshots.ts";
 import type { BackupRequest, BackupStore } from "../../backup-store.ts";
 import { backupTimeouts } from "../limits.ts";
-import { createResticStore, type ResticStoreOptions } from "../restic-store.ts";
+import { createResticStore, type ResticStore, type ResticStoreOptions } from "../restic-store.ts";
 import { createTestRepository, resticProgram, testPassword } from "./repository.ts";
 
 export const signal: AbortSignal = new AbortController().signal;
@@ -18,7 +18,7 @@ export const signal: AbortSignal = new AbortController().signal;
 export interface StoreFixture {
   /** It contains the repository `repo`, the volume `db` and the store's directory `work`. */
   readonly root: string;
-  readonly store: BackupStore;
+  readonly store: ResticStore;
   /** A backup of the volume in the mode `pause`. */
   readonly request: BackupRequest;
   /** The environment in which restic uses the repository. */
