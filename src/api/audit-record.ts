@@ -30,6 +30,13 @@ const targetParameters = ["container", "names", "fromImage", "name", "t"];
 /** The last recorded authentication failure of each connection, and the last refused ping of each log. */
 const authenticationFailures = new WeakMap<object, { readonly key: string; readonly at: number }>();
 
+const objectNameHeader = "shoal-object";
+
+/** Names the object of a forwarded request for the manager that audits it, which knows only its ID. */
+export function setObjectName(response: ServerResponse, name: string): void {
+  response.setHeader(objectNameHeader, encodeURI(name.slice(0, textLengthMax)));
+}
+
 interface Target {
   readonly name: string;
   readonly stack: string;
@@ -123,6 +130,8 @@ export class AuditRecord implements AuditNotes {
     if (!this.isRequired) return;
     const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
     response.writeHead = (status: number, ...rest: unknown[]) => {
+      const name = this.#audited.match?.route.onNamedNode && response.getHeader(objectNameHeader);
+      if (typeof name === "string") this.#target = { ...this.#findTarget(), name };
       this.finish(status);
       return writeHead(status, ...rest);
     };

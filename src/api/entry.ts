@@ -193,7 +193,11 @@ export class RequestEntry {
     const scoped = this.#scopeBackend(principal, onCommit);
     setScope(request, { ...scope, backend: scoped });
     // A request is forwarded at most once, so a request from a manager stays on this node.
-    if (match?.route.forwarded !== true || caller.kind === "manager") return { match, node: null };
+    if (caller.kind === "manager") return { match, node: null };
+    if (match?.route.onNamedNode) {
+      return { match, node: backend.taskContainers.findNode(match.params["node"] ?? "") };
+    }
+    if (match?.route.forwarded !== true) return { match, node: null };
     let { reference } = access;
     if (principal !== null && principal.user.spec.role !== "admin") {
       const { user } = principal;

@@ -62,3 +62,11 @@ export const filterValuesMax = 2_000;
 export const smallPieceBytes: number = 16 * 1024;
 /** The Docker CLI needs longer than this to fill a socket's buffer with small files. */
 export const gatherPiecesMs = 1;
+
+/**
+ * @limit Dashboard: Time for a node to answer about its containers and images, in milliseconds. A
+ * followed log only has to start in this time.
+ */
+export const nodeAnswerMsMax = 30_000;
+/** A container can have a longer grace period than a node has for its answer. */
+export const nodeStopWaitMs = 20_000;

@@ -27,6 +27,8 @@ export interface RouteDeclaration extends Operation {
    * If the container belongs to a task, a manager forwards the request to the node that runs it.
    */
   readonly forwarded?: true;
+  /** A manager forwards the request to the node that the path parameter `node` names. */
+  readonly onNamedNode?: true;
 }
 
 export interface Route extends RouteDeclaration {

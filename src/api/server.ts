@@ -52,6 +52,7 @@ import { imageRoutes } from "./routes/images.ts";
 import { joinTokenRoutes } from "./routes/join-tokens.ts";
 import { networkRoutes } from "./routes/networks.ts";
 import { nodeDiskRoutes } from "./routes/node-disks.ts";
+import { nodeContainerRoutes, nodeImageRoutes } from "./routes/node-inventory.ts";
 import { nodeRoutes } from "./routes/nodes.ts";
 import { placementRoutes } from "./routes/placement.ts";
 import { pluginRoutes } from "./routes/plugins.ts";
@@ -83,6 +84,8 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   alertRoutes,
   auditRoutes,
   nodeDiskRoutes,
+  nodeContainerRoutes,
+  nodeImageRoutes,
   nodeRoutes,
   serviceRoutes,
   serviceRevisionRoutes,

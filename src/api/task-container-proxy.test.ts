@@ -46,7 +46,7 @@ async function startForwardingNode(remote: Server): Promise<number> {
   const entry = new RequestEntry({
     clock: { now: () => 0 as InstantMs },
     routes: createApiServer({ backend, log: silentLog, acceptWebSocket }).routes,
-    backend: { ...backend, taskContainers: { find } },
+    backend: { ...backend, taskContainers: { ...backend.taskContainers, find } },
     dispatch: (_request, response) => response.end("here"),
     log: silentLog,
   });

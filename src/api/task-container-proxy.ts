@@ -2,6 +2,7 @@
 
 import { once } from "node:events";
 import {
+  type ClientRequest,
   type IncomingHttpHeaders,
   type IncomingMessage,
   request as openRequest,
@@ -13,7 +14,8 @@ import type { Operation } from "../backend/requests.ts";
 import type { ContainerLocation, TaskContainerLocator } from "../backend/services.ts";
 import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
-import { headerBytesMax } from "./limits.ts";
+import { headerBytesMax, nodeAnswerMsMax } from "./limits.ts";
+import type { RouteDeclaration } from "./route-table.ts";
 import { plainStreamHead } from "./upgrades.ts";
 
 /** The number of execs whose node is remembered. The oldest entry is evicted first. */
@@ -64,7 +66,7 @@ export class TaskContainerProxy {
     request: IncomingMessage,
     response: ServerResponse,
     node: Node,
-    { action, resource }: Operation,
+    { action, resource, onNamedNode }: RouteDeclaration,
   ): Promise<void> {
     const tunnel = await node.connect();
     const { method, url } = request;
@@ -82,10 +84,15 @@ export class TaskContainerProxy {
         reject(failure("unavailable", `node ${node.name}: ${clientMessage(error)}`, error)),
       );
     });
+    if (onNamedNode) limitAnswerTime(outgoing, action === "logs");
     request.pipe(outgoing);
     const incoming = await remoteResponse;
     const status = incoming.statusCode ?? 500;
-    response.writeHead(status, forwardableHeaders(incoming.headers));
+    // The audit record reads the headers that have been set when the response starts.
+    for (const [name, value = ""] of Object.entries(forwardableHeaders(incoming.headers))) {
+      response.setHeader(name, value);
+    }
+    response.writeHead(status);
     // Flush the headers immediately, because a followed log may not produce output for a long time.
     response.flushHeaders();
     if (resource === "container" && action === "exec" && status === 201) {
@@ -130,6 +137,15 @@ export class TaskContainerProxy {
     if (this.#nodesByExecId.size > execsMax && oldest !== undefined)
       this.#nodesByExecId.delete(oldest);
   }
+}
+
+function limitAnswerTime(outgoing: ClientRequest, isStream: boolean): void {
+  const advice =
+    outgoing.method === "GET" ? "check its daemon" : "the change may still take effect";
+  const message = `no answer within ${nodeAnswerMsMax / 1000} seconds; ${advice}`;
+  const timer = setTimeout(() => outgoing.destroy(new Error(message)), nodeAnswerMsMax);
+  outgoing.once("close", () => clearTimeout(timer));
+  if (isStream) outgoing.once("response", () => clearTimeout(timer));
 }
 
 export function forwardableHeaders(headers: IncomingHttpHeaders): IncomingHttpHeaders {

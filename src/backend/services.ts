@@ -27,6 +27,8 @@ export interface TaskContainerLocator {
    * the task's service sleeps.
    */
   find(reference: string, isExec?: boolean): Promise<ContainerLocation | null>;
+  /** Finds a node by ID or name, for a request about any of its containers. Throws unless this node is a manager. */
+  findNode(reference: string): ContainerLocation["node"];
 }
 
 export interface ServiceCounts {

@@ -166,3 +166,14 @@ export interface TaskVolumeUse {
   /** Set if the stack expires. See `Volume.lifetimeId`. */
   readonly lifetimeId?: string;
 }
+
+/** The label that marks build containers. */
+export const buildLabel = "shoal.build";
+/** The value of `buildLabel` on a container that may be kept after it exits. */
+export const keepableLabelValue = "may-remain";
+
+/** Returns true for the container of a build step, unless the build has left it to the user. */
+export function isOwnedByBuilder({ spec, state }: Pick<Container, "spec" | "state">): boolean {
+  const value = spec.labels[buildLabel];
+  return value !== undefined && !(value === keepableLabelValue && state === "exited");
+}

@@ -48,6 +48,8 @@ export const featureLevels = {
   recovery: 16,
   /** Headers, rewriting, forward authentication and TCP on routes, and the watch on their errors. */
   frontDoor: 16,
+  /** Managers can list and change the containers and images of a node. */
+  nodeInventory: 16,
   /** Release steps, one-off tasks and atomic deployments. */
   releases: 16,
   /** Builds on the swarm, and the files and container options of Compose projects. */

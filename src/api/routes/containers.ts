@@ -137,28 +137,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
   routes.get(
     "/containers/:id/logs",
     { action: "logs", resource: "container", forwarded: true, role: "operator" },
-    async (request, reply) => {
-      const backend = getBackend(request);
-      const signal = clientSignal(request, reply, closing);
-      const { logs, format } = readLogsQuery(getQuery(request), signal, readContainerTail);
-      const container = await backend.containers.get(pathParameter(request, "id"));
-      if (parseLogOptions(container.logDriver) === null) {
-        // Check before the stream opens, so that the client receives an HTTP error instead of log
-        // output.
-        throw failure("not-implemented", "configured logging driver does not support reading");
-      }
-      const details = format.details
-        ? Object.entries(await logDetails(container.logDriver, container))
-            .map((pair) => pair.map(encodeURIComponent).join("="))
-            .join(",")
-        : "";
-      const lines = backend.containers.logs(container.id, logs);
-      const terminal = container.spec.tty;
-      const type = streamContentType(terminal, parseApiVersion(request.originalUrl));
-      const stream = openStream(reply, type, signal);
-      await writeLogs(stream, lines, format, () => details, terminal);
-      return reply;
-    },
+    (request, reply) => sendContainerLogs(request, reply, closing),
   );
 
   routes.get(
@@ -173,6 +152,33 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       return sendJson(reply, { Titles: titles, Processes: processes });
     },
   );
+}
+
+export async function sendContainerLogs(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  closing: AbortSignal,
+): Promise<FastifyReply> {
+  const backend = getBackend(request);
+  const signal = clientSignal(request, reply, closing);
+  const { logs, format } = readLogsQuery(getQuery(request), signal, readContainerTail);
+  const container = await backend.containers.get(pathParameter(request, "id"));
+  if (parseLogOptions(container.logDriver) === null) {
+    // Check before the stream opens, so that the client receives an HTTP error instead of log
+    // output.
+    throw failure("not-implemented", "configured logging driver does not support reading");
+  }
+  const details = format.details
+    ? Object.entries(await logDetails(container.logDriver, container))
+        .map((pair) => pair.map(encodeURIComponent).join("="))
+        .join(",")
+    : "";
+  const lines = backend.containers.logs(container.id, logs);
+  const terminal = container.spec.tty;
+  const type = streamContentType(terminal, parseApiVersion(request.originalUrl));
+  const stream = openStream(reply, type, signal);
+  await writeLogs(stream, lines, format, () => details, terminal);
+  return reply;
 }
 
 /**

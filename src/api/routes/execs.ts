@@ -1,6 +1,7 @@
 /** Routes for `docker exec`, which runs additional processes in a container. */
 
 import { finished } from "node:stream";
+import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Exec, ExecRequest, TerminalSize } from "../../backend/containers.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import type { ApiContext } from "../context.ts";
@@ -16,18 +17,23 @@ import { streamRoute } from "../stream-routes.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
 import { compareVersions, parseApiVersion } from "../version.ts";
 
+export async function createExec(
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<FastifyReply> {
+  const { execs } = getBackend(request).containers;
+  const exec = readExec(await readJson(request));
+  parseDetachKeys(exec.detachKeys);
+  const scope = getScope(request);
+  const id = await (scope.createExec?.(exec) ?? execs.create(pathParameter(request, "id"), exec));
+  return sendJson(reply, { Id: id }, 201);
+}
+
 export function execRoutes(routes: RouteTable, context: ApiContext): void {
   routes.post(
     "/containers/:id/exec",
     { action: "exec", resource: "container", forwarded: true, role: "deployer" },
-    async (request, reply) => {
-      const { execs } = getBackend(request).containers;
-      const exec = readExec(await readJson(request));
-      parseDetachKeys(exec.detachKeys);
-      const { createExec } = getScope(request);
-      const id = await (createExec?.(exec) ?? execs.create(pathParameter(request, "id"), exec));
-      return sendJson(reply, { Id: id }, 201);
-    },
+    createExec,
   );
 
   streamRoute(

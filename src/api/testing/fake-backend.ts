@@ -118,7 +118,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
       events: ({ signal, untilNs }) => stream(state.events, untilNs === null, signal),
       diskUsage: async () => ({ layersBytes: 1_984_182 }),
     },
-    taskContainers: { find: async () => null },
+    taskContainers: { find: async () => null, findNode: () => null },
     swarm: {
       init: async (request) => {
         record("swarm.init", request);

@@ -8,16 +8,17 @@ import type { TaskContainerLocator } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { openEngineConnection } from "../../io/cluster/client.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { adviseOnServiceName, refuseSleepingTask } from "../../manager/control/container-advice.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
 import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
+import { type FeatureLevel, featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { taskName } from "../../model/task.ts";
 
 export function createTaskContainerLocator(
-  swarm: Pick<SwarmNode, "managerOrNull" | "state" | "identity">,
+  swarm: Pick<SwarmNode, "manager" | "managerOrNull" | "state" | "identity">,
   engine: Pick<Engine, "get">,
 ): TaskContainerLocator {
   return {
@@ -41,8 +42,18 @@ export function createTaskContainerLocator(
         );
       }
       if (node.id === swarm.state()?.nodeId) return { containerId, node: null };
-      const connect = () => connectTo(node, swarm);
+      const subject = `node ${getNodeName(node)}, which has this container,`;
+      const connect = () => connectTo(node, swarm, subject, featureLevels.secrets);
       return { containerId, node: { name: getNodeName(node), connect } };
+    },
+    findNode(reference) {
+      const node = lookUp(swarm.manager().store.view(), "nodes", reference);
+      if (node.id === swarm.state()?.nodeId) return null;
+      const name = getNodeName(node);
+      return {
+        name,
+        connect: () => connectTo(node, swarm, `node ${name}`, featureLevels.nodeInventory),
+      };
     },
   };
 }
@@ -60,21 +71,22 @@ async function existsLocally(engine: Pick<Engine, "get">, reference: string): Pr
 async function connectTo(
   node: Node,
   swarm: Pick<SwarmNode, "identity" | "state">,
+  subject: string,
+  level: FeatureLevel,
 ): Promise<Duplex> {
-  const name = getNodeName(node);
   if (node.state === "down") {
-    throw failure("unavailable", `node ${name}, which has this container, is down`);
+    throw failure("unavailable", `${subject} is down`);
   }
-  if (isBelowLevel(node, featureLevels.secrets)) {
+  if (isBelowLevel(node, level)) {
     throw failure(
       "unavailable",
-      `node ${name}, which has this container, runs an earlier release that does not accept commands from managers; upgrade it, or run the command on that node`,
+      `${subject} runs an earlier release that does not accept this command from managers; upgrade it, or run the command on that node`,
     );
   }
   try {
     return await openEngineConnection(dialNode(swarm.state(), node), swarm.identity(), node.id);
   } catch (error) {
-    const reason = `node ${name}, which has this container, is unreachable: ${errorMessage(error)}`;
+    const reason = `${subject} is unreachable: ${errorMessage(error)}`;
     throw failure("unavailable", reason, error);
   }
 }

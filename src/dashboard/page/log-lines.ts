@@ -1,4 +1,4 @@
-/** Parses a service's log stream and merges the lines of its tasks by time. */
+/** Parses the log stream of a service or a container, and merges lines by time. */
 
 export interface LogLine {
   /** The time in RFC 3339 with nine decimal places, so that the text order is the time order. */
@@ -19,12 +19,18 @@ const escapeSequence = new RegExp(
   "g",
 );
 
-/** Parses the response to a logs request with `timestamps=1` and `details=1`. */
+/** Parses the response to a logs request with `timestamps=1`. */
 export class LogParser {
   readonly #decoder = new TextDecoder();
   #buffered = new Uint8Array();
   /** The errors that the manager has reported in the stream, such as an unreachable node. */
   readonly errors: string[] = [];
+  readonly #pattern: RegExp;
+
+  /** With `details=1`, each line of a service names its task and node. */
+  constructor(hasDetails = true) {
+    this.#pattern = hasDetails ? /^(\d\S+) (com\.docker\.swarm\.\S+) (.*)$/s : /^(\d\S+) ()(.*)$/s;
+  }
 
   /** Returns the lines that `chunk` completes. */
   push(chunk: Uint8Array): LogLine[] {
@@ -36,7 +42,8 @@ export class LogParser {
     for (let entry = findEntry(bytes, 0); entry !== null; entry = findEntry(bytes, offset)) {
       offset = entry.end;
       const text = this.#decoder.decode(bytes.subarray(entry.start, entry.end));
-      const line = entry.type === frameTypes.systemError ? null : parseLine(text, entry.type);
+      const line =
+        entry.type === frameTypes.systemError ? null : parseLine(text, entry.type, this.#pattern);
       if (line === null) this.errors.push(text.trim());
       else lines.push(line);
     }
@@ -62,9 +69,8 @@ function findEntry(
   return end > bytes.length ? null : { type, start, end };
 }
 
-function parseLine(entry: string, frameType: number): LogLine | null {
-  const [, time, details = "", text = ""] =
-    /^(\d\S+) (com\.docker\.swarm\.\S+) (.*)$/s.exec(entry) ?? [];
+function parseLine(entry: string, frameType: number, pattern: RegExp): LogLine | null {
+  const [, time, details = "", text = ""] = pattern.exec(entry) ?? [];
   if (time === undefined) return null;
   return {
     time,

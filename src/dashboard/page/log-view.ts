@@ -1,87 +1,16 @@
-/** Follows the logs of a service or of one task, with search and download. */
-
-import { Component, type ComponentChild, createRef, h } from "preact";
-import { listTasks, requireSuccess } from "./engine.ts";
-import { errorText, formatLogTime, formatTaskName, plural, shortId } from "./format.ts";
+/** Follows the logs of a service or of one task. */
+import { Component, type ComponentChild, h } from "preact";
+import { listTasks } from "./engine.ts";
+import { formatTaskName, shortId } from "./format.ts";
 import { linkWithQuery } from "./forms.ts";
-import { type LogLine, LogParser, mergeByTime } from "./log-lines.ts";
+import { loader } from "./loader.ts";
+import { LogFollower } from "./log-follower.ts";
+import type { LogLine } from "./log-lines.ts";
 import type { ServicePageProps } from "./service-page.ts";
-import { request } from "./session.ts";
-import { filterField, matchesSearch, searchField } from "./table.ts";
 
-/** The number of earlier lines that are requested from each task. */
-const tailLines = 1_000;
-/** The number of lines that the page keeps and searches. */
-const keptLinesMax = 20_000;
-const shownLinesMax = 500;
-const downloadedLinesMax = 200_000;
-const flushIntervalMs = 250;
-
-interface State {
-  lines: readonly LogLine[];
-  query: string;
-  stream: string;
-  notice: string;
-  isDownloading: boolean;
-}
-
-export class LogView extends Component<ServicePageProps, State> {
-  override state: State = { lines: [], query: "", stream: "", notice: "", isDownloading: false };
-  readonly #unmounted = new AbortController();
-  readonly #element = createRef<HTMLDivElement>();
+export class LogView extends Component<ServicePageProps> {
   /** The slots of the tasks, including the tasks that have finished. */
   readonly #slots = new Map<string, number | undefined>();
-  #received: LogLine[] = [];
-  #timer: ReturnType<typeof setInterval> | undefined;
-
-  override componentDidMount(): void {
-    this.#timer = setInterval(() => this.#flush(), flushIntervalMs);
-    this.#follow().then(
-      () => this.setState({ notice: "The log stream has ended." }),
-      (error: unknown) =>
-        this.setState({ notice: `The log stream has ended: ${errorText(error)}` }),
-    );
-  }
-  override componentWillUnmount(): void {
-    this.#unmounted.abort();
-    clearInterval(this.#timer);
-  }
-
-  async #follow(): Promise<void> {
-    for (const { ID, Slot } of await listTasks(this.props.service.id)) this.#slots.set(ID, Slot);
-    await this.#read(`follow=1&tail=${tailLines}`, (lines) => {
-      this.#received = this.#received.concat(lines);
-      // Timers are throttled in a background tab.
-      if (this.#received.length > keptLinesMax) this.#flush();
-    });
-  }
-
-  /** Reads the log until it ends. Throws if the manager reports that it is incomplete. */
-  async #read(query: string, onLines: (lines: LogLine[]) => void): Promise<void> {
-    const { service, taskId } = this.props;
-    const source = taskId === "" ? `services/${service.id}` : `tasks/${encodeURIComponent(taskId)}`;
-    const path = `/api/${source}/logs?stdout=1&stderr=1&timestamps=1&details=1&${query}`;
-    const response = await requireSuccess(await request(path, { signal: this.#unmounted.signal }));
-    const reader = response.body?.getReader();
-    const parser = new LogParser();
-    for (let chunk = await reader?.read(); chunk?.done === false; chunk = await reader?.read()) {
-      onLines(parser.push(chunk.value));
-    }
-    if (parser.errors.length > 0) throw new Error(parser.errors.join("; "));
-  }
-
-  /** Renders the received lines in one batch, because thousands can arrive per second. */
-  #flush(): void {
-    const received = this.#received.splice(0);
-    if (received.length === 0) return;
-    const element = this.#element.current;
-    const isAtEnd =
-      !element || element.scrollHeight - element.scrollTop - element.clientHeight < 40;
-    this.setState(
-      ({ lines }) => ({ lines: mergeByTime([...lines, ...received], keptLinesMax) }),
-      () => isAtEnd && element?.scrollTo(0, element.scrollHeight),
-    );
-  }
 
   #formatSource({ taskId, nodeId }: LogLine): string {
     const { service, overview } = this.props;
@@ -91,82 +20,19 @@ export class LogView extends Component<ServicePageProps, State> {
     return `${task}.${taskId.slice(0, 4)}@${overview.nodes[nodeId]?.name ?? shortId(nodeId)}`;
   }
 
-  #filter(lines: readonly LogLine[]): readonly LogLine[] {
-    const { query, stream } = this.state;
-    return lines.filter(
-      (line) =>
-        (stream === "" || line.stream === stream) &&
-        (query === "" || matchesSearch(`${this.#formatSource(line)} ${line.text}`, query)),
-    );
+  override render({ service, taskId }: ServicePageProps): ComponentChild {
+    const props = {
+      path: taskId === "" ? `/services/${service.id}` : `/tasks/${encodeURIComponent(taskId)}`,
+      name: service.name,
+      formatSource: (line: LogLine) => this.#formatSource(line),
+      scope: taskId === "" ? "" : ` of task ${shortId(taskId)}`,
+    };
+    const href = linkWithQuery("#/logs", { service: service.name, task: taskId });
+    return loader("logs", {
+      load: async () => {
+        for (const { ID, Slot } of await listTasks(service.id)) this.#slots.set(ID, Slot);
+      },
+      render: () => h(LogFollower, props, h("a", { href }, "Search by time and pattern")),
+    });
   }
-
-  /** Saves the matching lines of the stored log, which can be longer than what the page keeps. */
-  async #download(): Promise<void> {
-    this.setState({ isDownloading: true });
-    let lines: LogLine[] = [];
-    let total = 0;
-    const notices: string[] = [];
-    await this.#read(`tail=${downloadedLinesMax}`, (received) => {
-      for (const line of this.#filter(received)) {
-        lines.push(line);
-        total += 1;
-      }
-      if (lines.length > 2 * downloadedLinesMax) lines = mergeByTime(lines, downloadedLinesMax);
-    }).catch((error: unknown) => notices.push(`The download is incomplete: ${errorText(error)}`));
-    if (total >= downloadedLinesMax) {
-      notices.push(`The download contains only the newest ${downloadedLinesMax} lines.`);
-    }
-    this.setState({ isDownloading: false, notice: notices.join(" ") || this.state.notice });
-    if (this.#unmounted.signal.aborted || (total === 0 && notices.length > 0)) return;
-    const texts = mergeByTime(lines, downloadedLinesMax).map(
-      (line) => `${line.time} ${this.#formatSource(line)} ${line.stream} ${line.text}\n`,
-    );
-    saveFile(`${this.props.service.name}.log`, new Blob(texts, { type: "text/plain" }));
-  }
-
-  override render({ service, taskId }: ServicePageProps, state: State): ComponentChild {
-    const { lines, query, stream, notice, isDownloading } = state;
-    const matching = this.#filter(lines);
-    const shown = matching.slice(-shownLinesMax);
-    const renderLine = (line: LogLine) =>
-      h("div", { class: line.stream }, [
-        h("time", { title: line.time }, formatLogTime(line.time)),
-        h("b", null, ` ${this.#formatSource(line)} `),
-        h("span", null, line.text),
-      ]);
-    const scope = taskId === "" ? "" : ` of task ${shortId(taskId)}`;
-    return [
-      h("div", { class: "filters" }, [
-        searchField(query, (value) => this.setState({ query: value })),
-        filterField("Stream", ["stdout", "stderr"], stream, (value) =>
-          this.setState({ stream: value }),
-        ),
-        h("button", { disabled: isDownloading, onClick: () => void this.#download() }, "Download"),
-        h(
-          "a",
-          { href: linkWithQuery("#/logs", { service: service.name, task: taskId }) },
-          "Search by time and pattern",
-        ),
-        h(
-          "span",
-          { class: "why" },
-          `${shown.length} of ${plural(lines.length, "loaded line")}${scope}`,
-        ),
-      ]),
-      notice !== "" && h("p", { class: "warning", role: "status" }, notice),
-      h(
-        "div",
-        { class: "logs", tabIndex: 0, ref: this.#element, role: "log", "aria-label": "Logs" },
-        lines.length === 0 ? "There is no log output yet." : shown.map(renderLine),
-      ),
-    ];
-  }
-}
-
-function saveFile(name: string, content: Blob): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(content);
-  link.download = name;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }

@@ -1,4 +1,4 @@
-/** The node page, which shows a node's details, tasks and availability controls. */
+/** The node page, which shows a node's details, tasks and controls. Admins also see its containers and images. */
 
 import { type ComponentChild, h } from "preact";
 import type { Propose } from "./dialog.ts";
@@ -6,23 +6,28 @@ import { formatAge, formatNodeState, formatTaskState } from "./format.ts";
 import { field, onSubmit } from "./forms.ts";
 import { hasRole } from "./identity.ts";
 import { conditionsPanel } from "./node-conditions.ts";
+import { containersSection } from "./node-containers.ts";
+import { imagesSection } from "./node-images.ts";
 import { maintenancePanel } from "./node-maintenance.ts";
 import { type Availability, proposeAvailability, proposeLabel } from "./node-proposals.ts";
 import { diskSection, formatReservations, resourcesSection } from "./node-resources.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
 import { pathsSection } from "./paths-view.ts";
 import { table } from "./table.ts";
+import { sectionTabs } from "./tabs.ts";
 
 interface Props {
   readonly node: NodeRow;
   readonly tasks: readonly TaskRow[];
   readonly overview: Overview;
+  readonly section: string;
+  readonly query: URLSearchParams;
   readonly propose: Propose;
 }
 const availabilityLabels = { active: "Activate", pause: "Pause", drain: "Drain" };
 
-export function NodeView({ node, tasks, overview, propose }: Props): ComponentChild {
-  const load = overview.loads[node.id];
+export function NodeView(props: Props): ComponentChild {
+  const { node, overview, section } = props;
   return h("article", null, [
     h("h1", null, node.name),
     h("p", { class: "facts" }, [
@@ -43,6 +48,23 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
     conditionsPanel([node]),
     maintenancePanel(overview, node.id),
     hasRole("admin") &&
+      sectionTabs(`#/nodes/${node.id}`, ["Overview", "Containers", "Images"], section),
+    h("div", { key: section }, renderSection(props)),
+  ]);
+}
+
+function renderSection(props: Props): ComponentChild {
+  const { node, section, propose } = props;
+  if (!["containers", "images"].includes(section)) return overviewSection(props);
+  if (!hasRole("admin")) {
+    return h("p", { class: "empty" }, `Viewing a node's ${section} requires the role admin.`);
+  }
+  return section === "images" ? imagesSection(node, propose) : containersSection(props);
+}
+
+function overviewSection({ node, tasks, overview, propose }: Props): ComponentChild {
+  return [
+    hasRole("admin") &&
       h(
         "p",
         { class: "controls" },
@@ -60,7 +82,7 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
             ),
           ),
       ),
-    resourcesSection(node, tasks, load),
+    resourcesSection(node, tasks, overview.loads[node.id]),
     h("h2", null, "Tasks"),
     tasks.length === 0
       ? h("p", { class: "empty" }, "There are no tasks on this node.")
@@ -88,7 +110,7 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
       h("h2", null, "Labels"),
       labelForm(node, propose),
     ],
-  ]);
+  ];
 }
 
 function labelForm(node: NodeRow, propose: Propose): ComponentChild {

@@ -1,4 +1,4 @@
-/** The section of a service's page that opens a shell in one task. */
+/** Opens a shell in a container, such as that of a task on its service's page. */
 import { Component, type ComponentChild, createRef, h } from "preact";
 import { listTasks } from "./engine.ts";
 import { errorText, formatTaskName } from "./format.ts";
@@ -20,14 +20,15 @@ export function shellSection({ service, taskId, overview }: ServicePageProps): C
       const node = overview.nodes[task.NodeID ?? ""]?.name;
       return [
         h("h2", null, `Shell in ${formatTaskName(service.name, task.Slot)} on ${node}`),
-        h(Shell, { containerId }),
+        h(Shell, { containerPath: `/containers/${containerId}` }),
       ];
     },
   });
 }
 
 interface Props {
-  readonly containerId: string;
+  /** The path of the container in the API. */
+  readonly containerPath: string;
 }
 interface State {
   isOpen: boolean;
@@ -35,7 +36,7 @@ interface State {
 }
 
 /** The process starts only when the form is submitted, so that following a link runs nothing. */
-class Shell extends Component<Props, State> {
+export class Shell extends Component<Props, State> {
   override state: State = { isOpen: false, status: "" };
   readonly #element = createRef<HTMLDivElement>();
   #session = new AbortController();
@@ -52,7 +53,7 @@ class Shell extends Component<Props, State> {
     const { runTerminal } = await import("./terminal.ts");
     if (this.#element.current === null) return "";
     return await runTerminal(this.#element.current, {
-      containerId: this.props.containerId,
+      containerPath: this.props.containerPath,
       command: String(values.get("command")).trim().split(/\s+/),
       user: String(values.get("user")).trim(),
       signal,

@@ -1,11 +1,12 @@
-/** Runs an exec process in a task's container, and connects it to an xterm.js terminal. */
+/** Runs an exec process in a container, and connects it to an xterm.js terminal. */
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 import { apiRequest } from "./engine.ts";
 import { getToken, shellProtocol } from "./session.ts";
 
 export interface TerminalOptions {
-  readonly containerId: string;
+  /** The path of the container in the API. */
+  readonly containerPath: string;
   readonly command: readonly string[];
   readonly user: string;
   /** Closes the connection and removes the terminal. */
@@ -14,10 +15,10 @@ export interface TerminalOptions {
 
 /** Resolves with a description of how the session ended. The output remains until `signal` aborts. */
 export async function runTerminal(element: HTMLElement, options: TerminalOptions): Promise<string> {
-  const { containerId, command, user, signal } = options;
+  const { containerPath, command, user, signal } = options;
   signal.throwIfAborted();
   const terminal = openTerminal(element, signal);
-  const { Id } = await apiRequest<{ Id: string }>("POST", `/containers/${containerId}/exec`, {
+  const { Id } = await apiRequest<{ Id: string }>("POST", `${containerPath}/exec`, {
     Cmd: command,
     User: user,
     Env: ["TERM=xterm-256color"],

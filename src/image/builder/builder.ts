@@ -5,6 +5,7 @@ import type { BuildBackend, BuildLine, BuildRequest } from "../../backend/builds
 import { inFaultScope, outsideFaultScopes, reportFault } from "../../io/faults/fault-scope.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { isOwnedByBuilder } from "../../model/container.ts";
 import { InstructionError } from "../../specs/dockerfile/parse-error.ts";
 import { Build, type BuilderOptions } from "./build.ts";
 import { BuildCache } from "./cache.ts";
@@ -14,7 +15,6 @@ import { listCachedSteps, pruneBuilds } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceDependencies } from "./source.ts";
 import type { CacheMounts } from "./steps/run-mounts.ts";
-import { buildLabel, keepableLabelValue } from "./steps/run-step.ts";
 
 /** Opens the builder and loads the cache of earlier builds. */
 export async function openBuilder(
@@ -130,8 +130,7 @@ async function removeLeftoverContainers({
   for (const { id, spec, state } of await containers()) {
     // Check only the labels in the spec, because a user's container can inherit the build label
     // from its image.
-    if (spec.labels[buildLabel] === undefined) continue;
-    if (spec.labels[buildLabel] === keepableLabelValue && state === "exited") continue;
+    if (!isOwnedByBuilder({ spec, state })) continue;
     await control.remove(id, { force: true, volumes: true }).catch((error: unknown) => {
       log.warn({ id, error: errorMessage(error) }, "could not remove a leftover build container");
     });

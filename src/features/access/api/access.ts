@@ -28,7 +28,7 @@ export interface AccessRequest {
   readonly reference: string;
 }
 
-/** The operations that the dashboard's page needs. They exclude images and standalone containers. */
+/** The operations that the dashboard's page needs. It reaches images and standalone containers only through a named node. */
 const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> = {
   self: ["inspect"],
   swarm: ["watch"],
@@ -127,6 +127,7 @@ async function authorizeDashboard(
   { containers }: Pick<Backend, "containers">,
 ): Promise<void> {
   if (operation?.method === "GET" && operation.path?.startsWith("/shoal/v1/metrics/")) return;
+  if (operation?.onNamedNode) return;
   if (dashboardRoutes.has(`${operation?.method} ${operation?.path}`)) return;
   if (!operation || !dashboardActions[operation.resource]?.includes(operation.action)) {
     throw failure("not-found", `no such route in the dashboard: ${description}`);
@@ -153,7 +154,7 @@ function authorizeDiscovery(
   );
 }
 
-/** A manager may read node load, HTTP traffic, task usage, task events and the audit log, and use forwarded routes on the containers of tasks. */
+/** A manager may read node load, HTTP traffic, task usage, task events and the audit log, and use the routes of a named node with their execs, and forwarded routes on the containers of tasks. */
 async function authorizeManager(
   { description, operation, reference }: AccessRequest,
   { containers }: Pick<Backend, "containers">,
@@ -163,15 +164,14 @@ async function authorizeManager(
   if (operation?.resource === "http" && operation.action === "stats") return;
   if (operation?.resource === "service" && operation.action === "stats") return;
   if (operation?.resource === "audit") return;
+  if (operation?.onNamedNode || operation?.resource === "exec") return;
   if (operation?.forwarded !== true) {
     throw failure(
       "forbidden",
       `${description}: a manager may not send this request to another node`,
     );
   }
-  const containerId =
-    operation.resource === "exec" ? (await containers.execs.get(reference)).containerId : reference;
-  const { labels } = await containers.get(containerId);
+  const { labels } = await containers.get(reference);
   if (labels["com.docker.swarm.task.id"] === undefined) {
     throw failure(
       "forbidden",

@@ -3,6 +3,7 @@
 import type { Duplex } from "node:stream";
 import type { BuildRequest } from "../../../backend/builds.ts";
 import type { ContainerControl, CreateRequest } from "../../../backend/containers.ts";
+import { buildLabel, keepableLabelValue } from "../../../model/container.ts";
 import type { Mount } from "../../../model/task.ts";
 import type { StepGuard } from "../confinement.ts";
 import type { BuildReport } from "../report.ts";
@@ -24,10 +25,6 @@ export interface RunContext {
   readonly signal: AbortSignal;
 }
 
-/** The label that marks build containers. */
-export const buildLabel = "shoal.build";
-/** The value of `buildLabel` on a container that may be kept after it exits. */
-export const keepableLabelValue = "may-remain";
 const disabledHealthCheck = {
   test: ["NONE"],
   intervalNs: 0,
