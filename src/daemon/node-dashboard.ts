@@ -23,6 +23,7 @@ import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import { classifyApiError } from "../model/api-text.ts";
 import type { TaskUsageJson } from "../model/task-usage.ts";
 import { findBuiltInOrigin } from "./built-in-routes.ts";
 import type { Config } from "./config/config.ts";
@@ -103,7 +104,14 @@ export class NodeDashboard implements DashboardBackend {
 
   async createSignInLink(principal: Principal | null): Promise<string> {
     const dashboard = this.#chooseDashboard() ?? throwNoDashboard();
-    if (principal === null) return await dashboard.link();
+    if (principal === null) {
+      return await dashboard.link().catch((error: unknown) => {
+        const cluster = this.#signIns.current();
+        if (cluster === null || classifyApiError(error) !== "no-leader") throw error;
+        // The entry nodes of the route may be among the lost nodes.
+        return (this.#dashboard ?? dashboard).link(undefined, cluster);
+      });
+    }
     if (principal.certificate === null) {
       throw failure("forbidden", "signing in to the dashboard requires a user's certificate");
     }

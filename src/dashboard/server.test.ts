@@ -5,9 +5,11 @@
 import { once } from "node:events";
 import { get, type IncomingMessage } from "node:http";
 import { hostname } from "node:os";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { WebSocket } from "ws";
 import { ids } from "../api/testing/fake-state.ts";
+import { failure } from "../lib/errors.ts";
+import { noSignIns, withAllSignedOut } from "../model/sign-ins.ts";
 import type { FeedMessage } from "./feed.ts";
 import { type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
@@ -39,6 +41,23 @@ test("a sign-in link works only once", async () => {
   expect(await second.text()).toContain("has already been used or has expired");
   expect((await post("/sign-in", "")).status).toBe(401);
   expect((await post("/sign-in", "x".repeat(5000))).status).toBe(400);
+});
+
+test("without a quorum, a link shows the outage, gives no session, and can still be revoked", async () => {
+  const createLink = async () => new URL(await dashboard.link()).hash.slice(1);
+  const [link, revoked] = [await createLink(), await createLink()];
+  const update = vi
+    .spyOn(dashboard.signIns, "update")
+    .mockRejectedValue(failure("unavailable", "The swarm does not have a leader."));
+  onTestFinished(() => update.mockRestore());
+  const waiting = await post("/sign-in", link);
+  expect([waiting.status, waiting.headers.has("set-cookie")]).toEqual([503, false]);
+  expect(await waiting.json()).toMatchObject({ outage: { hasNoLeader: true } });
+  expect(await (await post("/sign-in", `${link}x`)).json()).not.toHaveProperty("outage");
+  update.mockRestore();
+  expect((await post("/sign-in", link)).status).toBe(204);
+  await dashboard.signIns.update(({ signIns = noSignIns }) => withAllSignedOut(signIns));
+  expect((await post("/sign-in", revoked)).status).toBe(401);
 });
 
 test.each(["/stream", "/events", "/usage", "/api/tasks"])(

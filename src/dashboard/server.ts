@@ -15,6 +15,7 @@ import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { getHost, joinAddress } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
+import type { Cluster } from "../model/cluster.ts";
 import { type NodeQueries, SwarmActivity } from "./activity.ts";
 import { DownloadTickets } from "./download-tickets.ts";
 import { Feed } from "./feed.ts";
@@ -80,9 +81,9 @@ export interface DashboardOptions {
 export interface Dashboard {
   /**
    * Returns a single-use sign-in link for the user with this certificate, or else for an admin.
-   * Throws if this node is not a manager.
+   * Throws if this node is not a manager. It needs a quorum, unless `cluster` supplies the key.
    */
-  link(fingerprint?: string): Promise<string>;
+  link(fingerprint?: string, cluster?: Cluster): Promise<string>;
   close(): Promise<void>;
 }
 export interface RoutedDashboard extends Dashboard {
@@ -147,7 +148,7 @@ function attachDashboard(server: Server, options: HandlerOptions, site: Site): D
   });
   options.limitConnections(server);
   return {
-    link: (fingerprint) => handler.link(fingerprint),
+    link: (fingerprint, cluster) => handler.link(fingerprint, cluster),
     async close() {
       handler.close();
       server.closeAllConnections();
@@ -209,11 +210,15 @@ class DashboardHandler {
     this.#openResponses.close();
   }
 
-  async link(fingerprint?: string): Promise<string> {
+  async link(fingerprint?: string, cluster?: Cluster): Promise<string> {
     const { node, signIns } = this.#options;
     const { nodeId, nodeAddress } = node.swarm();
     const audience = this.#site.getAudience(nodeId);
-    const text = this.#signIns.link(await signIns.read(), audience, createSessionId(fingerprint));
+    const text = this.#signIns.link(
+      cluster ?? (await signIns.read()),
+      audience,
+      createSessionId(fingerprint),
+    );
     return `${this.#site.getOrigin(nodeAddress)}/#${text}`;
   }
 
@@ -233,7 +238,8 @@ class DashboardHandler {
     if (method === "POST" && path === "/sign-in") return await this.#signIn(request, response);
     const credentials = this.#readCredentials(request);
     const session = await this.#signIns.require(credentials).catch(async (error: unknown) => {
-      if (path === "/stream") await this.#reportOutage(error, credentials, response);
+      const verify = (cluster: Cluster) => this.#signIns.verifySession(cluster, credentials)?.id;
+      if (path === "/stream") await this.#reportOutage(error, verify, response);
       throw error;
     });
     if (method === "POST" && path === "/sign-out") return await this.#signOut(session, response);
@@ -338,20 +344,20 @@ class DashboardHandler {
   }
 
   /**
-   * Explains a lost quorum to a page that has just been loaded. The session can be checked only
-   * against this manager's own rows, so the response contains no cluster state.
+   * Explains a lost quorum to a page that has just been loaded. Its session or link can be checked
+   * only against this manager's own rows, so the response contains no cluster state.
    */
   async #reportOutage(
     error: unknown,
-    credentials: Credentials,
+    findSessionId: (cluster: Cluster) => string | undefined,
     response: ServerResponse,
   ): Promise<void> {
     const cluster = this.#options.signIns.current();
-    const session = cluster && this.#signIns.verifySession(cluster, credentials);
-    if (session === null || (error instanceof ShoalError && error.code === "unauthorized")) return;
+    const id = cluster && findSessionId(cluster);
+    if (!id || (error instanceof ShoalError && error.code === "unauthorized")) return;
     const described = await this.#outages.describe(error);
     // A user's certificate may have been revoked, so only an admin's session receives node names.
-    const isAdmin = getSessionFingerprint(session) === undefined;
+    const isAdmin = getSessionFingerprint({ id }) === undefined;
     const outage = isAdmin ? described : { ...described, silentManagers: [] };
     if (outage.hasNoLeader)
       sendJsonText(response, 503, JSON.stringify({ message: outage.message, outage }));
@@ -385,16 +391,30 @@ class DashboardHandler {
   }
 
   async #signIn(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { node, log } = this.#options;
+    const { log } = this.#options;
     const link = await readLimitedBody(request, signInBytesMax);
     // An open page renews its session with an empty link.
     const session = await (link === ""
       ? this.#signIns.renew(this.#readCredentials(request))
-      : this.#signIns.redeemLink(link, this.#site.getAudience(node.swarm().nodeId)));
+      : this.#redeemLink(link, response));
     if (link !== "")
       log.info({ address: this.#site.getClientAddress(request) }, "dashboard sign-in");
     this.#setCookie(response, session.cookie, sessionLifetimeMs / 1000);
     response.writeHead(204, { [tokenHeader]: session.token, "cache-control": "no-store" }).end();
+  }
+
+  /**
+   * Without a quorum, the other managers may have revoked the link, so it yields no session. It
+   * stays unused, and the page shows the outage and tries again.
+   */
+  async #redeemLink(link: string, response: ServerResponse): Promise<Session> {
+    const audience = this.#site.getAudience(this.#options.node.swarm().nodeId);
+    return await this.#signIns.redeemLink(link, audience).catch(async (error: unknown) => {
+      const verify = (cluster: Cluster) =>
+        this.#signIns.verifyLink(cluster, link, audience)?.sessionId;
+      await this.#reportOutage(error, verify, response);
+      throw error;
+    });
   }
 
   async #signOut(session: Session, response: ServerResponse): Promise<void> {

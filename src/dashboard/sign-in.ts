@@ -45,6 +45,12 @@ export interface SignInStore {
   watch(listener: () => void): () => void;
 }
 
+interface Link {
+  readonly id: string;
+  readonly until: number;
+  readonly sessionId: string;
+}
+
 export interface Credentials {
   readonly cookie: string;
   readonly token: string;
@@ -66,7 +72,7 @@ export function createSessionId(fingerprint?: string): string {
 }
 
 /** Returns the fingerprint in a user's session ID, or undefined for an admin's session. */
-export function getSessionFingerprint({ id }: Session): string | undefined {
+export function getSessionFingerprint({ id }: Pick<Session, "id">): string | undefined {
   return id.split("~")[1];
 }
 
@@ -88,28 +94,39 @@ export class SignIns {
     return signFields(`${signingKey(cluster)} ${nodeId}`, fields);
   }
 
+  /** Returns null unless the link token is valid and unused according to `cluster`. */
+  verifyLink(cluster: Cluster, link: string, nodeId: string): Link | null {
+    // Links that were issued by earlier releases contain no session ID.
+    const [kind, until, id = "", sessionId = id] = verifyFields(
+      `${signingKey(cluster)} ${nodeId}`,
+      link,
+    );
+    const isUsed = (cluster.signIns ?? noSignIns).usedLinks.some((used) => used.id === id);
+    const isValid =
+      kind === "link" &&
+      Number(until) > this.#clock.now() &&
+      !isUsed &&
+      !isSignedOut(cluster, sessionId);
+    return isValid ? { id, until: Number(until), sessionId } : null;
+  }
+
   /** Exchanges a link token for a session. Each token can be used once. */
   async redeemLink(link: string, nodeId: string): Promise<Session> {
     let session: Session | undefined;
     await this.#store.update((cluster) => {
       const now = this.#clock.now();
       const record = cluster.signIns ?? noSignIns;
-      // Links that were issued by earlier releases contain no session ID.
-      const [kind, until, id = "", sessionId = id] = verifyFields(
-        `${signingKey(cluster)} ${nodeId}`,
-        link,
-      );
-      const isUsed = record.usedLinks.some((used) => used.id === id);
-      if (kind !== "link" || !(Number(until) > now) || isUsed || isSignedOut(cluster, sessionId)) {
+      const verified = this.verifyLink(cluster, link, nodeId);
+      if (verified === null) {
         throw failure(
           "unauthorized",
           "this sign-in link has already been used or has expired: run `shoal dashboard` for a new one",
         );
       }
+      const { id, until, sessionId } = verified;
       session = this.#issue(cluster, sessionId);
       return (
-        withUsedLink(record, { id, until: Number(until) + clockMarginMs }, now) ??
-        throwTooManySignIns()
+        withUsedLink(record, { id, until: until + clockMarginMs }, now) ?? throwTooManySignIns()
       );
     });
     if (session === undefined) throw notSignedIn();

@@ -5,7 +5,7 @@
 import type { FeedMessage } from "../feed.ts";
 import { loadIdentity } from "./identity.ts";
 import type { Outage } from "./overview.ts";
-import { request, signIn } from "./session.ts";
+import { getPendingSignIn, request, signIn } from "./session.ts";
 
 type Message = FeedMessage | { readonly kind: "managers"; readonly links: readonly string[] };
 export type Connection = "connecting" | "open" | "lost" | "signed-out";
@@ -25,6 +25,11 @@ export async function subscribe(
   onMessage: (message: FeedMessage) => void,
   onConnection: (connection: Connection, lastReceivedAt: number) => void,
 ): Promise<void> {
+  for (let pending = getPendingSignIn(); pending !== null; pending = getPendingSignIn()) {
+    onMessage({ kind: "outage", outage: pending.outage });
+    await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
+    await signIn(pending.link);
+  }
   let links: readonly string[] = [];
   let failures = 0;
   let lastReceivedAt = Date.now();
