@@ -1,6 +1,6 @@
 /** The log query and log line types that are shared by containers, tasks and services. */
 import type { AuditNotes } from "../features/access/model/audit.ts";
-import type { LogRecord, LogRemoval } from "../features/logs/model/search.ts";
+import type { LogNames, LogRecord, LogRemoval } from "../features/logs/model/search.ts";
 import type { LoggedTask } from "../features/logs/model/task-log.ts";
 
 export interface TaskLogLine {
@@ -48,6 +48,7 @@ export interface LogBackend {
     signal: AbortSignal,
     audit?: AuditNotes,
   ): Promise<AsyncIterable<LogRecord>>;
+  listNames(stack: string | null, signal: AbortSignal): Promise<LogNames>;
   remove(scope: LogScope, audit?: AuditNotes): Promise<LogRemoval>;
   /** Returns a task whose lines this manager has recently sent to `docker service logs`. */
   findRemovedTask(taskId: string): LoggedTask | undefined;

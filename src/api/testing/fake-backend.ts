@@ -54,6 +54,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
           yield { Type: "end", Truncated: "" } as const;
         })(),
       remove: async () => ({ Files: 0, Bytes: 0, Containers: 0, Unknown: "", Errors: [] }),
+      listNames: async () => ({ Stacks: [], Services: [] }),
       findRemovedTask: () => undefined,
     },
     mesh: {

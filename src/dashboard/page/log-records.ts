@@ -1,6 +1,7 @@
 /** Parses the response of a log search, and keeps its newest lines within a limit. */
 import type { LogLineRecord, LogRecord } from "../../features/logs/model/search.ts";
 import { stripEscapes } from "./log-lines.ts";
+import type { LogPosition } from "./log-paging.ts";
 
 /**
  * @limit Dashboard: Lines on the logs page. At most 1,048,576 characters. The newest are shown,
@@ -25,15 +26,26 @@ export class LogResults {
   readonly warnings: Set<string> = new Set();
   /** False if the response has not ended, or was interrupted. */
   isComplete = false;
+  /** Null for the newest page. */
+  readonly end: LogPosition | null;
+  /** The last lines with the time of `end`, which belong to later pages unless more follow. */
+  readonly #withheld: LogLineRecord[] = [];
+
+  constructor(end: LogPosition | null = null) {
+    this.end = end;
+  }
 
   push(chunk: Uint8Array): void {
     const texts = (this.#partialRecord + this.#decoder.decode(chunk, { stream: true })).split("\n");
     this.#partialRecord = texts.pop() ?? "";
     const lines = [...this.lines];
+    const add = (line: LogLineRecord) =>
+      lines.push({ ...line, Text: stripEscapes(line.Text), key: this.receivedLines++ });
     for (const text of texts.filter((text) => text !== "")) {
       const record = JSON.parse(text) as LogRecord;
       if (record.Type === "line") {
-        lines.push({ ...record, Text: stripEscapes(record.Text), key: this.receivedLines++ });
+        if (record.Time === this.end?.time) this.#withheld.push(record);
+        else add(record);
       } else if (record.Type === "warning") {
         if (this.warnings.size < warningsMax) this.warnings.add(record.Message);
       } else if (record.Type === "end") {
@@ -41,19 +53,9 @@ export class LogResults {
         if (record.Truncated !== "") this.warnings.add(record.Truncated);
       }
     }
+    this.#withheld.splice(0, this.#withheld.length - (this.end?.shown ?? 0)).forEach(add);
     this.lines = selectNewest(lines);
   }
-}
-
-/**
- * The URL has milliseconds, so the earlier page ends just after this one begins. If this whole page
- * was written in one millisecond, that would repeat it, so the earlier page ends before it.
- */
-export function findEarlierPageEnd(lines: readonly Pick<FoundLine, "Time">[]): string | null {
-  const [first, last] = [lines[0], lines.at(-1)];
-  if (first === undefined || last === undefined) return null;
-  const startMs = Date.parse(first.Time);
-  return new Date(startMs + (Date.parse(last.Time) > startMs ? 1 : 0)).toISOString();
 }
 
 function selectNewest(lines: FoundLine[]): FoundLine[] {

@@ -2,26 +2,18 @@
 import { Component, type ComponentChild, createRef, h } from "preact";
 import type { LogSearchParameters } from "../../features/logs/model/search.ts";
 import { requireSuccess } from "./engine.ts";
-import {
-  compareNames,
-  errorText,
-  formatLogTime,
-  formatTaskName,
-  plural,
-  shortId,
-} from "./format.ts";
-import { field, linkWithQuery, QueryForm, selectInput } from "./forms.ts";
-import { type FoundLine, findEarlierPageEnd, keptLinesMax, LogResults } from "./log-records.ts";
+import { errorText, formatLogTime, formatTaskName, plural, shortId } from "./format.ts";
+import { linkWithQuery } from "./forms.ts";
+import { LogFilters, type Option } from "./log-filters.ts";
+import { formatEarlierPosition, listPageSearches, parsePosition } from "./log-paging.ts";
+import { type FoundLine, keptLinesMax, LogResults } from "./log-records.ts";
 import type { Overview } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { request } from "./session.ts";
-import { toFieldTime, toUnixSeconds, toUrlTime } from "./time-range.ts";
+import { toUnixSeconds, toUrlTime } from "./time-range.ts";
 
 const renderIntervalMs = 250;
 const taskOptionsMax = 200;
-const timeHint = "30m or 2026-01-31 14:00";
-
-type Option = readonly [value: string, text: string];
 
 interface Props {
   /** The link to this page, without a query. */
@@ -60,12 +52,20 @@ export class LogSearch extends Component<Props, State> {
     this.#results = new LogResults();
     const { signal } = this.#search;
     this.setState({ isSearching: true, error: "" });
-    const error = await this.#read(this.#results, signal).then(() => "", errorText);
+    const error = await this.#readPage(signal).then(() => "", errorText);
     if (!signal.aborted) this.#show({ isSearching: false, error });
   }
 
-  async #read(results: LogResults, signal: AbortSignal): Promise<void> {
-    const path = linkWithQuery("/api/shoal/v1/logs", toParameters(this.props));
+  async #readPage(signal: AbortSignal): Promise<void> {
+    const results = new LogResults(parsePosition(this.props.query.get("before") ?? ""));
+    this.#results = results;
+    for (const search of listPageSearches(toParameters(this.props), results.end, keptLinesMax)) {
+      await this.#read(linkWithQuery("/api/shoal/v1/logs", search), results, signal);
+    }
+  }
+
+  async #read(path: string, results: LogResults, signal: AbortSignal): Promise<void> {
+    results.isComplete = false;
     const reader = (await requireSuccess(await request(path, { signal }))).body?.getReader();
     const read = () => reader?.read().catch(() => undefined);
     for (let chunk = await read(); chunk?.done === false; chunk = await read()) {
@@ -95,53 +95,6 @@ export class LogSearch extends Component<Props, State> {
     else location.hash = link;
   }
 
-  #renderForm(): ComponentChild {
-    const { stack, query, overview } = this.props;
-    const get = (name: string) => query.get(name) ?? "";
-    const services = Object.values(overview.services).filter(
-      (service) => stack === "" || service.stack === stack,
-    );
-    const select = (label: string, name: string, options: readonly Option[]) =>
-      field(label, selectInput(name, listOptions(options, get(name)), get(name)));
-    const time = (label: string, name: string) =>
-      field(
-        label,
-        h("input", {
-          name,
-          placeholder: timeHint,
-          title: timeHint,
-          defaultValue: toFieldTime(get(name)),
-        }),
-      );
-    const check = (label: string, name: string) =>
-      h("label", { class: "check" }, [
-        h("input", { type: "checkbox", name, value: "1", defaultChecked: get(name) === "1" }),
-        label,
-      ]);
-    const toOptions = (names: readonly string[]) => names.map((name) => [name, name] as const);
-    return h(QueryForm, { query: String(query), submit: (values) => this.#submit(values) }, [
-      field(
-        "Pattern",
-        h("input", {
-          name: "grep",
-          type: "search",
-          placeholder: "error|timeout",
-          defaultValue: get("grep"),
-        }),
-      ),
-      stack === "" && select("Stack", "stack", toOptions(services.map((service) => service.stack))),
-      select("Service", "service", toOptions(services.map(({ name }) => name))),
-      select("Task", "task", this.#listTasks()),
-      time("Since", "since"),
-      time("Until", "until"),
-      h("span", { class: "actions" }, [
-        check("Ignore case", "ignore-case"),
-        check("Follow", "follow"),
-        h("button", { class: "main" }, "Search"),
-      ]),
-    ]);
-  }
-
   /** Returns the tasks of the lines that were found, which include removed tasks. */
   #listTasks(): readonly Option[] {
     const names = new Map(this.#results.lines.map((line) => [line.TaskID, formatSource(line)]));
@@ -150,24 +103,33 @@ export class LogSearch extends Component<Props, State> {
 
   #renderStatus(): ComponentChild {
     const { base, query } = this.props;
-    const { lines, receivedLines } = this.#results;
+    const { lines, receivedLines, end } = this.#results;
     const activity = query.get("follow") === "1" ? "Following. " : "Searching… ";
     const hasEarlier = receivedLines >= keptLinesMax || receivedLines > lines.length;
-    const until = findEarlierPageEnd(lines);
+    const link = (text: string, before: string) =>
+      h(
+        "a",
+        { href: linkWithQuery(base, { ...Object.fromEntries(query), follow: "", before }) },
+        text,
+      );
+    // The first line of a page is not known before its search has ended.
+    const isSettled = !this.state.isSearching || query.get("follow") === "1";
     return h("p", { class: "why" }, [
       this.state.isSearching && activity,
-      `${hasEarlier ? "The newest " : ""}${plural(lines.length, "line")}. `,
+      `${hasEarlier && end === null ? "The newest " : ""}${plural(lines.length, "line")}. `,
       hasEarlier &&
-        until &&
-        h(
-          "a",
-          { href: linkWithQuery(base, { ...Object.fromEntries(query), follow: "", until }) },
-          "Show earlier lines",
-        ),
+        isSettled && [
+          link("Show earlier lines", formatEarlierPosition(lines, end)),
+          end !== null && " · ",
+        ],
+      end !== null && link("Show the newest lines", ""),
     ]);
   }
 
-  override render(_: Props, { isSearching, error }: State): ComponentChild {
+  override render(
+    { stack, query, overview }: Props,
+    { isSearching, error }: State,
+  ): ComponentChild {
     const { lines, warnings } = this.#results;
     const renderLine = (line: FoundLine) =>
       h("div", { key: line.key, class: line.Stream }, [
@@ -177,7 +139,13 @@ export class LogSearch extends Component<Props, State> {
       ]);
     const isEmpty = lines.length === 0 && !isSearching && error === "";
     return [
-      this.#renderForm(),
+      h(LogFilters, {
+        stack,
+        query,
+        overview,
+        tasks: this.#listTasks(),
+        submit: (values) => this.#submit(values),
+      }),
       error !== "" && h("p", { class: "error", role: "alert" }, error),
       warningList([...warnings]),
       this.#renderStatus(),
@@ -188,13 +156,6 @@ export class LogSearch extends Component<Props, State> {
       ),
     ];
   }
-}
-
-/** Includes the selected value, which may be a service or a task that has been removed. */
-function listOptions(options: readonly Option[], selected: string): readonly Option[] {
-  const unique = new Map([[selected, selected], ...options]);
-  unique.delete("");
-  return [["", "all"], ...[...unique].sort(([, a], [, b]) => compareNames(a, b))];
 }
 
 function toParameters({ stack, query }: Props): Record<string, string> {
@@ -208,7 +169,6 @@ function toParameters({ stack, query }: Props): Record<string, string> {
     since: toUnixSeconds("Since", get("since"), Date.now()),
     until: toUnixSeconds("Until", get("until"), Date.now()),
     follow: get("follow"),
-    tail: String(keptLinesMax),
   };
 }
 

@@ -47,7 +47,7 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
   user: ["list", "create", "delete"],
   quota: ["list", "update", "delete"],
   audit: ["list"],
-  log: ["logs"],
+  log: ["logs", "list"],
   alert: ["list"],
   silence: ["list", "create", "delete"],
   receiver: ["list", "administer"],

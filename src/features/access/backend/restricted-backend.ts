@@ -107,7 +107,12 @@ export function restrictBackend(
     ]),
     http: restrictHttp(backend.http, scope),
     // The log backend applies the user's rights itself.
-    logs: reserveForAdmins(user, "logs", backend.logs, ["search", "remove", "findRemovedTask"]),
+    logs: reserveForAdmins(user, "logs", backend.logs, [
+      "search",
+      "listNames",
+      "remove",
+      "findRemovedTask",
+    ]),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),

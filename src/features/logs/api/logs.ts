@@ -12,7 +12,7 @@ import type { LogScope, LogSearchQuery } from "../../../backend/logs.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { stackLabel } from "../../access/model/user.ts";
 import { tailLinesMax } from "../model/limits.ts";
-import { type LogRecord, logsApiPath } from "../model/search.ts";
+import { type LogRecord, logNamesApiPath, logsApiPath } from "../model/search.ts";
 
 const resource = "log";
 
@@ -28,6 +28,15 @@ export function logRoutes(routes: RouteTable, { closing }: ApiContext): void {
         getScope(request).audit,
       );
       await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
+    },
+  );
+  routes.get(
+    logNamesApiPath,
+    { action: "list", resource, role: "operator" },
+    async (request, reply) => {
+      const signal = clientSignal(request, reply, closing);
+      const stack = getQuery(request).get("stack") || null;
+      return sendJson(reply, await getBackend(request).logs.listNames(stack, signal));
     },
   );
   routes.delete(

@@ -1,6 +1,6 @@
 /** The backend operations for archived logs. They apply the rights of the store's user themselves. */
 
-import type { LogBackend, LogSearchQuery } from "../../../backend/logs.ts";
+import type { LogBackend, LogScope, LogSearchQuery } from "../../../backend/logs.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
 import { type Clock, waitAtMost } from "../../../lib/clock.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
@@ -14,6 +14,7 @@ import { AccessDenied } from "../../access/model/user.ts";
 import { findUnknownName, type LogSelection, selectLogs } from "../control/selection.ts";
 import { resultBytesMax, resultLinesMax } from "../model/limits.ts";
 import type { LogLineRecord, LogRecord } from "../model/search.ts";
+import { listNames } from "../model/selector.ts";
 import {
   formatTimeNs,
   type LoggedTask,
@@ -70,6 +71,30 @@ export function createLogBackend(options: LogBackendOptions): LogBackend {
       search.close();
       throw error;
     },
+    async listNames(stack, signal) {
+      const manager = swarm.manager();
+      const view = () => manager.store.view();
+      const { selector } = selectLogs(view(), user, {
+        stack,
+        services: [],
+        task: null,
+        node: null,
+      });
+      const filter = toFilter({
+        grep: null,
+        ignoresCase: false,
+        sinceNs: null,
+        untilNs: null,
+        tail: 0,
+      });
+      const request = { selector, filter, follow: false };
+      const search = new SwarmSearch({ view, connect, request, nowMs: clock.now(), signal });
+      await search.open().finally(search.close);
+      return {
+        Stacks: listNames(search.listStacks()),
+        Services: listNames(search.listServiceNames()),
+      };
+    },
     async remove(scope, audit) {
       const { view } = await store.linearizedState();
       const selection = selectLogs(view, user, scope);
@@ -108,7 +133,13 @@ function noteSelection(audit: AuditNotes | undefined, { stacks, isRefused }: Log
   if (isRefused) audit?.noteError(new AccessDenied("not-found", "stack", "the logs are hidden"));
 }
 
-function toFilter({ grep, ignoresCase, sinceNs, untilNs, tail }: LogSearchQuery): LineFilter {
+function toFilter({
+  grep,
+  ignoresCase,
+  sinceNs,
+  untilNs,
+  tail,
+}: Omit<LogSearchQuery, keyof LogScope | "follow">): LineFilter {
   const [since, until] = [sinceNs, untilNs].map((ns) => (ns === null ? null : formatTimeNs(ns)));
   const bounds = { since: since ?? null, until: until ?? null };
   return { grep, ignoresCase, ...bounds, streams: ["stdout", "stderr"], tail, isServiceLog: false };

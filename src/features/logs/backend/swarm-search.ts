@@ -107,6 +107,10 @@ export class SwarmSearch {
     return [...this.#sources.values()].flatMap(({ start }) => start.stacks ?? []);
   }
 
+  listServiceNames(): readonly string[] {
+    return [...this.#sources.values()].flatMap(({ start }) => start.serviceNames ?? []);
+  }
+
   /** Returns the task of a line that `events` has yielded. */
   getTask({ taskId }: LogLine): LoggedTask {
     return this.#tasks.get(taskId) as LoggedTask;

@@ -28,6 +28,11 @@ export const tailBytesMax: number = 32 * 1024 * 1024;
 /** @limit Logs: Services that a log search names. */
 export const namedServicesMax = 100;
 /**
+ * @limit Logs: Archived stacks, and services, that the dashboard's filters offer. `shoal logs` finds
+ * the others by name.
+ */
+export const listedNamesMax = 1_000;
+/**
  * @limit Logs: Log searches on one node at a time. Further ones get a warning instead of that
  * node's lines.
  */

@@ -78,3 +78,14 @@ export interface LogRemoval {
   /** One message for each node that may still have such logs. */
   readonly Errors: readonly string[];
 }
+
+export const logNamesApiPath = "/shoal/v1/logs/names";
+
+/**
+ * The answer to `GET /shoal/v1/logs/names`, which takes `stack`. It names the existing and removed
+ * stacks and services of which a reachable node has logs that the caller may read.
+ */
+export interface LogNames {
+  readonly Stacks: readonly string[];
+  readonly Services: readonly string[];
+}

@@ -1,5 +1,6 @@
 /** Selects the logs that a request covers. Managers and nodes apply the same selector. */
 import { ownsStack } from "../../access/model/user.ts";
+import { listedNamesMax } from "./limits.ts";
 import type { LoggedTask } from "./task-log.ts";
 
 /** A null field selects everything. */
@@ -45,6 +46,8 @@ export interface LogInventory {
   readonly knownServices: readonly string[];
   /** The stacks of the logs, for the audit log. Earlier releases do not send them. */
   readonly stacks?: readonly string[];
+  /** The names of their services. Earlier releases do not send them. */
+  readonly serviceNames?: readonly string[];
 }
 
 export function createInventory(
@@ -55,8 +58,16 @@ export function createInventory(
   return {
     hasLogs: logs.length > 0,
     stacks: [...new Set(logs.map(({ task }) => task.stack))],
+    serviceNames: listNames(logs.map(({ task }) => task.serviceName)),
     knownServices: services?.filter((name) => known.has(name)) ?? [],
   };
+}
+
+export function listNames(names: readonly string[]): readonly string[] {
+  return [...new Set(names)]
+    .filter((name) => name !== "")
+    .slice(0, listedNamesMax)
+    .sort();
 }
 
 /** Returns the values of `LogSelector.services` that select the task. */
