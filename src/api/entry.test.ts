@@ -70,8 +70,10 @@ test("a client on the Unix socket may use every route", async () => {
 });
 
 describe("a manager", () => {
-  test("may read the load of nodes and use the containers of tasks, but not change them", async () => {
+  test("may read the load of nodes and use containers, but change them only through the routes of a named node", async () => {
     expect(await listAdmittedRoutes(manager)).toEqual([
+      "DELETE /shoal/v1/nodes/:node/containers/:id",
+      "DELETE /shoal/v1/nodes/:node/images/:id",
       "GET /containers/:id/archive",
       "GET /containers/:id/changes",
       "GET /containers/:id/export",
@@ -79,11 +81,15 @@ describe("a manager", () => {
       "GET /containers/:id/logs",
       "GET /containers/:id/stats",
       "GET /containers/:id/top",
+      "GET /exec/:id/json",
       "GET /shoal/v1/audit",
       "GET /shoal/v1/dashboard/events",
       "GET /shoal/v1/dashboard/usage",
       "GET /shoal/v1/http/traffic",
       "GET /shoal/v1/mesh",
+      "GET /shoal/v1/nodes/:node/containers",
+      "GET /shoal/v1/nodes/:node/containers/:id/logs",
+      "GET /shoal/v1/nodes/:node/images",
       "GET /shoal/v1/nodes/load",
       "GET /shoal/v1/nodes/paths",
       "GET /shoal/v1/services/:id/scaling",
@@ -92,8 +98,13 @@ describe("a manager", () => {
       "POST /containers/:id/exec",
       "POST /containers/:id/resize",
       "POST /containers/:id/wait",
+      "POST /exec/:id/resize",
+      "POST /exec/:id/start",
       "POST /shoal/v1/containers/:id/forward/:port",
       "POST /shoal/v1/containers/:id/signal",
+      "POST /shoal/v1/nodes/:node/containers/:id/exec",
+      "POST /shoal/v1/nodes/:node/containers/:id/start",
+      "POST /shoal/v1/nodes/:node/containers/:id/stop",
       "PUT /containers/:id/archive",
     ]);
   });
@@ -123,6 +134,8 @@ describe("the dashboard", () => {
       "DELETE /secrets/:id",
       "DELETE /services/:id",
       "DELETE /shoal/v1/alerts/silences/:id",
+      "DELETE /shoal/v1/nodes/:node/containers/:id",
+      "DELETE /shoal/v1/nodes/:node/images/:id",
       "DELETE /shoal/v1/quotas/:name",
       "DELETE /shoal/v1/users/:name",
       "GET /configs",
@@ -140,7 +153,12 @@ describe("the dashboard", () => {
       "GET /shoal/v1/alerts/receivers",
       "GET /shoal/v1/alerts/silences",
       "GET /shoal/v1/audit",
+      "GET /shoal/v1/http/logs",
       "GET /shoal/v1/logs",
+      "GET /shoal/v1/logs/names",
+      "GET /shoal/v1/nodes/:node/containers",
+      "GET /shoal/v1/nodes/:node/containers/:id/logs",
+      "GET /shoal/v1/nodes/:node/images",
       "GET /shoal/v1/nodes/df",
       "GET /shoal/v1/nodes/forecast",
       "GET /shoal/v1/nodes/paths",
@@ -179,6 +197,9 @@ describe("the dashboard", () => {
       "POST /services/create",
       "POST /shoal/v1/alerts/receivers/:name/test",
       "POST /shoal/v1/alerts/silences",
+      "POST /shoal/v1/nodes/:node/containers/:id/exec",
+      "POST /shoal/v1/nodes/:node/containers/:id/start",
+      "POST /shoal/v1/nodes/:node/containers/:id/stop",
       "POST /shoal/v1/placement/trial",
       "POST /shoal/v1/quotas/:name",
       "POST /shoal/v1/services/:id/abort",

@@ -5,18 +5,20 @@
 import { createServer, request, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { text as readText } from "node:stream/consumers";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { silentLog } from "../lib/log.ts";
 import { ApiRequest } from "./api-request.ts";
 import { RequestEntry } from "./entry.ts";
+import { nodeAnswerMsMax } from "./limits.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
 import { aFakeState } from "./testing/fake-state.ts";
 
 const servers: Server[] = [];
 afterEach(() => {
+  vi.useRealTimers();
   for (const server of servers.splice(0)) {
     server.closeAllConnections();
     server.close();
@@ -46,7 +48,10 @@ async function startForwardingNode(remote: Server): Promise<number> {
   const entry = new RequestEntry({
     clock: { now: () => 0 as InstantMs },
     routes: createApiServer({ backend, log: silentLog, acceptWebSocket }).routes,
-    backend: { ...backend, taskContainers: { ...backend.taskContainers, find } },
+    backend: {
+      ...backend,
+      taskContainers: { find, findNode: () => ({ name: "far", connect: connectFar }) },
+    },
     dispatch: (_request, response) => response.end("here"),
     log: silentLog,
   });
@@ -126,5 +131,18 @@ test("a stream without an upgrade is forwarded as one, and the client receives s
   socket.end("POST /containers/web.1/attach?stream=1 HTTP/1.1\r\nHost: x\r\n\r\ntyped");
   expect(await readText(socket)).toBe(
     "HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.raw-stream\r\n\r\ntyped",
+  );
+});
+
+test.for([
+  ["GET", "images", "check its daemon"],
+  ["POST", "containers/abc/stop", "the change may still take effect"],
+] as const)("%s %s fails if the named node never answers", async ([method, path, advice]) => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  const port = await startForwardingNode(
+    createServer(() => vi.advanceTimersByTime(nodeAnswerMsMax)),
+  );
+  expect(await ask(port, method, `/shoal/v1/nodes/far/${path}`)).toBe(
+    `503 {"message":"node far: no answer within 30 seconds; ${advice}"}\n`,
   );
 });

@@ -157,7 +157,7 @@ function listConsequences(
     return [
       "The container is deleted, with the files that it wrote outside volumes. Its volumes are kept.",
       Kind === "task"
-        ? "The task has already ended, so its service is not affected."
+        ? "The task has already ended, so its service is not affected. Its log remains only in the log archive."
         : "Its log is deleted too.",
     ];
   }

@@ -4,6 +4,7 @@ import { type ComponentChild, h } from "preact";
 import type { Propose } from "./dialog.ts";
 import { formatAge, formatNodeState, formatTaskState } from "./format.ts";
 import { field, onSubmit } from "./forms.ts";
+import { HistoryCharts } from "./history-charts.ts";
 import { hasRole } from "./identity.ts";
 import { conditionsPanel } from "./node-conditions.ts";
 import { containersSection } from "./node-containers.ts";
@@ -62,7 +63,7 @@ function renderSection(props: Props): ComponentChild {
   return section === "images" ? imagesSection(node, propose) : containersSection(props);
 }
 
-function overviewSection({ node, tasks, overview, propose }: Props): ComponentChild {
+function overviewSection({ node, tasks, overview, query, propose }: Props): ComponentChild {
   return [
     hasRole("admin") &&
       h(
@@ -83,6 +84,10 @@ function overviewSection({ node, tasks, overview, propose }: Props): ComponentCh
           ),
       ),
     resourcesSection(node, tasks, overview.loads[node.id]),
+    hasRole("admin") && [
+      h("h2", null, "History"),
+      h(HistoryCharts, { by: "node", name: node.name, query }),
+    ],
     h("h2", null, "Tasks"),
     tasks.length === 0
       ? h("p", { class: "empty" }, "There are no tasks on this node.")
