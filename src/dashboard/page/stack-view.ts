@@ -1,16 +1,13 @@
-/** The list of stacks, and a stack's page with its services, file and history. */
+/** A stack's page, with its overview, logs, file and history. */
 
 import { type ComponentChild, h } from "preact";
 import type { RevisionJson, StackFileJson } from "../../features/stacks/model/stack-plan.ts";
 import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
-import { compareNames, formatAge } from "./format.ts";
-import { formatState } from "./health.ts";
 import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";
 import { loader } from "./loader.ts";
 import { LogSearch } from "./log-search.ts";
-import type { HealthRow, Overview, ServiceRow } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { deploymentSection } from "./stack-deployment.ts";
 import { StackForm } from "./stack-form.ts";
@@ -23,54 +20,7 @@ import {
   stackApiPath,
   stackLink,
 } from "./stack-proposals.ts";
-import { SearchableTable } from "./table.ts";
 import { sectionTabs } from "./tabs.ts";
-
-export function stacksView({ services, health }: Overview): ComponentChild {
-  const stacks = new Map<string, ServiceRow[]>();
-  for (const service of Object.values(services)) {
-    if (service.stack === "") continue;
-    stacks.set(service.stack, [...(stacks.get(service.stack) ?? []), service]);
-  }
-  const rows = [...stacks]
-    .sort(([a], [b]) => compareNames(a, b))
-    .map(([name, members]) => {
-      const verdicts = members.flatMap(({ id }) => health[id] ?? []);
-      const updatedAt = Math.max(...members.map((service) => service.updatedAt));
-      return {
-        key: name,
-        keywords: [...members.map((service) => service.name), ...verdicts.map(formatState)],
-        cells: [
-          h("a", { href: stackLink(name) }, name),
-          stateCounts(verdicts),
-          `${formatAge(updatedAt)} ago`,
-        ],
-      };
-    });
-  const headers = ["Name", "Services", "Last updated"];
-  return h("div", null, [
-    hasRole("deployer") &&
-      h(
-        "p",
-        { class: "controls" },
-        h("a", { class: "button main", href: "#/deploy" }, "Deploy a stack"),
-      ),
-    h(SearchableTable, { key: "stacks", headers, rows, emptyText: "There are no stacks yet." }),
-  ]);
-}
-
-/** Renders the number of services in each state, such as `2 healthy`. */
-function stateCounts(verdicts: readonly HealthRow[]): ComponentChild {
-  return [...new Map(verdicts.map((verdict) => [verdict.state, verdict])).values()].map(
-    (example) => {
-      const count = verdicts.filter(({ state }) => state === example.state).length;
-      return [
-        h("span", { class: `state ${example.severity}` }, `${count} ${formatState(example)}`),
-        " ",
-      ];
-    },
-  );
-}
 
 export function StackView(props: StackPageProps): ComponentChild {
   const { name, section } = props;

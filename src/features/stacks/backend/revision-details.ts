@@ -1,5 +1,7 @@
 /** Describes what one revision of a stack has changed, and which release steps it has run. */
+
 import { listSpecChanges } from "../../../api/convert/spec-changes.ts";
+import type { Steps } from "../../../lib/time-slices.ts";
 import { listOneOffTasks } from "../../../manager/one-off/one-off-task.ts";
 import { isJob } from "../../../model/service.ts";
 import { normalizeSpec } from "../../../model/spec-comparison.ts";
@@ -19,7 +21,7 @@ export function* describeRevision(
   view: View,
   stack: string,
   number: number,
-): Generator<void, RevisionDetailsJson> {
+): Steps<RevisionDetailsJson> {
   const revisions = listStackRevisions(view, stack);
   const revision = requireRevision(revisions, number, `stack ${stack}`);
   const earlier = revisions.filter((other) => other.number < number && other.services !== null);
@@ -43,7 +45,7 @@ export function* describeRevision(
 function* listChanges(
   revision: StackRevision,
   earlier: readonly StackRevision[],
-): Generator<void, ServiceChange[]> {
+): Steps<ServiceChange[]> {
   const [existing, kept] = [listNames(earlier.at(-1)), listNames(revision)];
   // A revision stores only the services that its file defines.
   const specs = new Map(
@@ -77,7 +79,7 @@ function* listStepTasks(
   view: View,
   revision: StackRevision,
   next: StackRevision | undefined,
-): Generator<void, Task[]> {
+): Steps<Task[]> {
   const getOrder = ({ meta }: Task | StackRevision) => meta.createdVersion ?? 0;
   const [first, last] = [getOrder(revision), next ? getOrder(next) : Number.POSITIVE_INFINITY];
   const found: Task[] = [];
