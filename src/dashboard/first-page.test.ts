@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Browser } from "../../cluster-tests/lib/browser.ts";
 import { DashboardPage, hasBrowser, markup } from "../../cluster-tests/lib/dashboard-page.ts";
 import { allAppearances, auditPage, setAppearance } from "../../cluster-tests/lib/page-audit.ts";
+import { fakeBackend } from "../api/testing/fake-backend.ts";
 import { type SeriesListJson, seriesApiPath } from "../features/history/model/json.ts";
 import { applicationsState, aRevision, healthy } from "./testing/applications.ts";
 import { type ServedDashboard, serveDashboard } from "./testing/serve.ts";
@@ -54,11 +55,14 @@ describe.runIf(canRun)("the first page", { timeout }, () => {
     browser.until(`document.activeElement.matches("${selector}")`, 20_000);
 
   beforeAll(async () => {
-    dashboard = await serveDashboard({
-      world: applicationsState(["shop", "blog", "wiki"], 100),
-      revisions,
-      health: healthy,
-    });
+    const world = applicationsState(["shop", "blog", "wiki"], 100);
+    const { services, stacks } = fakeBackend(world);
+    const health = async () => new Map(world.services.map(({ id }) => [id, { ...healthy }]));
+    const backend = {
+      services: { ...services, health },
+      stacks: { ...stacks, latestRevisions: async () => revisions },
+    };
+    dashboard = await serveDashboard({ world, backend });
     browser = await Browser.open();
     page = new DashboardPage(browser);
     await browser.send("Page.addScriptToEvaluateOnNewDocument", { source: fakeHistory });

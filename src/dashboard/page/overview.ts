@@ -128,6 +128,8 @@ export interface VolumeRow {
   readonly stack: string;
   readonly services: readonly string[];
   readonly lastBackupAt: number | null;
+  /** The name of the secret that describes the repository of the backups. */
+  readonly backupSecret: string | null;
   /** Null if the volume is not backed up. */
   readonly backup: { readonly hasFailed: boolean; readonly overdueAt: number | null } | null;
 }

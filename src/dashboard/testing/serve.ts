@@ -6,14 +6,12 @@ import { aFakeState, type FakeState, ids } from "../../api/testing/fake-state.ts
 import type { ServerBackend } from "../../backend/backend.ts";
 import { stackConverters } from "../../features/stacks/backend/stack-converters.ts";
 import { parseStackRequest } from "../../features/stacks/backend/stack-request.ts";
-import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { findProgramPaths } from "../../io/programs/program-paths.ts";
 import { findFreePort } from "../../io/testing/free-port.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
-import type { ServiceHealth } from "../../model/service-health.ts";
 import {
   aDescription,
   aNode,
@@ -38,10 +36,8 @@ export async function serveDashboard(
     readonly host?: string;
     readonly port?: number;
     readonly world?: FakeState;
-    /** The latest revision of each stack. */
-    readonly revisions?: ReadonlyMap<string, RevisionJson>;
-    /** The verdict on every service. */
-    readonly health?: ServiceHealth;
+    /** The parts that replace those of the fake backend. */
+    readonly backend?: Partial<ServerBackend>;
     readonly nodeId?: string;
     /** The directories with the page's files. The default is this checkout's. */
     readonly folders?: readonly string[];
@@ -49,15 +45,7 @@ export async function serveDashboard(
 ): Promise<ServedDashboard> {
   const { host = "127.0.0.1", port = await findFreePort(), world: state = aFakeState() } = options;
   const { folders: pageDirectories = findProgramPaths().page } = options;
-  const fake = fakeBackend(state);
-  const latestRevisions = async () => options.revisions ?? new Map();
-  const { health: verdict } = options;
-  const health = async () => new Map(verdict && state.services.map(({ id }) => [id, verdict]));
-  const backend: ServerBackend = {
-    ...fake,
-    services: { ...fake.services, health },
-    stacks: { ...fake.stacks, latestRevisions },
-  };
+  const backend: ServerBackend = { ...fakeBackend(state), ...options.backend };
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
   const signIns = fakeSignInStore(state);
   const dashboard = await openDashboard({
