@@ -17,6 +17,7 @@ import {
 import { alertRoutes } from "../features/alerts/api/alerts.ts";
 import { sourceImageRoutes } from "../features/builds/api/source-images.ts";
 import { consoleRoutes } from "../features/console/api/console.ts";
+import { historyRoutes } from "../features/history/api/history.ts";
 import { httpRoutes } from "../features/http/api/http.ts";
 import { issuerRoutes } from "../features/login/api/issuers.ts";
 import { logRoutes } from "../features/logs/api/logs.ts";
@@ -103,6 +104,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   swarmBackupRoutes,
   httpRoutes,
   logRoutes,
+  historyRoutes,
   taskRoutes,
   networkRoutes,
   imageRoutes,

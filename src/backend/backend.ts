@@ -14,6 +14,7 @@ import type { AlertBackend } from "./alerts.ts";
 import type { BuildBackend } from "./builds.ts";
 import type { ConsoleBackend, PortForwarder } from "./console.ts";
 import type { ContainerBackend } from "./containers.ts";
+import type { HistoryBackend } from "./history.ts";
 import type { HttpBackend } from "./http.ts";
 import type { ImageBackend } from "./images.ts";
 import type { IssuerBackend } from "./issuers.ts";
@@ -73,6 +74,7 @@ export interface Backend {
   readonly volumeFiles: VolumeFileBackend;
   readonly http: HttpBackend;
   readonly logs: LogBackend;
+  readonly history: HistoryBackend;
   readonly plugins: PluginBackend;
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;

@@ -93,6 +93,8 @@ export type Resource =
   | "http"
   /** The archived logs of tasks. */
   | "log"
+  /** The metrics history. */
+  | "metric"
   | "container"
   | "exec"
   | "image"

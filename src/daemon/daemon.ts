@@ -20,6 +20,7 @@ import { TaskPortForwarder } from "../features/console/node/port-forwarder.ts";
 import { controlFeatures } from "../features/control-features.ts";
 import { auditRemovals } from "../features/expiry/backend/audit.ts";
 import { DiskStackHost } from "../features/expiry/node/adapters/stack-host.ts";
+import type { HistoryRequest } from "../features/history/model/batch.ts";
 import { accessLogSource } from "../features/http/model/access-log.ts";
 import { accessLogPath } from "../features/http/model/proxy.ts";
 import { serveAccessLog } from "../features/http/node/adapters/access-log.ts";
@@ -79,6 +80,7 @@ import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { openBuilds } from "./open-builds.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
 import { openFollowedTags } from "./open-followed-tags.ts";
+import { openHistory } from "./open-history.ts";
 import { shutDownProxy } from "./open-http-proxy.ts";
 import { followWithIssuer } from "./open-issuer.ts";
 import { openLogins } from "./open-logins.ts";
@@ -155,6 +157,7 @@ export async function startDaemon(
   nodeEngine.http.address.start(node.worker);
   node.housekeeping.start();
   node.logs.start();
+  node.history.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
   const removeSocketLink = await openApiSockets(api, config, tcpLimit, log);
@@ -197,6 +200,7 @@ export async function startDaemon(
       await api.close();
       await node.logins.close();
       node.audit.close();
+      await node.history.stop();
       nodeEngine.http.address.close();
       nodeEngine.http.proxy.close();
       await swarm.stop();
@@ -284,6 +288,17 @@ async function openNode(
     clock,
     log,
   });
+  const { history, taskObserver } = openHistory({
+    dataRoot: config.dataRoot,
+    engine,
+    proxy,
+    conditions,
+    swarm: () => swarm,
+    findTask: (taskId) => worker.findTask(taskId),
+    clock: corrected(clock),
+    random,
+    log,
+  });
   const rebooter = new Rebooter(openHost(config.reboot, clock), log, () =>
     worker.refreshDescription(),
   );
@@ -306,6 +321,7 @@ async function openNode(
       dataRoot: config.dataRoot,
       clock,
     }),
+    beforeStop: (container) => taskObserver.beforeStop(container),
     hasFilledDisk: (taskId) => housekeeping.layers.hasFilledDisk(taskId),
     images: housekeeping.withCollection(sources.forTasks),
     findImageId: (reference) => images.find(reference)?.id ?? null,
@@ -334,7 +350,10 @@ async function openNode(
       reservedMemoryBytes: host.memoryBytes - conditions.containerMemoryBytes,
       boot: rebooter.describe(),
     }),
-    openAgent: (options) => worker.openAgent(sources.withImageLookup(options)),
+    openAgent: (options) =>
+      worker
+        .openAgent(sources.withImageLookup(options))
+        .finally(() => void history.recorder.measure()),
     taskLogs: (query, signal) =>
       query.get("source") === accessLogSource
         ? serveAccessLog(join(dataRoot, accessLogPath), query, signal)
@@ -352,6 +371,7 @@ async function openNode(
     registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
     usedImages: (body) => serveUsedImages(swarm, body, (name) => images.collection.keep(name)),
     disk: (body) => housekeeping.handleRequest(body),
+    history: (body) => history.serve(body as HistoryRequest),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
     volumeFiles: (body, response) => worker.serveVolumeFiles(body as VolumeFilesRequest, response),
     volumes: (body) => worker.handleVolumeRequest(body as VolumeRequest),
@@ -366,6 +386,7 @@ async function openNode(
   swarm.onManager(createSwarmEvents(engine.events).follow);
   swarm.onManager(createVolumeEvents(engine.events, log).follow);
   swarm.onManager((manager) => housekeeping.follow(manager));
+  swarm.onManager((manager) => history.follow(manager));
   swarm.onManager((manager) => metrics?.follow(manager));
   swarm.onManager(followWithIssuer({ proxies: config.proxies, clock, log }));
   const autoJoin =
@@ -387,6 +408,7 @@ async function openNode(
     forwarder,
     conditions,
     housekeeping,
+    history,
     logs,
     taskSockets,
     userListener,
@@ -446,6 +468,7 @@ async function createBackend(
     userListener,
     providers: node.logins.providers,
     alerts: node.alerts,
+    history: node.history,
     restoreHost: node.restoreHost,
     buildHost: node.builds.host,
     clock: corrected(clock),

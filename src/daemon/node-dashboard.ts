@@ -27,7 +27,7 @@ import { classifyApiError } from "../model/api-text.ts";
 import type { TaskUsageJson } from "../model/task-usage.ts";
 import { findBuiltInOrigin } from "./built-in-routes.ts";
 import type { Config } from "./config/config.ts";
-import { createNodeQueries, keepNodesSampling } from "./dashboard/node-queries.ts";
+import { createNodeQueries } from "./dashboard/node-queries.ts";
 import { readTaskEvents } from "./dashboard/task-events.ts";
 import { UsageSampler } from "./dashboard/usage-sampler.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
@@ -42,7 +42,6 @@ export class NodeDashboard implements DashboardBackend {
   #dashboard: Dashboard | null = null;
   #routed: RoutedDashboard | null = null;
   #local: { readonly backend: Backend; readonly sampler: UsageSampler } | null = null;
-  #stopRenewals: () => void = () => {};
 
   constructor(swarm: SwarmNode, clock: Clock, log: Log) {
     this.#swarm = swarm;
@@ -77,8 +76,6 @@ export class NodeDashboard implements DashboardBackend {
       log: this.#log,
     };
     this.#routed = createRoutedDashboard(options, () => this.#findRoute() ?? throwNoDashboard());
-    const isNeeded = () => address !== null || this.#findRoute() !== null;
-    this.#stopRenewals = keepNodesSampling(this.#swarm, nodes, this.#clock, isNeeded);
     if (address === null) return;
     const read = (path: string) => readFile(path, "utf8");
     const isUnprotected = tls === null && !/^(127\.|localhost$|::1$)/.test(address.host);
@@ -149,7 +146,6 @@ export class NodeDashboard implements DashboardBackend {
   }
 
   async close(): Promise<void> {
-    this.#stopRenewals();
     this.#local?.sampler.stop();
     await this.#dashboard?.close();
     await this.#routed?.close();

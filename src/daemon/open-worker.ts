@@ -35,6 +35,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
+import type { Container } from "../model/container.ts";
 import type { Network } from "../model/network.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
@@ -87,6 +88,7 @@ export function createWorkerOpener(dependencies: {
   readonly native: NativeCore;
   readonly images: TaskImages;
   readonly hasFilledDisk: (taskId: string) => Promise<boolean>;
+  readonly beforeStop: (container: Container) => Promise<void>;
   readonly findImageId: (reference: string) => string | null;
   readonly sockets: TaskSocketProvider;
   readonly logs: NodeLogs;
@@ -186,6 +188,7 @@ export function createWorkerOpener(dependencies: {
           images: dependencies.images,
           sockets: dependencies.sockets,
           hasFilledDisk: dependencies.hasFilledDisk,
+          beforeStop: dependencies.beforeStop,
           logArchive: dependencies.logs.archive,
           memoryBytes: dependencies.conditions.containerMemoryBytes,
           clock,

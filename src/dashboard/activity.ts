@@ -1,4 +1,4 @@
-/** Collects task usage and events from the nodes, and limits them to what the caller may see. */
+/** Collects task events from the nodes, and limits them to what the caller may see. */
 import type { Backend } from "../backend/backend.ts";
 import type { TaskEventJson } from "../backend/system.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -7,15 +7,12 @@ import { eachInSteps } from "../lib/steps.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { Node } from "../model/node.ts";
-import { isTerminal } from "../model/task-state.ts";
-import { type TaskUsageJson, usageResponseTasksMax } from "../model/task-usage.ts";
 import { groupRepeatedExits } from "./event-groups.ts";
 import { eventCacheMsPerNode, eventRowsMax, eventWindowMs } from "./limits.ts";
-import type { EventRow, EventsResponse, MissingNode, UsageResponse } from "./page/activity.ts";
+import type { EventRow, EventsResponse, MissingNode } from "./page/activity.ts";
 
 /** Requests to any node of the swarm. They reject if the node cannot be reached. */
 export interface NodeQueries {
-  readTaskUsage(node: Node, serviceId: string): Promise<readonly TaskUsageJson[]>;
   readTaskEvents(node: Node): Promise<readonly TaskEventJson[]>;
 }
 
@@ -36,37 +33,6 @@ export class SwarmActivity {
   constructor(queries: NodeQueries, clock: Clock) {
     this.#queries = queries;
     this.#clock = clock;
-  }
-
-  /** `backend` is the caller's view of the swarm, so it finds only the caller's services. */
-  async readUsage(backend: Backend, reference: string): Promise<UsageResponse> {
-    const { id, spec } = await backend.services.get(reference);
-    const assigned = (await backend.tasks.list(id)).filter(
-      ({ serviceId, nodeId }) => serviceId === id && nodeId !== null,
-    );
-    const selected = [
-      ...assigned.filter(({ status }) => !isTerminal(status.state)),
-      ...assigned.filter(({ status }) => isTerminal(status.state)),
-    ].slice(0, usageResponseTasksMax);
-    const nodeIds = new Set(selected.map(({ nodeId }) => nodeId));
-    const nodes = (await backend.nodes.list()).filter((node) => nodeIds.has(node.id));
-    const { results, missingNodes } = await collect(nodes, (node) =>
-      this.#queries.readTaskUsage(node, id),
-    );
-    const tasks = selected.flatMap((task) => {
-      const result = results.find(({ node }) => node.id === task.nodeId);
-      const usage = result?.items.find(({ TaskID }) => TaskID === task.id);
-      if (result === undefined || usage === undefined) return [];
-      return {
-        ...usage,
-        name: task.slot > 0 ? `${spec.name}.${task.slot}` : spec.name,
-        node: getNodeName(result.node),
-        state: task.status.state,
-        memoryLimitBytes: task.spec.limits?.memoryBytes ?? 0,
-      };
-    });
-    const omittedTasks = assigned.length - selected.length;
-    return { now: this.#clock.now(), tasks, omittedTasks, missingNodes };
   }
 
   /** A caller that is not an admin receives only the task events of the services that it can list. */

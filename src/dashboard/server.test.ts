@@ -60,7 +60,7 @@ test("without a quorum, a link shows the outage, gives no session, and can still
   expect((await post("/sign-in", revoked)).status).toBe(401);
 });
 
-test.each(["/stream", "/events", "/usage", "/api/tasks"])(
+test.each(["/stream", "/events", "/api/tasks"])(
   "%s needs both the cookie and the token",
   async (path) => {
     for (const [name, value] of Object.entries(await signedIn())) {

@@ -92,7 +92,7 @@ export interface RoutedDashboard extends Dashboard {
 export type HandlerOptions = Omit<DashboardOptions, "host" | "port" | "tls">;
 
 /** The paths outside `/api` that need a session. Any other GET request is for a static file. */
-const sessionPaths = ["/stream", "/usage", "/events"];
+const sessionPaths = ["/stream", "/events"];
 
 /**
  * Starts the dashboard server. Throws ShoalError("unavailable") if it cannot listen on the address.
@@ -320,14 +320,6 @@ class DashboardHandler {
         const admission = await admit("watch", "swarm");
         if (response.writableEnded || response.destroyed) return;
         return this.#stream(request, response, session, this.#getFeed(admission));
-      }
-      case "GET /usage": {
-        const { backend } = await admit("stats", "task");
-        const usage = await this.#activity.readUsage(
-          backend,
-          new URLSearchParams(query).get("service") ?? "",
-        );
-        return sendJsonText(response, 200, JSON.stringify(usage));
       }
       case "GET /events": {
         const { backend, principal } = await admit("watch", "event");

@@ -31,6 +31,7 @@ export function createClusterHandlers(options: {
   readonly logArchive: ClusterHandlers["logArchive"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly disk: ClusterHandlers["disk"];
+  readonly history: ClusterHandlers["history"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
@@ -95,6 +96,7 @@ export function createClusterHandlers(options: {
     logArchive: options.logArchive,
     networkCheck: options.networkCheck,
     disk: options.disk,
+    history: options.history,
     registryLogins: options.registryLogins,
     usedImages: options.usedImages,
     snapshots: options.snapshots,

@@ -85,6 +85,7 @@ function open(dataRoot: string): SwarmNode {
     networkCheck: async () => ({}),
     disk: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
+    history: async () => ({}),
     usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],
     volumeFiles: async (_body, response) => void response.end(),

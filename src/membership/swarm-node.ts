@@ -70,6 +70,7 @@ export interface SwarmNodeOptions
   readonly logArchive: ClusterHandlers["logArchive"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly disk: ClusterHandlers["disk"];
+  readonly history: ClusterHandlers["history"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
@@ -171,6 +172,7 @@ class DefaultSwarmNode implements SwarmNode {
         logArchive: options.logArchive,
         networkCheck: options.networkCheck,
         disk: options.disk,
+        history: options.history,
         registryLogins: options.registryLogins,
         usedImages: options.usedImages,
         snapshots: options.snapshots,

@@ -60,6 +60,8 @@ export const featureLevels = {
   previews: 16,
   /** Reading the files of volumes and snapshots. */
   volumeFiles: 16,
+  /** The metrics history. */
+  history: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 

@@ -11,6 +11,7 @@ import { isBefore } from "./task-state.ts";
 export const conditionEffects: readonly ConditionEffect[] = ["warn", "avoid", "block"];
 
 export const conditionKinds = [
+  "disk-filling",
   "disk-low",
   "disk-full",
   "inodes",
@@ -25,6 +26,7 @@ export const conditionKinds = [
 export type ConditionKind = (typeof conditionKinds)[number];
 
 const remedies: Readonly<Record<ConditionKind, string>> = {
+  "disk-filling": 'Run "shoal node df" on a manager to see what uses the disk.',
   "disk-low": 'Run "shoal node df" on a manager to see what uses the disk.',
   "disk-full": 'Run "shoal node df" on a manager to see what uses the disk.',
   inodes: "Remove files from the file system of the data root.",

@@ -1,4 +1,4 @@
-/** The recent CPU and memory usage of tasks, which each node keeps in memory for the dashboard. */
+/** The recent CPU and memory usage of tasks, which a node keeps in memory on request. */
 
 export const usageSampleIntervalMs: number = 15_000;
 export const usageRetentionMs: number = 3_600_000;
@@ -7,7 +7,7 @@ export const usageRetentionMs: number = 3_600_000;
  * evicted.
  */
 export const usageTasksMax: number = 1_000;
-/** @limit Dashboard: Tasks on a usage page. Running tasks come first. */
+/** @limit Dashboard: Tasks in an answer of `/shoal/v1/dashboard/usage`. */
 export const usageResponseTasksMax: number = 50;
 
 /** The CPUs are the average since the previous sample. */

@@ -427,6 +427,8 @@ export const clusterPaths = {
   relay: "/shoal/v1/relay",
   /** GET ?task=ID&… on any node, with a manager's certificate. Streams one JSON object per line. */
   logs: "/shoal/v1/logs",
+  /** POST a HistoryRequest on any node, with a manager's certificate. Earlier releases return 404. */
+  history: "/shoal/v1/history",
   /**
    * GET on any node, with a manager's certificate and `Upgrade: shoal-engine`. The client then sends
    * an ArchiveRequest (see logs.ts). Earlier releases return 404.

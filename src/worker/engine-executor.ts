@@ -7,6 +7,7 @@ import type { Engine } from "../engine/engine.ts";
 import { describeHiddenData } from "../engine/volumes/hidden-data.ts";
 import { getStack } from "../features/access/model/user.ts";
 import { type Clock, monotonic, sleep } from "../lib/clock.ts";
+import type { Container } from "../model/container.ts";
 import { listAssignedDevices } from "../model/device-reservations.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
@@ -53,6 +54,8 @@ export interface EngineExecutorOptions {
     register(task: AssignedTask): Promise<string | null>;
     beforeRemoval(taskId: string): Promise<void>;
   };
+  /** Called while the container still has its counters. It never rejects. */
+  readonly beforeStop?: (container: Container) => Promise<void>;
   /** Tells whether a task that has just exited has filled the disk. It never rejects. */
   readonly hasFilledDisk?: (taskId: string) => Promise<boolean>;
   readonly clock: Clock;
@@ -188,6 +191,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       if (running?.state === "running" && running.networks.length > 0) {
         await waitForDrain(running.pid, Math.min(drainMs, graceMs / 2));
       }
+      if (running?.state === "running") await options.beforeStop?.(running);
       await engine.stop(id, Math.max(0, graceMs - (monotonic(clock).now() - startedAt)));
       const container = await findContainer();
       if (container === undefined) return null;

@@ -12,6 +12,7 @@ import { fakeBuilds } from "./fake-builds.ts";
 import { fakeCluster } from "./fake-cluster.ts";
 import { fakeConsole } from "./fake-console.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";
+import { fakeHistory } from "./fake-history.ts";
 import { fakeHttp } from "./fake-http.ts";
 import { fakeImages } from "./fake-images.ts";
 import { fakeManagedVolumes, fakeVolumeBackups, fakeVolumeFiles } from "./fake-managed-volumes.ts";
@@ -70,6 +71,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
     },
     reboots: fakeReboots,
     swarmBackups: fakeSwarmBackups,
+    history: fakeHistory,
     nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),
     dashboard: {

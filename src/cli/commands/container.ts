@@ -1,4 +1,6 @@
 /** The container commands `ps`, `logs` and `top`, and the generic `inspect` command. */
+
+import { hasRange, rangeFlags } from "../../features/history/cli/flags.ts";
 import { failure } from "../../lib/errors.ts";
 import type { ContainerSummaryJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
@@ -118,12 +120,21 @@ const logs: CommandSpec = {
 
 const top: CommandSpec = {
   name: "top",
-  usage: "[CONTAINER [ps OPTIONS]]",
-  summary: "Display a live view of the swarm, or the running processes of a container",
+  usage: "[OPTIONS] [CONTAINER [ps OPTIONS]]",
+  summary: "Display a live or a past view of the swarm, or the running processes of a container",
   arguments: [0, null],
   flagsFirst: true,
-  run: async ({ cli, args }) => {
+  flags: rangeFlags,
+  run: async ({ cli, args, flags }) => {
     const [container, ...options] = args;
+    if (hasRange(flags)) {
+      if (container !== undefined)
+        throw failure(
+          "invalid",
+          `--since and --until show the whole swarm, so omit ${JSON.stringify(container)}; "shoal service explain" takes them for one service`,
+        );
+      return await (await import("../../features/history/cli/past.ts")).showPastSwarm(cli, flags);
+    }
     if (container === undefined) return await (await import("../swarm-top.ts")).showSwarm(cli);
     const table = await cli
       .engine()

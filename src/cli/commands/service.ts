@@ -6,6 +6,8 @@
 import { exec } from "../../features/console/cli/exec.ts";
 import { forward } from "../../features/console/cli/forward.ts";
 import { run } from "../../features/console/cli/run.ts";
+import { hasRange, rangeFlags } from "../../features/history/cli/flags.ts";
+import { explainPast, printSizing } from "../../features/history/cli/past.ts";
 import { scalingText } from "../../features/scaling/cli/explain.ts";
 import { describeFixedCount } from "../../features/scaling/model/count.ts";
 import type { ScalingJson } from "../../features/scaling/model/status.ts";
@@ -389,8 +391,17 @@ const explain: CommandSpec = {
       kind: "string",
       help: "Format output as 'json', or with a Go template applied to each task",
     },
+    ...rangeFlags,
   ],
   run: async ({ cli, args, flags }) => {
+    if (hasRange(flags)) {
+      if (flags.isEnabled("verbose") || (flags.text("format") ?? "json") !== "json")
+        throw failure(
+          "invalid",
+          "--verbose and templates describe the current tasks, and cannot be combined with --since or --until",
+        );
+      return await explainPast(cli, args[0] ?? "", flags);
+    }
     const path = `/shoal/v1/services/${encodeURIComponent(args[0] ?? "")}/explain`;
     // A manager of an earlier release sends no verdict.
     const {
@@ -410,6 +421,7 @@ const explain: CommandSpec = {
     } else {
       if (Health !== null) cli.out.write(verdictText(args[0] ?? "", Health));
       if (Scaling !== undefined) cli.out.write(scalingText(Scaling, cli.now()));
+      await printSizing(cli, args[0] ?? "");
       cli.out.write(conditionsText(await cli.engine().json<NodeJson[]>("GET", "/nodes")));
       if (Health !== null && Tasks.length === 0) return 0;
       if (Health !== null) printLine(cli, "");

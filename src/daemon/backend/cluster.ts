@@ -13,6 +13,11 @@ import {
 } from "../../features/builds/backend/source-images.ts";
 import { createConsoleBackend } from "../../features/console/backend/console.ts";
 import { createLifetimeBackend } from "../../features/expiry/backend/lifetimes.ts";
+import {
+  createHistoryBackend,
+  type HistorySource,
+  noHistory,
+} from "../../features/history/backend/history.ts";
 import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
 import { reviewCertificates } from "../../features/http/backend/certificate-renewal.ts";
 import { createHttpBackend } from "../../features/http/backend/http.ts";
@@ -86,6 +91,7 @@ export interface ClusterBackendOptions {
   readonly localNetworks: LocalNetworks;
   readonly userListener: Pick<UserListener, "requireAddress">;
   readonly alerts: NodeAlerts;
+  readonly history?: HistorySource;
   readonly providers?: LoadProviders;
   readonly restoreHost?: RestoreHost;
   readonly buildHost?: BuildHost;
@@ -118,6 +124,7 @@ export function createClusterBackend(
   | "volumeFiles"
   | "http"
   | "logs"
+  | "history"
   | "tasks"
   | "console"
   | "networks"
@@ -289,6 +296,12 @@ export function createClusterBackend(
     http: createHttpBackend({ ...options, store }),
     alerts: createAlertBackend({ ...options, store }),
     logs: createLogBackend({ ...options, store }),
+    history: createHistoryBackend({
+      source: options.history ?? noHistory,
+      view: () => swarm.manager().store.view(),
+      user: store.restrictedUser,
+      clock,
+    }),
     tasks,
     console: createConsoleBackend(store, clock, random),
     networks,

@@ -48,7 +48,7 @@ export class ConditionMonitor implements ConditionSource {
   #diskReading: Promise<void> | null = null;
   #hasRefusedForSpace = false;
   #clockOffsetMs = 0;
-  #findOthers: () => readonly Finding[] = () => [];
+  readonly #finders: (() => readonly Finding[])[] = [];
   #cancelTick: () => void = () => {};
 
   constructor(options: MonitorOptions) {
@@ -107,7 +107,7 @@ export class ConditionMonitor implements ConditionSource {
 
   /** Adds the findings that another component makes, such as the mesh. */
   include(find: () => readonly Finding[]): void {
-    this.#findOthers = find;
+    this.#finders.push(find);
   }
 
   onChange(listener: () => void): () => void {
@@ -166,7 +166,7 @@ export class ConditionMonitor implements ConditionSource {
     this.#tracker.update(
       [
         ...findings.map((finding) => this.#withFiller(this.#withCause(finding))),
-        ...this.#findOthers(),
+        ...this.#finders.flatMap((find) => find()),
       ],
       this.#clock.now(),
     );

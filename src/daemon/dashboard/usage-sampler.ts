@@ -1,6 +1,6 @@
 /**
- * Measures this node's task containers. It runs only while a manager with a dashboard keeps
- * requesting the samples, so a swarm without a dashboard does no such work.
+ * Measures this node's task containers. It runs only while a client, such as the dashboard of an
+ * earlier release, keeps requesting the samples.
  */
 import type { ContainerBackend } from "../../backend/containers.ts";
 import { after, type Clock } from "../../lib/clock.ts";

@@ -1,25 +1,9 @@
-/** The responses for task usage and events, which the manager collects from the nodes. */
-import type { TaskUsageJson } from "../../model/task-usage.ts";
+/** The response for events, which the manager collects from the nodes. */
 
 /** A node whose data is missing from a response. */
 export interface MissingNode {
   readonly name: string;
   readonly reason: string;
-}
-
-export interface UsageResponse {
-  /** The manager's time, at which the charts end. */
-  readonly now: number;
-  readonly tasks: readonly (TaskUsageJson & {
-    readonly name: string;
-    readonly node: string;
-    readonly state: string;
-    /** The task's memory limit, or 0 if it has none. */
-    readonly memoryLimitBytes: number;
-  })[];
-  /** The number of tasks that exceed the limit of one response. */
-  readonly omittedTasks: number;
-  readonly missingNodes: readonly MissingNode[];
 }
 
 export interface EventRow {

@@ -62,7 +62,6 @@ export async function serveDashboard(
     engineApi: api,
     acceptWebSocket,
     nodes: {
-      readTaskUsage: async (_node, serviceId) => backend.dashboard.readTaskUsage(serviceId),
       readTaskEvents: () => backend.dashboard.readTaskEvents(),
     },
     planStack: async (body) => parseStackRequest(body, stackConverters),

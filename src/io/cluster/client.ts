@@ -14,6 +14,7 @@ import {
   type SecureContext,
 } from "node:tls";
 import { WebSocket } from "ws";
+import type { HistoryRequest } from "../../features/history/model/batch.ts";
 import { isMeshAddress } from "../../features/mesh/model/addresses.ts";
 import type { BackupSnapshot } from "../../features/volumes/model/backup-snapshot.ts";
 import { fileIdleMsMax } from "../../features/volumes/model/volume-files.ts";
@@ -286,6 +287,17 @@ export async function requestDisk(
 ): Promise<unknown> {
   const timeoutMs = diskTimeoutsMs[request.operation];
   const options = postToNode(address, identity, nodeId, clusterPaths.disk, timeoutMs);
+  return await requestJson(options, request, `asking ${address}`);
+}
+
+/** Asks node `nodeId` for a part of the metrics history. */
+export async function requestHistory(
+  address: string,
+  identity: TlsIdentity,
+  nodeId: string,
+  request: HistoryRequest,
+): Promise<unknown> {
+  const options = postToNode(address, identity, nodeId, clusterPaths.history, requestTimeoutMs);
   return await requestJson(options, request, `asking ${address}`);
 }
 
@@ -643,7 +655,7 @@ async function requestJson(
 
 async function readText(response: IncomingMessage): Promise<string> {
   let text = "";
-  for await (const chunk of response) text += String(chunk);
+  for await (const chunk of response.setEncoding("utf8")) text += chunk;
   return text;
 }
 

@@ -96,6 +96,7 @@ beforeAll(async () => {
       networkCheck: async () => ({}),
       disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
+      history: async () => ({}),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
       volumeFiles: async (_body, response) => void response.end(),

@@ -58,6 +58,8 @@ export interface ClusterHandlers {
   networkCheck(body: unknown): Promise<unknown>;
   /** Measures or prunes this node's disk on behalf of a manager. */
   disk(body: unknown): Promise<unknown>;
+  /** Gives a manager this node's measurements, or its copy of the metrics history. */
+  history(body: unknown): Promise<unknown>;
   /** Lists the snapshots in a backup repository on behalf of a manager. */
   snapshots(body: unknown): Promise<unknown>;
   /** Probes or removes one of this node's volumes on behalf of a manager. */
@@ -125,6 +127,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.usedImages]: "node",
   [clusterPaths.networkCheck]: "manager",
   [clusterPaths.disk]: "manager",
+  [clusterPaths.history]: "manager",
   [clusterPaths.snapshots]: "manager",
   [clusterPaths.volumes]: "manager",
   [clusterPaths.volumeFiles]: "manager",
@@ -381,6 +384,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.networkCheck) {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));
+    }
+    if (path === clusterPaths.history) {
+      return reply(response, 200, await handlers.history(await readBody(request)));
     }
     if (path === clusterPaths.disk) {
       return reply(response, 200, await handlers.disk(await readBody(request)));

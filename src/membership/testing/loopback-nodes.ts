@@ -112,6 +112,7 @@ export class LoopbackNodes {
       networkCheck: async () => ({}),
       disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
+      history: async () => ({}),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
       volumeFiles: async (_body, response) => void response.end(),

@@ -113,6 +113,13 @@ export function restrictBackend(
       "remove",
       "findRemovedTask",
     ]),
+    // So does the backend of the history.
+    history: reserveForAdmins(user, "metrics", backend.history, [
+      "series",
+      "paths",
+      "events",
+      "sizing",
+    ]),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),

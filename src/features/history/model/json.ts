@@ -103,3 +103,14 @@ export interface EventListJson extends RangeJson {
   /** Oldest first. */
   readonly Events: readonly EventJson[];
 }
+
+/** Takes only `service`, and returns an array. It considers the last week. */
+export const sizingApiPath = "/shoal/v1/metrics/sizing";
+
+/** A reservation or a limit that is far from the use. */
+export interface SizingJson {
+  /** The flag of `shoal service update`, and a value that fits the use. */
+  readonly Flag: string;
+  readonly Value: string;
+  readonly Text: string;
+}

@@ -73,7 +73,7 @@ export function httpRoutes(routes: RouteTable, { closing }: ApiContext): void {
       const service = query.get("service") || null;
       const { audit } = getScope(request);
       const logQuery = readLogQuery(query);
-      audit.noteTarget({ name: service ?? (logQuery.isProxy ? "proxy" : "all") });
+      audit.noteTarget({ name: service ?? logQuery.stack ?? (logQuery.isProxy ? "proxy" : "all") });
       if (service !== null) audit.noteServices([service]);
       const records = await getHttp(request).logs(service, logQuery, signal, audit);
       await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
@@ -105,7 +105,21 @@ function readLogQuery(query: Query): AccessLogQuery {
     throw failure("invalid", `tail value must be at most ${tailLinesMax} or "all"`);
   }
   const sinceNs = parseTimestamp("since", query.get("since"));
-  const logQuery = { follow: query.flag("follow"), tail, sinceNs, isProxy: query.flag("proxy") };
+  const [untilNs, stack] = [parseTimestamp("until", query.get("until")), query.get("stack")];
+  if (untilNs !== null && (query.flag("follow") || untilNs < (sinceNs ?? 0n))) {
+    const reason = query.flag("follow")
+      ? "follow and until cannot be combined"
+      : "since must be earlier than until";
+    throw failure("invalid", `reading the access log: ${reason}`);
+  }
+  const logQuery = {
+    follow: query.flag("follow"),
+    tail,
+    sinceNs,
+    isProxy: query.flag("proxy"),
+    ...(untilNs !== null && { untilNs }),
+    ...(stack && { stack }),
+  };
   const filters = Object.fromEntries(parseFilters(query.get("filters"), logFilterNames));
   if (Object.keys(filters).length === 0) return logQuery;
   if (logQuery.isProxy) {

@@ -70,7 +70,13 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
     },
     async logs(reference, query, signal, audit) {
       const view = await readLatest();
-      const selection = selectLogs(view, store.restrictedUser, reference, query.isProxy);
+      const selection = selectLogs(
+        view,
+        store.restrictedUser,
+        reference,
+        query.isProxy,
+        query.stack,
+      );
       if (!query.isProxy) audit?.noteStacks(listRoutedStacks(view, selection.services));
       const merged = new MergedAccessLogs(
         { store: swarm.manager().store, read: options.readAccessLog ?? readNodeLog, clock },

@@ -18,10 +18,15 @@ export async function* queryNodeLog(
       if (slices.isExpired()) await slices.next();
     }
   }
-  const { filters, tail, follow } = query;
-  if (filters === undefined || hasLevel(node, featureLevels.frontDoor)) return yield* request({});
-  const matches = compileLogFilters(filters);
-  const isSelected = (record: NodeLogRecord) => !("Request" in record) || matches(record.Request);
+  const { filters, untilNs, tail, follow } = query;
+  if ((filters ?? untilNs) === undefined || hasLevel(node, featureLevels.frontDoor))
+    return yield* request({});
+  const matches = compileLogFilters(filters ?? {});
+  const isLate = (time: string) =>
+    untilNs !== undefined && (parseTimestampNs(time) ?? 0n) > untilNs;
+  const isSelected = (record: NodeLogRecord) =>
+    "Error" in record ||
+    (!isLate(record.Time) && (!("Request" in record) || matches(record.Request)));
   // The time of the last line that was read, and the number of lines with that time.
   let [time, repeatedCount] = ["", 0];
   if (tail > 0) {

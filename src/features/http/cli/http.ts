@@ -1,6 +1,8 @@
 /** The `shoal http` commands. */
+
 import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
 import { failure } from "../../../lib/errors.ts";
+import { paths } from "../../history/cli/paths.ts";
 import { httpApiPath } from "../model/status.ts";
 import { ls, nodes } from "./list.ts";
 import { logs } from "./logs.ts";
@@ -25,4 +27,4 @@ const ca: CommandSpec = {
   },
 };
 
-export const httpCommands: GroupSpec["commands"] = [ca, logs, ls, nodes, renew];
+export const httpCommands: GroupSpec["commands"] = [ca, logs, ls, nodes, paths, renew];

@@ -1,4 +1,5 @@
 /** `shoal http logs` prints the access logs of all entry nodes. */
+
 import { once } from "node:events";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
@@ -7,7 +8,9 @@ import { logFlags } from "../../../cli/common-flags.ts";
 import { escapeLine, escapeValues } from "../../../cli/output/escape.ts";
 import { parseTemplate } from "../../../cli/output/template.ts";
 import { failure } from "../../../lib/errors.ts";
-import { parseFilterFlags, parseTimestamp } from "../../../specs/values.ts";
+import { parseFilterFlags } from "../../../specs/values.ts";
+import { getHistory, readRange } from "../../history/cli/query.ts";
+import { eventsApiPath } from "../../history/model/json.ts";
 import type { AccessLogRecord } from "../model/access-log.ts";
 import { compileLogFilters, type RequestTest } from "../model/log-filter.ts";
 import { httpApiPath } from "../model/status.ts";
@@ -28,6 +31,12 @@ export const logs: CommandSpec = {
     },
     { name: "format", kind: "string", help: "Format output: 'json' or 'TEMPLATE'" },
     { name: "proxy", kind: "bool", help: "Show the proxy's own messages instead of requests" },
+    { name: "stack", kind: "string", help: "Show the requests of this stack" },
+    {
+      name: "until",
+      kind: "string",
+      help: 'Show logs before a timestamp (e.g. "2013-01-02T13:23:37Z") or relative (e.g. "42m" for 42 minutes)',
+    },
     {
       name: "tail",
       short: "n",
@@ -38,7 +47,10 @@ export const logs: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const format = createFormatter(flags.text("format") ?? "");
-    const since = flags.text("since");
+    const [range, stack] = [readRange(cli, flags), flags.text("stack")];
+    // An earlier release would ignore these parameters. It also has no history, which it reports.
+    if ((stack ?? flags.text("until")) !== null)
+      await getHistory(cli, eventsApiPath, { until: "1" });
     const filters = parseFilterFlags(flags.list("filter"));
     const values = Object.entries(filters ?? {}).map(([name, set]) => [name, Object.keys(set)]);
     const matches = compileLogFilters(Object.fromEntries(values));
@@ -49,7 +61,8 @@ export const logs: CommandSpec = {
         proxy: flags.isEnabled("proxy") ? "1" : null,
         filters: filterQuery(filters),
         tail: flags.text("tail"),
-        since: since === null ? null : parseTimestamp(since, cli.now()),
+        stack,
+        ...range,
       },
       signal: cli.signal,
     });

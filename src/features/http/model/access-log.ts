@@ -15,6 +15,9 @@ export interface AccessLogQuery {
   /** The number of most recent records of each node, or -1 for all. */
   readonly tail: number;
   readonly sinceNs: bigint | null;
+  readonly untilNs?: bigint;
+  /** The manager turns it into the names of services. */
+  readonly stack?: string;
   /** If true, the records are the proxy's own messages instead of requests. */
   readonly isProxy: boolean;
   /** Absent if all requests are wanted. */
@@ -45,18 +48,20 @@ export function writeNodeLogQuery(query: NodeLogQuery): URLSearchParams {
     proxy: String(query.isProxy),
     tail: String(query.tail),
     ...(query.sinceNs !== null && { since: String(query.sinceNs) }),
+    ...(query.untilNs !== undefined && { until: String(query.untilNs) }),
     ...(query.services !== null && { services: query.services.join(" ") }),
     ...(query.filters && { filters: JSON.stringify(query.filters) }),
   });
 }
 
 export function readNodeLogQuery(query: URLSearchParams): NodeLogQuery {
-  const [since, filters] = [query.get("since"), query.get("filters")];
+  const [since, until, filters] = [query.get("since"), query.get("until"), query.get("filters")];
   return {
     follow: query.get("follow") === "true",
     isProxy: query.get("proxy") === "true",
     tail: Math.min(Number(query.get("tail") ?? -1), tailLinesMax),
     sinceNs: since === null ? null : BigInt(since),
+    ...(until !== null && { untilNs: BigInt(until) }),
     services: query.get("services")?.split(" ") ?? null,
     ...(filters !== null && { filters: JSON.parse(filters) as LogFilters }),
   };

@@ -77,6 +77,9 @@ interface ProxyRun extends ProxyConnection {
   readonly program: Program;
 }
 
+/** `traffic` is null for the first reading of a proxy that an earlier daemon has started. */
+type CounterListener = (traffic: readonly RouteTraffic[] | null, table: RouteTable) => void;
+
 export class HttpProxy {
   readonly #options: HttpProxyOptions;
   readonly #clock: Clock;
@@ -102,12 +105,14 @@ export class HttpProxy {
   /** The number of commands in a row that HAProxy has not answered. */
   #silentCount = 0;
   #hasHung = false;
+  #isAdopted = false;
   #servedIds: ReadonlySet<string> = new Set();
   /** When each service lost its last task, while its requests still wait for the next one. */
   readonly #lostTaskAt = new Map<string, InstantMs>();
   /** The canaries that may have answered since the counters were read, by task ID. */
   #canaries = new Map<string, string>();
   #sendTraffic: (samples: readonly TrafficSample[]) => void = () => {};
+  #noteCounters: CounterListener = () => {};
   #hasSession: () => boolean = () => true;
   #cancelPoll: (() => void) | null = null;
   #cancelReloadPoll: (() => void) | null = null;
@@ -186,6 +191,11 @@ export class HttpProxy {
     this.#sendTraffic = send;
   }
 
+  /** Calls `listener` after each reading of the counters, even without requests. */
+  onCounters(listener: CounterListener): void {
+    this.#noteCounters = listener;
+  }
+
   watchSession(session: { isConnected(): boolean }): void {
     this.#hasSession = () => session.isConnected();
   }
@@ -201,6 +211,7 @@ export class HttpProxy {
     if (this.#run === null && records.size > 0) await container.remove();
     if (this.#run === null || !(await container.isRunning())) return;
     networks.adopt(id, this.#run);
+    this.#isAdopted = true;
     this.#status = { isServing: this.#hasPorts(), problem: null };
   }
 
@@ -312,6 +323,8 @@ export class HttpProxy {
     if (!isPoll) return;
     const wasIsolated = this.isIsolated;
     const traffic = await this.#readTraffic(place);
+    this.#noteCounters(this.#isAdopted ? null : traffic, table);
+    this.#isAdopted = false;
     if (this.#hasSession()) this.#isolation.reset();
     else await this.#isolation.observe(traffic, listOtherNodes(place));
     if (this.isIsolated !== wasIsolated) await this.#applyTable(table, place, program);

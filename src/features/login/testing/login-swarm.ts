@@ -128,7 +128,7 @@ export async function openLoginSwarm(): Promise<LoginSwarm> {
       limitConnections: () => {},
       engineApi: api,
       acceptWebSocket,
-      nodes: { readTaskUsage: async () => [], readTaskEvents: async () => [] },
+      nodes: { readTaskEvents: async () => [] },
       planStack: async () => "",
       folders: [],
       clock,

@@ -115,6 +115,7 @@ async function listen(store: PeerStore): Promise<string> {
     networkCheck: async () => ({}),
     disk: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
+    history: async () => ({}),
     usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],
     volumeFiles: async (_body, response) => void response.end(),

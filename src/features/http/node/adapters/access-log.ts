@@ -33,7 +33,7 @@ export async function* serveAccessLog(
       stderr: true,
       tail: query.tail === 0 ? 0 : -1,
       sinceNs: start === null ? query.sinceNs : parseTimestampNs(start.time),
-      untilNs: null,
+      untilNs: query.untilNs ?? null,
       signal,
     })) {
       const record = select(line);
@@ -77,12 +77,20 @@ export function parseEntry(text: string): AccessLogEntry | null {
  */
 async function findTailStart(
   path: string,
-  { tail, sinceNs }: NodeLogQuery,
+  { tail, sinceNs, untilNs }: NodeLogQuery,
   select: Selector,
   signal: AbortSignal,
 ): Promise<{ readonly time: string; readonly skippedCount: number } | null> {
-  const query = { follow: null, stdout: true, stderr: true, sinceNs, untilNs: null, signal };
-  for (let linesMax = 2 * tail + 1_000; ; linesMax *= searchGrowth) {
+  const query = {
+    follow: null,
+    stdout: true,
+    stderr: true,
+    sinceNs,
+    untilNs: untilNs ?? null,
+    signal,
+  };
+  // The end of the log says nothing about a range that has ended before it.
+  for (let linesMax = untilNs === undefined ? 2 * tail + 1_000 : -1; ; linesMax *= searchGrowth) {
     const last: { time: string; skippedCount: number }[] = [];
     let [lineCount, count] = [0, 0];
     for await (const line of readJsonFileLog(path, { ...query, tail: linesMax })) {
@@ -93,7 +101,7 @@ async function findTailStart(
       last[count++ % tail] = { time: line.time, skippedCount };
     }
     if (count >= tail) return last[count % tail] ?? null;
-    if (lineCount < linesMax) return null;
+    if (linesMax < 0 || lineCount < linesMax) return null;
   }
 }
 

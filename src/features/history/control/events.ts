@@ -1,0 +1,143 @@
+/** Derives the events of the history from the rows. Their texts have nothing that a viewer may not read. */
+
+import type { Steps } from "../../../lib/steps.ts";
+import { isJob, type Service } from "../../../model/service.ts";
+import type { Stored } from "../../../model/stored.ts";
+import type { Task } from "../../../model/task.ts";
+import { isTerminal } from "../../../model/task-state.ts";
+import type { Change, View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
+import type { Alert } from "../../alerts/model/alert.ts";
+import { alertRules, fillName, type RuleName } from "../../alerts/model/rules.ts";
+import { toLine } from "../../alerts/model/text.ts";
+import type {
+  RevisionSource,
+  ServiceRevision,
+  StackRevision,
+} from "../../stacks/model/revision.ts";
+import { isActivePhase } from "../../stacks/model/rollout.ts";
+import type { HistoryEvent } from "../model/batch.ts";
+
+const textLengthMax = 200;
+/** A service that keeps failing gets one event in this time. The series has the number of failures. */
+const restartEventMs = 600_000;
+
+export function describeChange(change: Change, view: View): HistoryEvent | null {
+  if (change.after === null) return null;
+  switch (change.table) {
+    case "stackRevisions":
+      return change.before ? null : describeStackRevision(change.after);
+    case "serviceRevisions":
+      return change.before ? null : describeServiceRevision(change.after, view);
+    case "alerts":
+      return change.before?.rule === change.after.rule ? null : describeAlert(change.after);
+    case "services":
+      return change.before && describeService(change.before, change.after);
+    case "tasks":
+      return describeFailure(change.before, change.after, view);
+    default:
+      return null;
+  }
+}
+
+/** Returns the deployments that the rows still have, which a manager may have missed while it was stopped. */
+export function* listStoredEvents(view: View): Steps<HistoryEvent[]> {
+  const events: (HistoryEvent | null)[] = [];
+  for (const row of view.table("stackRevisions").all())
+    yield void events.push(describeStackRevision(row));
+  for (const row of view.table("serviceRevisions").all())
+    yield void events.push(describeServiceRevision(row, view));
+  return events.filter((event) => event !== null);
+}
+
+function describeStackRevision(row: StackRevision): HistoryEvent {
+  return { ...describeRevision(row, ""), Stack: row.stack, Service: "", serviceId: "" };
+}
+
+function describeServiceRevision(row: ServiceRevision, view: View): HistoryEvent | null {
+  const service = view.table("services").get(row.serviceId);
+  if (service === undefined) return null;
+  const owner = describeOwner(service);
+  const at = row.meta.createdAt;
+  const table = view.table("stackRevisions");
+  const deployments = [...table.by("stack", owner.Stack)].sort((a, b) => a.number - b.number);
+  const last = deployments.findLast(({ meta }) => meta.createdAt <= at);
+  const isRunning = last?.state === "incomplete" || isActivePhase(last?.rollout?.phase);
+  const isStep =
+    last === undefined
+      ? deployments.length > 0
+      : last.user === row.user && (isRunning || at <= last.meta.updatedAt);
+  return isStep ? null : { ...describeRevision(row, ` of ${owner.Service}`), ...owner };
+}
+
+function describeRevision(row: Stored & RevisionSource & { number: number }, subject: string) {
+  const { id, meta, number, rollbackTo, message } = row;
+  const author = row.identity?.name ?? row.user;
+  const details = [
+    author && ` by ${author}`,
+    rollbackTo !== null && `, a rollback to ${rollbackTo}`,
+    message && `: ${message}`,
+  ];
+  const text = `Revision ${number}${subject}${details.filter(Boolean).join("")}`;
+  return {
+    ...createEvent("deployment", `${id} ${meta.createdAt}`, meta.createdAt, text),
+    Revision: number,
+  };
+}
+
+function describeAlert({ id, rule, subject, startedAt }: Alert): HistoryEvent {
+  const summary = Object.hasOwn(alertRules, rule) ? alertRules[rule as RuleName].summary : rule;
+  const service = subject.kind === "service" ? subject : { id: "", name: "" };
+  const event = createEvent("alert", `${id} ${rule}`, startedAt, fillName(summary, subject.name));
+  return { ...event, Stack: subject.stack, Service: service.name, serviceId: service.id };
+}
+
+function describeService(before: Service, after: Service): HistoryEvent | null {
+  const create = (kind: HistoryEvent["Kind"], text: string) => ({
+    ...createEvent(
+      kind,
+      `${after.id} ${after.meta.version}`,
+      after.meta.updatedAt,
+      `${after.spec.name} ${text}`,
+    ),
+    ...describeOwner(after),
+  });
+  const state = after.updateStatus?.state;
+  if (state === "rollback_started" && before.updateStatus?.state !== state)
+    return create("deployment", "began to roll back");
+  const [wasAsleep, isAsleep] = [before, after].map(({ sleep }) => sleep?.phase === "asleep");
+  if (wasAsleep !== isAsleep) return create("scaling", isAsleep ? "went to sleep" : "woke up");
+  const [from, to] = [before, after].map(({ spec: { mode } }) =>
+    mode.kind === "replicated" ? mode.replicas : null,
+  );
+  return from === to ? null : create("scaling", `scaled from ${from} to ${to}`);
+}
+
+function describeFailure(before: Task | null, task: Task, view: View): HistoryEvent | null {
+  const { state, exitCode, reason } = task.status;
+  if (state !== "failed" && state !== "complete") return null;
+  const service = view.table("services").get(task.serviceId);
+  if (!service || task.oneOff || before?.desired !== "running" || isTerminal(before.status.state))
+    return null;
+  const mayEnd = isJob(service.spec) || (task.spec.restart?.condition ?? "any") !== "any";
+  if (state === "complete" && mayEnd) return null;
+  const cause = reason?.kind.endsWith("out-of-memory")
+    ? "ran out of memory"
+    : exitCode === null
+      ? "failed"
+      : `exited with code ${exitCode}`;
+  const { updatedAt } = task.meta;
+  const key = `${service.id} ${Math.floor(updatedAt / restartEventMs)}`;
+  return {
+    ...createEvent("restart", key, updatedAt, `A task of ${service.spec.name} ${cause}`),
+    ...describeOwner(service),
+  };
+}
+
+function describeOwner({ id, spec }: Service) {
+  return { Stack: getStack(spec.labels) ?? "", Service: spec.name, serviceId: id };
+}
+
+function createEvent(Kind: HistoryEvent["Kind"], key: string, atMs: number, text: string) {
+  return { key: `${Kind} ${key}`, Time: atMs / 1000, Kind, Text: toLine(text, textLengthMax) };
+}
