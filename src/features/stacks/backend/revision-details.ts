@@ -1,7 +1,7 @@
 /** Describes what one revision of a stack has changed, and which release steps it has run. */
 
 import { listSpecChanges } from "../../../api/convert/spec-changes.ts";
-import type { Steps } from "../../../lib/time-slices.ts";
+import type { Steps } from "../../../lib/steps.ts";
 import { listOneOffTasks } from "../../../manager/one-off/one-off-task.ts";
 import { isJob } from "../../../model/service.ts";
 import { normalizeSpec } from "../../../model/spec-comparison.ts";
