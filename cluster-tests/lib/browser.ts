@@ -71,6 +71,7 @@ export class Browser {
       "--disable-background-networking",
       "--disable-component-update",
       "--disable-sync",
+      "--hide-scrollbars",
       "--no-first-run",
     ];
     const own = [`--user-data-dir=${folder}`, "--remote-debugging-pipe", "about:blank"];

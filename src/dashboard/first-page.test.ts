@@ -89,7 +89,7 @@ describe.runIf(canRun)("the first page", { timeout }, () => {
   });
 
   test("keeps 100 previews in trouble below the permanent stacks", async () => {
-    await page.expectText(".previews", /100 route waiting.*10 of 100/s);
+    await page.expectText(".previews", /route waiting: 100.*10 of 100/s);
     await page.expectText(".previews tbody tr", /^pr-42.*in 3 d.*UTC/s);
     expect([await count(".application"), await count(".attention")]).toEqual([3, 0]);
     await browser.click("Show more");

@@ -19,7 +19,6 @@ import type { RouteStatus } from "../features/http/model/status.ts";
 import { readUpgradeRecord, upgradeConfigName } from "../features/maintenance/model/upgrade.ts";
 import { volumeCheckIntervalMs } from "../features/volumes/model/managed-volume.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
-import { readBackupPolicy } from "../model/backup-policy.ts";
 import { currentTraffic } from "../model/canary.ts";
 import { describedLevel } from "../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
@@ -312,7 +311,7 @@ function volumeRow({ volume, state, notice, services, stack }: ManagedVolumeView
     stack,
     services,
     lastBackupAt: volume.backup?.last?.snapshot.time ?? null,
-    backupSecret: readBackupPolicy(volume.labels)?.secretName ?? null,
+    backupSecret: readLabel(shoalLabels.backup, volume.labels),
     backup: volume.backup
       ? { hasFailed: volume.backup.failure !== null, overdueAt: volume.backup.overdueAt }
       : null,

@@ -92,7 +92,7 @@ function previewsSection(
   }
   return h("section", { class: "previews" }, [
     h("h2", null, "Previews"),
-    h("p", { class: "why" }, [...counts].map(([state, count]) => `${count} ${state}`).join(", ")),
+    h("p", { class: "why" }, [...counts].map(([state, count]) => `${state}: ${count}`).join(", ")),
     h(SearchableTable, { headers: previewHeaders, rows, rowsMax, emptyText: "" }),
   ]);
 }
