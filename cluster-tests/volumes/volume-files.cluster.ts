@@ -104,7 +104,7 @@ test.runIf(isLong && hasBrowser)("the dashboard previews and downloads them", as
   await browser.goto(/http:\S+/.exec(await volumes.shoal("dashboard"))?.[0] ?? "");
   await browser.untilShown("root (");
   await page.open("/storage");
-  await page.expectText("main", /offsite/);
+  await page.expectText("main", /offsite\s+backups of db/);
   const faults = await auditPage(browser, "storage");
   await page.open("/storage/db");
   await page.expectText("article", /cannot move \(1\).*Browse/s);
@@ -125,7 +125,7 @@ test.runIf(isLong && hasBrowser)("the dashboard previews and downloads them", as
   expect(faults).toEqual([]);
 });
 
-test("a download hinders neither a move nor a removal, and needs no task", async () => {
+test.runIf(isLong)("a download needs no task, and hinders no move or removal", async () => {
   await swarm.docker(manager, "service", "rm", "db");
   const beforeMove = await open("file", { path: "large" });
   await volumes.shoal("volume", "move", "db", manager);

@@ -59,6 +59,7 @@ export class AuditRecord implements AuditNotes {
   readonly #backend: Pick<ServerBackend, "audit" | "access">;
   readonly #clock: Pick<Clock, "now">;
   #target: Target | null = null;
+  #file: Pick<AuditEntry, "Path" | "Snapshot"> = {};
   #change: RowChange | null = null;
   readonly #objects = new ObjectChanges();
   readonly #stacks = new Set<string>();
@@ -115,6 +116,13 @@ export class AuditRecord implements AuditNotes {
     for (const stack of stacks) if (stack !== "") this.#stacks.add(stack.slice(0, textLengthMax));
   }
 
+  noteFile(path: string, snapshot: string | null): void {
+    this.#file = {
+      Path: path.slice(0, textLengthMax),
+      ...(snapshot !== null && { Snapshot: snapshot }),
+    };
+  }
+
   noteFailure(): void {
     this.#hasFailed = true;
   }
@@ -163,6 +171,7 @@ export class AuditRecord implements AuditNotes {
       Verb: match === null ? "unknown" : getVerb(match, request.url ?? ""),
       Kind: match?.route.resource ?? "",
       Object: name.slice(0, textLengthMax),
+      ...this.#file,
       Stack: (stack || (stacks.length === 1 ? (stacks[0] ?? "") : "")).slice(0, textLengthMax),
       ...(stacks.length > 1 && { Stacks: stacks }),
       Result: this.#getResult(status),

@@ -43,7 +43,10 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
         keywords: [name],
         cells: [
           name,
-          serviceLinks(overview, (service) => service[kind].includes(name)),
+          h("span", null, [
+            serviceLinks(overview, (service) => service[kind].includes(name)),
+            kind === "secrets" && backupLinks(managed, name),
+          ]),
           `${formatAge(updatedAt)} ago`,
         ],
       }));
@@ -83,8 +86,8 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
         ],
       })),
     ),
-    section("Secrets", ["Name", "Mounted by", "Last updated"], fileRows("secrets")),
-    section("Configs", ["Name", "Mounted by", "Last updated"], fileRows("configs")),
+    section("Secrets", ["Name", "Used by", "Last updated"], fileRows("secrets")),
+    section("Configs", ["Name", "Used by", "Last updated"], fileRows("configs")),
   ]);
 }
 
@@ -95,4 +98,10 @@ function stateCell({ name, state, notice }: VolumeRow): ComponentChild {
     h("span", { class: `state ${severity}` }, state),
     notice !== "" && [" ", h("a", { href: volumeLink(name) }, "Details")],
   ]);
+}
+
+function backupLinks(volumes: readonly VolumeRow[], secret: string): ComponentChild {
+  return volumes
+    .filter(({ backupSecret }) => backupSecret?.toLowerCase() === secret.toLowerCase())
+    .map(({ name }) => h("a", { class: "chip", href: volumeLink(name) }, `backups of ${name}`));
 }

@@ -16,7 +16,7 @@ export interface FileLocation {
   readonly path: string;
 }
 
-const previewBytesMax = 64 * 1024;
+const previewBytesMax = 64_000;
 
 function contentUrl({ volume, snapshot, path }: FileLocation, length = ""): string {
   return linkWithQuery(`/api${volumeApiPath(volume)}/file`, { snapshot, path, length });

@@ -12,6 +12,8 @@ import { toFieldTime } from "./time-range.ts";
 import { DownloadButton, type FileLocation, filePreview } from "./volume-file-content.ts";
 import { volumeApiPath, volumeLink } from "./volume-proposals.ts";
 
+const shownFilesMax = 200;
+
 export function filesLink({ volume, snapshot, path }: FileLocation): string {
   return linkWithQuery(`${volumeLink(volume)}/files`, { snapshot, path });
 }
@@ -111,6 +113,7 @@ function directoryTable(
     h(SearchableTable, {
       headers: ["Name", "Type", "Size", "Mode", "Modified", "Actions"],
       rows,
+      rowsMax: shownFilesMax,
       emptyText:
         place.snapshot === ""
           ? "This directory is empty. Copy files into a task with `docker cp`."

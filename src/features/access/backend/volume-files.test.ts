@@ -139,7 +139,7 @@ test("a file is an attachment, and its name stays text", async () => {
     "x-content-type-options": "nosniff",
   });
   expect(requests).toMatchObject([{ path, origin: { id: "0".repeat(64) } }]);
-  expect(fixture.audit).toMatchObject([{ Stack: "shop" }]);
+  expect(fixture.audit).toMatchObject([{ Stack: "shop", Path: path, Snapshot: "00000000" }]);
 });
 
 test("a download that breaks off fails for the client", async () => {

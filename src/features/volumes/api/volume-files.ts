@@ -40,9 +40,10 @@ function readPath(request: FastifyRequest): string {
 }
 
 function open(request: FastifyRequest, query: FileQuery): Promise<FileContent> {
-  const { backend } = getScope(request);
+  const { backend, audit } = getScope(request);
   const [name, snapshot] = [pathParameter(request, "name"), getQuery(request).get("snapshot")];
   const id = snapshot === "" ? null : requireSnapshotId(snapshot);
+  audit.noteFile(query.path, id);
   return id === null
     ? backend.volumeFiles.openVolume(name, query)
     : backend.volumeFiles.openSnapshot(name, id, query);

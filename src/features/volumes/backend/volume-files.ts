@@ -1,4 +1,5 @@
 /** Finds the node that reads the files of a volume or of a snapshot, and relays its response. */
+
 import { RepositoryError, type VolumeBackupBackend } from "../../../backend/volume-backups.ts";
 import type { FileQuery, VolumeFileBackend } from "../../../backend/volume-files.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
@@ -13,6 +14,7 @@ import { toRepositorySecret } from "../control/backups/jobs.ts";
 import { chooseListingNode, chooseSecret } from "../control/backups/requests.ts";
 import { hostnameOf, requireVolume } from "../control/lookup.ts";
 import { displayState } from "../control/status.ts";
+import { isClosedForTransfer } from "../model/managed-volume.ts";
 
 /** Has a node read files. `operation` begins the message of an error. */
 export type FileRequester = (
@@ -66,7 +68,7 @@ export function createVolumeFileBackend(
       const volume = requireVolume(view, name);
       admit?.(volume);
       const node = view.table("nodes").get(volume.nodeId ?? "");
-      if (node === undefined || volume.state !== "ready") {
+      if (node === undefined || volume.state !== "ready" || isClosedForTransfer(volume)) {
         throw failure(
           "conflict",
           `cannot read the files of volume ${name}: its state is ${displayState(volume, view)}; "shoal volume inspect ${name}" shows the details`,

@@ -48,6 +48,9 @@ export function createFileServer(
       // The source is interrupted once the requested part of a file has been sent.
       if (response.writableEnded) return;
       if (signal.aborted) throw signal.reason;
+      // The reason can no longer reach the client, and the listener logs internal errors.
+      if (response.headersSent)
+        throw failure("internal", `sending ${JSON.stringify(path)}: ${errorMessage(error)}`);
       throw error instanceof PathError
         ? error
         : failure("failed-precondition", errorMessage(error));
