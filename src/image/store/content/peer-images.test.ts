@@ -118,7 +118,7 @@ async function listen(store: PeerStore): Promise<string> {
     history: async () => ({}),
     usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],
-    volumeFiles: async (_body, response) => void response.end(),
+    volumeFiles: async () => {},
     volumes: async () => ({}),
     engine: () => {},
     relay: () => {},
