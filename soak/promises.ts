@@ -39,6 +39,7 @@ export const promises = {
   certificates: "A working certificate is never replaced by a worse one unasked.",
   alerts: "Each trouble that lasts raises an alert, and nothing else does.",
   logs: "The log of a removed task has each of its lines once, until it expires or is removed.",
+  history: "Every manager's metrics history has the requests of a route, within 2 %.",
   maintenance: "Maintenance takes at most one node at a time.",
   paths: "When a path of the mesh fails, traffic resumes within 5 seconds, and no task restarts.",
   sleep: "An idle service that can sleep does so, and its next client is served.",

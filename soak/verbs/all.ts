@@ -8,6 +8,7 @@ import { consoleVerbs } from "./console.ts";
 import { deploymentVerbs } from "./deployments.ts";
 import { disasterVerbs } from "./disasters.ts";
 import { faultVerbs } from "./faults.ts";
+import { historyVerbs } from "./history.ts";
 import { imageVerbs } from "./images.ts";
 import { loginVerbs } from "./logins.ts";
 import { logVerbs } from "./logs.ts";
@@ -60,6 +61,7 @@ export const verbs: readonly Verb[] = [
   ...proxyVerbs,
   ...alertVerbs,
   ...logVerbs,
+  ...historyVerbs,
   ...meshVerbs,
   ...projectVerbs,
   ...previewVerbs,

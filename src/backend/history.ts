@@ -11,7 +11,7 @@ import type { RangeQuery } from "../features/history/model/tiers.ts";
 /** A null field selects everything that the caller may see. */
 export interface HistoryScope {
   readonly stack: string | null;
-  /** The name or the full ID of a service, which may have been removed. */
+  /** The name or the ID of a service, which may have been removed. */
   readonly service: string | null;
 }
 

@@ -95,18 +95,10 @@ export async function showPastSwarm(cli: Cli, flags: Flags): Promise<number> {
   return 0;
 }
 
-export async function explainPast(cli: Cli, reference: string, flags: Flags): Promise<number> {
-  // A service that was removed is found by its name.
-  const found = await cli
-    .engine()
-    .json<{ Spec: { Name: string } }>("GET", `/services/${encodeURIComponent(reference)}`)
-    .catch(() => null);
-  const service = found?.Spec?.Name ?? reference;
+export async function explainPast(cli: Cli, service: string, flags: Flags): Promise<number> {
   const query: Parameters = { ...readRange(cli, flags), service };
-  const get = (points: number) =>
-    getHistory<SeriesListJson>(cli, seriesApiPath, { ...query, points: String(points) });
   const [steps, events] = await Promise.all([
-    get(stepsMax),
+    getHistory<SeriesListJson>(cli, seriesApiPath, { ...query, points: String(stepsMax) }),
     getHistory<EventListJson>(cli, eventsApiPath, query),
   ]);
   if (steps.Series.length === 0) await requireKnownNames(cli, query);
@@ -134,7 +126,6 @@ export async function explainPast(cli: Cli, reference: string, flags: Flags): Pr
     printTable(cli, "TIME", serviceColumns, [...rows, ["overall", Total]]);
   }
   printEvents(cli, events);
-  if (found !== null) await printSizing(cli, service);
   return 0;
 }
 

@@ -1,6 +1,8 @@
 /** Decides which series and events a query covers, and which of them its caller may see. */
+
 import type { HistoryScope } from "../../../backend/history.ts";
 import type { View } from "../../../store/types.ts";
+import { restrictView } from "../../access/control/visibility.ts";
 import {
   deny,
   formatStacks,
@@ -11,6 +13,9 @@ import {
 } from "../../access/model/user.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import type { HistoryEvent, Subject } from "../model/batch.ts";
+
+/** A shorter prefix of an ID could be the name of a removed service. */
+const shortIdLength = 8;
 
 export interface Selected {
   /** The stack that the subject belongs to now. */
@@ -29,7 +34,8 @@ export interface Selection {
  * only the time since the user was given the stack, because the name may have been another team's.
  * `view` has all rows, and `user` is null for an admin.
  */
-export function select(view: View, user: UserSpec | null, scope: HistoryScope): Selection {
+export function select(view: View, user: UserSpec | null, named: HistoryScope): Selection {
+  const scope = { ...named, service: named.service && expandId(view, user, named.service) };
   if (user !== null && scope.stack !== null && !ownsStack(user, scope.stack)) {
     throw deny(
       user,
@@ -89,4 +95,11 @@ function findCurrentStack(view: View, { kind, id }: Pick<Subject, "kind" | "id">
   }
   const service = view.table("services").get(id);
   return service === undefined ? null : (getStack(service.spec.labels) ?? "");
+}
+
+/** Returns the ID of which `reference` is a prefix, unless it is a name. A name also covers removed services. */
+function expandId(view: View, user: UserSpec | null, reference: string): string {
+  const services = (user === null ? view : restrictView(view, user)).table("services");
+  const [match, another] = reference.length < shortIdLength ? [] : services.withIdPrefix(reference);
+  return match === undefined || another !== undefined ? reference : match.id;
 }

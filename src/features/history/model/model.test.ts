@@ -1,0 +1,124 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { addDiskReading, type DiskReading, forecastDisk } from "./disk-forecast.ts";
+import { daySeconds, hourSeconds, pointsMax } from "./limits.ts";
+import { generalizePath } from "./paths.ts";
+import { createPoint, packPoints, unpackPoints } from "./point.ts";
+import { adviseOnSize } from "./sizing.ts";
+import { listBlockNames, planRange } from "./tiers.ts";
+
+const now = 1_800_000_123;
+const mib = 2 ** 20;
+
+test("points survive packing", () => {
+  const { length } = createPoint({ from: 0, to: 0 }).values;
+  const values = fc.array(fc.oneof(fc.constant(0), fc.maxSafeNat()), {
+    minLength: length,
+    maxLength: length,
+  });
+  const points = fc.array(fc.record({ from: fc.nat(), to: fc.nat(), values }));
+  fc.assert(
+    fc.property(points, (list) => void expect(unpackPoints(packPoints(list))).toEqual(list)),
+    { seed: 1 },
+  );
+});
+
+test.each([
+  ["/", "/"],
+  ["/api/v2/orders/17/items?token=abc", "/api/v2/orders/*/items"],
+  ["/u/3f2504e0-4f89-11d3-9a0c-0305e82c3301/", "/u/*/"],
+  ["/reset/ana%40example.com/Zm9vYmFyMTIzNDU2Nzg5MGFi", "/reset/*/*"],
+  ["/day/2026-01-31;session=1", "/day/*"],
+  ["/feedface/terms-and-conditions-of-sale", "/feedface/terms-and-conditions-of-sale"],
+  ["/a/b/c/d/e/f/g/h", "/a/b/c/d/e/f/*"],
+  [`/${"x".repeat(8_000)}`, "/*"],
+  ["other", "/"],
+])("case %# is the path of its kind", (uri, path) => expect(generalizePath(uri)).toBe(path));
+
+test("a planned range covers the requested one in whole steps of a tier that still has it", () => {
+  const age = fc.integer({ min: 1, max: 30 * daySeconds });
+  const property = fc.property(
+    age,
+    age,
+    fc.integer({ min: 0, max: pointsMax }),
+    (start, length, points) => {
+      const [since, until] = [now - start, Math.min(now, now - start + length)];
+      const { from, to, step, tier } = planRange("series", { since, until }, points, now);
+      expect([
+        from <= since,
+        to >= until,
+        (to - from) / step <= Math.max(1, points),
+        start <= tier.retention,
+      ]).not.toContain(false);
+      expect([from % tier.step, step % tier.step, (to - from) % step]).toEqual([0, 0, 0]);
+    },
+  );
+  fc.assert(property, { seed: 1, numRuns: 1_000 });
+});
+
+test("a reversed or future range is refused, and a huge one reads only 30 days", () => {
+  expect(() => planRange("series", { since: now - 1, until: now - 9 }, 0, now)).toThrow(
+    "earlier than until",
+  );
+  expect(() => planRange("series", { since: now + 99, until: null }, 0, now)).toThrow(
+    "in the future",
+  );
+  expect(listBlockNames(planRange("events", { since: 0, until: 1e15 }, 0, now))).toHaveLength(31);
+});
+
+test.each<[string, (hour: number) => number, number | null]>([
+  ["steady growth", (hour) => 300 - hour, 133],
+  ["fast growth", (hour) => 40 - hour, 6],
+  ["a dump each night", (hour) => 100 - 10 * Math.floor(hour / 24), 96],
+  ["one large file", (hour) => (hour < 100 ? 100 : 10) - hour / 1_000, null],
+  ["a daily file that is removed again", (hour) => (hour % 24 < 3 ? 10 : 50), null],
+  ["slow growth", (hour) => 100 - hour / 10, null],
+])("the first warning of %s", (_, freeAt, expectedHour) => {
+  let readings: readonly DiskReading[] = [];
+  const warnings = Array.from({ length: 200 }, (_, hour) => {
+    const reading = [now + hour * hourSeconds, freeAt(hour) * 3.6e9] as const;
+    readings = addDiskReading(readings, reading);
+    return forecastDisk(readings, reading, false);
+  });
+  expect(warnings.findIndex(Boolean)).toBe(expectedHour ?? -1);
+  expect(forecastDisk(readings, [now + 200 * hourSeconds, 1e13], true)).toBeNull();
+});
+
+test.each([
+  [{ memoryBytes: 256 * mib, nanoCpus: 5e8 }, { memoryBytes: 512 * mib }, 48, 0, []],
+  [
+    { memoryBytes: 2_048 * mib, nanoCpus: 4e9 },
+    {},
+    48,
+    0,
+    ["--reserve-cpu 0.75", "--reserve-memory 304M"],
+  ],
+  [{ memoryBytes: 2_048 * mib, nanoCpus: 4e9 }, {}, 12, 0, []],
+  [
+    { memoryBytes: 32 * mib, nanoCpus: 5e7 },
+    {},
+    1,
+    0,
+    ["--reserve-cpu 0.3", "--reserve-memory 160M"],
+  ],
+  [{}, { memoryBytes: 210 * mib, nanoCpus: 5e8 }, 1, 0.6, ["--limit-cpu 1", "--limit-memory 304M"]],
+  [{}, { memoryBytes: 210 * mib }, 0.01, 0, []],
+  [{}, { memoryBytes: 8_192 * mib }, 48, 0, ["--limit-memory 608M"]],
+])(
+  "the advice for reservations %j and limits %j after %d hours",
+  (reserved, limits, hours, throttled, expected) => {
+    const total = {
+      Replicas: 2,
+      CPU: 0.6,
+      TaskCPUMax: 0.5,
+      Memory: 300 * mib,
+      TaskMemoryMax: 200 * mib,
+    };
+    const advice = adviseOnSize(reserved, limits, {
+      total,
+      seconds: hours * hourSeconds,
+      throttled,
+    });
+    expect(advice.map(({ Flag, Value }) => `${Flag} ${Value}`)).toEqual(expected);
+  },
+);
