@@ -96,8 +96,8 @@ test("a stopped daemon leaves a gap in the usage, and its requests come from the
 });
 
 test.each<[string, (node: TestNode) => void]>([
-  ["is cut off", (node) => void (node.isReachable = false)],
-  ["has a full disk", (node) => void (node.disk.availableBytes = 0)],
+  ["is cut off", (node) => Object.assign(node, { isReachable: false })],
+  ["has a full disk", (node) => Object.assign(node.disk, { availableBytes: 0 })],
 ])("the history is complete after a node %s", async (_, harm) => {
   const { swarm, n1, n2, browse } = await setUp();
   harm(n2);
@@ -184,6 +184,7 @@ test.each(["viewer", "deployer"] as const)(
     }
     n2.stopTasks();
     await swarm.remove("shop_old");
+await swarm.pass(1);
     const moved = swarm.service("shop_moved");
     swarm.commit([
       updateRow("services", moved, { spec: { ...moved.spec, labels: { [stackLabel]: "bank" } } }),

@@ -44,6 +44,7 @@ export interface HistoryBackendOptions {
 }
 
 const listedWarningsMax = 5;
+const blocksPerRead = 4;
 /** It bounds the memory of all queries together. */
 const scans = new Semaphore(3);
 
@@ -57,9 +58,10 @@ export function createHistoryBackend({
 
   async function scan(range: Range, visit: (block: Block) => Steps, signal?: AbortSignal) {
     await scans.run(async () => {
-      for (const name of listBlockNames(range)) {
+      for (const names = [...listBlockNames(range)]; names.length > 0; ) {
         signal?.throwIfAborted();
-        await runInSlices(visit(await source.read(name)), signal);
+        const blocks = await Promise.all(names.splice(0, blocksPerRead).map((name) => source.read(name)));
+        for (const block of blocks) await runInSlices(visit(block), signal);
       }
     });
   }
