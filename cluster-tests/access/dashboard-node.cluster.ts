@@ -64,7 +64,10 @@ describe.runIf(hasBrowser)("the dashboard", () => {
   test("audits each change under the user's name", auditsChanges);
   test.runIf(isLong)("names a node that is frozen", namesFrozenNode);
   test.runIf(isLong)("pages through a burst in the log of a removed stack", pagesRemovedLog);
-  test.each(["viewer", "operator", "deployer"])("shows none of this to the role %s", refusesRole);
+  test.each(isLong ? ["viewer", "operator", "deployer"] : ["deployer"])(
+    "shows none of this to the role %s",
+    refusesRole,
+  );
   test.runIf(isLong)("explains a lost quorum to a new link, and then signs it in", awaitsQuorum);
 });
 
@@ -130,7 +133,12 @@ async function inspectsContainer(): Promise<void> {
   await press("Shell of tool");
   await browser.click("Connect");
   await page.expectText(".shell", "#");
-  await browser.typeLine("exit $((6 * 7))");
+  const shiftTab = { type: "keyDown", key: "Tab", windowsVirtualKeyCode: 9, modifiers: 8 };
+  await browser.send("Input.dispatchKeyEvent", shiftTab);
+  await page.expectText(":focus", "Disconnect");
+  expect(await auditPage(browser, "node-shell")).toEqual([]);
+  await browser.type(".shell textarea", "exit $((6 * 7))");
+  await browser.pressEnter();
   await browser.untilShown("exited with code 42");
   expect(await send("GET", `/nodes/${manager}/containers`)).toMatch(/^200 \[\]/);
   expect(await send("GET", "/nodes/nowhere/containers")).toMatch(/^404 .*nowhere/);

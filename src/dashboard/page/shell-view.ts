@@ -80,6 +80,7 @@ export class Shell extends Component<Props, State> {
         field("Command ", { name: "command", defaultValue: "sh", required: true }),
         field("User ", { name: "user", placeholder: "default" }),
         h("button", { class: isOpen ? "" : "main" }, isOpen ? "Disconnect" : "Connect"),
+        isOpen && h("span", { class: "why" }, "Press Shift+Tab to leave the terminal."),
       ]),
       status !== "" && h("p", { class: "warning", role: "status" }, status),
       h("div", { class: "shell" }, h("div", { ref: this.#element })),
