@@ -98,6 +98,12 @@ async function press(label: string): Promise<void> {
   await browser.until(`(document.querySelector('[aria-label^="${label}"]').click(), true)`);
 }
 
+async function pressTab(direction: "forward" | "backward"): Promise<void> {
+  const key = { key: "Tab", windowsVirtualKeyCode: 9, modifiers: direction === "backward" ? 8 : 0 };
+  for (const type of ["keyDown", "keyUp"])
+    await browser.send("Input.dispatchKeyEvent", { type, ...key });
+}
+
 async function change(action: string, name: string, consequence: string): Promise<void> {
   await press(`${action} ${name}`);
   await page.expectText("dialog", consequence);
@@ -133,12 +139,11 @@ async function inspectsContainer(): Promise<void> {
   await press("Shell of tool");
   await browser.click("Connect");
   await page.expectText(".shell", "#");
-  const shiftTab = { type: "keyDown", key: "Tab", windowsVirtualKeyCode: 9, modifiers: 8 };
-  await browser.send("Input.dispatchKeyEvent", shiftTab);
+  await pressTab("backward");
   await page.expectText(":focus", "Disconnect");
   expect(await auditPage(browser, "node-shell")).toEqual([]);
-  await browser.type(".shell textarea", "exit $((6 * 7))");
-  await browser.pressEnter();
+  await pressTab("forward");
+  await browser.typeLine("exit $((6 * 7))");
   await browser.untilShown("exited with code 42");
   expect(await send("GET", `/nodes/${manager}/containers`)).toMatch(/^200 \[\]/);
   expect(await send("GET", "/nodes/nowhere/containers")).toMatch(/^404 .*nowhere/);

@@ -6,7 +6,7 @@ import { apiRequest } from "./engine.ts";
 import { compareNames, formatBytes, formatCpus, formatSize, percent } from "./format.ts";
 import { hasRole } from "./identity.ts";
 import { loader } from "./loader.ts";
-import { meter } from "./meter.ts";
+import { cpuMeter, meter } from "./meter.ts";
 import type { LoadRow, NodeRow, TaskRow } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { table } from "./table.ts";
@@ -67,10 +67,11 @@ export function resourcesSection(
   ) => {
     const reserved = sumReservations(tasks, field);
     const capacity = node[field];
+    const usageMeter = field === "nanoCpus" ? cpuMeter : meter;
     const cells = [
       key,
       format(capacity),
-      used === undefined ? "unknown" : meter(used, percent(used)),
+      used === undefined ? "unknown" : usageMeter(used, percent(used)),
       meter(capacity === 0 ? 0 : reserved / capacity, format(reserved)),
     ];
     return { key, cells };
