@@ -84,7 +84,9 @@ function eventSymbol({ Kind }: EventJson): ComponentChild {
 
 function markLink({ main, events }: Mark): string {
   const { Kind, Stack, Service, Revision, Time } = main;
-  if (Kind === "deployment" && Service === "" && Revision !== undefined) {
+  // A mark with several deployments zooms in, because the newest may not be the one in question.
+  const isOnly = events.every((event) => event === main || event.Kind !== Kind);
+  if (Kind === "deployment" && isOnly && Service === "" && Revision !== undefined) {
     return `${deploymentLink(Stack, Revision)}&at=${Time}`;
   }
   const times = events.map((event) => event.Time);

@@ -26,6 +26,8 @@ interface Props {
   readonly name: string;
   /** The parameters `since` and `until` select the range. */
   readonly query: URLSearchParams;
+  /** Shown above the charts. */
+  readonly hint?: ComponentChild;
 }
 
 export function HistoryCharts(props: Props): ComponentChild {
@@ -34,6 +36,7 @@ export function HistoryCharts(props: Props): ComponentChild {
   const endsNow = !until || Date.parse(until) > Date.now();
   return h("section", { class: "history", "aria-label": "Metrics" }, [
     rangeControls(query),
+    props.hint,
     loader([by, name, query.get("since"), until].join("/"), {
       load: () => load(props),
       ...(endsNow && { intervalMs: refreshIntervalMs }),
@@ -53,7 +56,10 @@ export function readHistory<T>(path: string, query: Record<string, string>): Pro
 async function load({ by, name, query }: Props) {
   const times = toApiRange(readRange(query, Date.now()));
   // The margins of the page and the labels of the axis take the rest.
-  const widthPx = Math.max(200, Math.min(1500, innerWidth) - 130);
+  const widthPx = Math.max(
+    200,
+    Math.min(1500, document.querySelector("main")?.clientWidth ?? 0) - 130,
+  );
   const points = String(Math.floor(widthPx / pointWidthPx));
   const [{ Plot }, list, eventsJson] = await Promise.all([
     import("./chart-plot.ts"),

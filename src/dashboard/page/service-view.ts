@@ -3,7 +3,6 @@ import { type ComponentChild, h } from "preact";
 import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
-import { HistoryCharts } from "./history-charts.ts";
 import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";
 import { portLinks } from "./lists.ts";
@@ -16,8 +15,8 @@ import { settingsSection } from "./service-settings.ts";
 import { tasksSection } from "./service-tasks.ts";
 import { shellSection } from "./shell-view.ts";
 import { stackLink } from "./stack-proposals.ts";
-import { rangeDetails } from "./stack-requests.ts";
 import { sectionTabs } from "./tabs.ts";
+import { usageSection } from "./usage-view.ts";
 import { verdictPanel } from "./verdict-panel.ts";
 
 export function ServiceView(props: ServicePageProps): ComponentChild {
@@ -42,15 +41,12 @@ export function ServiceView(props: ServicePageProps): ComponentChild {
 }
 
 function renderSection(props: ServicePageProps): ComponentChild {
-  const { service, query, overview } = props;
+  const { service } = props;
   switch (props.section) {
     case "logs":
       return h(LogView, props);
     case "usage":
-      return [
-        h(HistoryCharts, { by: "service", name: service.name, query }),
-        rangeDetails({ stack: "", service: service.name }, query, overview),
-      ];
+      return usageSection(props);
     case "settings":
       return settingsSection(props);
     case "shell":

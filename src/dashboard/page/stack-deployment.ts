@@ -70,7 +70,8 @@ function renderRevision(
         `${formatMinute(start)}, ${formatAge(revision.CreatedAt)} ago. `,
         h("a", { href: linkWithQuery(stackLink(name), around) }, "Show the charts of that time"),
       ],
-      Outcome: Details === "" ? Outcome : `${Outcome} (${Details})`,
+      Outcome,
+      Details: Details || null,
       "Failed task":
         failedTask &&
         h(

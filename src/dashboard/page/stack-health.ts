@@ -1,7 +1,7 @@
 /** Decides the state of a stack. Its services can all be healthy although its deployment has failed. */
 import { phaseTexts } from "../../features/stacks/model/rollout-text.ts";
 import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
-import type { HealthSeverity } from "../../model/service-health.ts";
+import type { HealthSeverity, HealthState } from "../../model/service-health.ts";
 import type { Overview } from "./overview.ts";
 
 export interface StackHealth {
@@ -39,7 +39,8 @@ export function judgeStack(
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity));
   const [worst] = findings;
   if (worst !== undefined) return { ...worst, reasons: findings.flatMap(({ reasons }) => reasons) };
-  const usual = verdicts.find(({ state }) => state === "healthy") ?? verdicts[0];
+  const find = (wanted: HealthState) => verdicts.find(({ state }) => state === wanted);
+  const usual = find("healthy") ?? find("sleeping") ?? verdicts[0];
   if (usual === undefined) return { severity: "notice", state: "unknown", reasons: [] };
   return { severity: "ok", state: usual.state.replaceAll("-", " "), reasons: [] };
 }

@@ -16,7 +16,7 @@ import { canariesSection } from "./stack-canaries.ts";
 import { buildsSection } from "./stack-output.ts";
 import { listServices, type StackPageProps, withRevisions } from "./stack-page.ts";
 import { hasObjects, proposeStackRemoval } from "./stack-removal.ts";
-import { rangeDetails } from "./stack-requests.ts";
+import { rangeDetails, rangeHint } from "./stack-requests.ts";
 import { statePanel } from "./stack-state.ts";
 import { volumeLink } from "./volume-proposals.ts";
 
@@ -41,7 +41,7 @@ export function overviewSection(props: StackPageProps): ComponentChild {
       : [
           urlList(props),
           canariesSection(props, services),
-          h(HistoryCharts, { by: "stack", name, query }),
+          h(HistoryCharts, { by: "stack", name, query, hint: rangeHint(query) }),
           rangeDetails({ stack: name, service: "" }, query, overview),
           h("h2", null, "Services"),
           servicesTable(services, overview, ""),
