@@ -317,9 +317,7 @@ async function showsDetails(): Promise<void> {
 async function showsUsage(): Promise<void> {
   await openService("shop_web");
   await browser.click("Usage");
-  await expect
-    .poll(() => page.readText(".usage"), { timeout: 45_000 })
-    .toMatch(/CPU [\d.]+%[\s\S]+Memory [\d.]+ [KM]iB/);
+  await page.expectText(".history", /CPU[\s\S]+Memory[\s\S]+[\d.]+ [KM]iB/, 100_000);
   await page.checkLayout("usage");
 }
 

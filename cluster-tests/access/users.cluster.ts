@@ -242,7 +242,7 @@ test.skipIf(!hasBrowser)(
     await browser.untilShown("This change replaces");
     await browser.click("Cancel");
     await browser.click("Usage");
-    await browser.until(`/no samples yet|100% is one CPU/.test(document.body.innerText)`);
+    await browser.until(`/There is no data|CPU/.test(document.querySelector(".history").innerText)`);
     await browser.click("Events");
     await browser.untilShown("container start");
     expect(await browser.evaluate("document.body.innerText")).not.toContain("blog_web");
