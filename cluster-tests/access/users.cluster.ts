@@ -242,7 +242,9 @@ test.skipIf(!hasBrowser)(
     await browser.untilShown("This change replaces");
     await browser.click("Cancel");
     await browser.click("Usage");
-    await browser.until(`/There is no data|CPU/.test(document.querySelector(".history").innerText)`);
+    await browser.until(
+      `/There is no data|CPU/.test(document.querySelector(".history").innerText)`,
+    );
     await browser.click("Events");
     await browser.untilShown("container start");
     expect(await browser.evaluate("document.body.innerText")).not.toContain("blog_web");

@@ -7,6 +7,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Browser } from "../../cluster-tests/lib/browser.ts";
+import { allAppearances, auditPage } from "../../cluster-tests/lib/page-audit.ts";
 import { ids } from "../api/testing/fake-state.ts";
 import { aRoute } from "./testing/applications.ts";
 import { largeClusterState, type ServedDashboard, serveDashboard } from "./testing/serve.ts";
@@ -108,6 +109,7 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
     await browser.untilShown("1 task without a node");
     await browser.click("Sign out");
     await browser.untilShown("Not signed in");
+    expect(await auditPage(browser, "signed-out", allAppearances)).toEqual([]);
     expect(dashboard.signIns.current()?.signIns?.signedOut).toHaveLength(1);
   });
 
@@ -169,7 +171,7 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
         "w1|m2|direct|192.0.2.2:2377|31 ms|1420",
         "w1|w2|relayed|m2|31 ms|1420",
       ]);
-      await look("paths");
+      expect(await auditPage(browser, "paths", allAppearances)).toEqual([]);
       await browser.click("w1");
       await browser.untilShown("Resources");
       await browser.untilShown("192.0.2.2:2377");
