@@ -46,7 +46,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   ignore: "features/stacks/project/mounts",
   level: "worker/adapters",
   "modern-tar": "features/maintenance/cli",
-  msgpackr: "wire",
+  msgpackr: "wire features/history/store",
   nodemailer: "features/alerts/notifier/adapters",
   pino: "io",
   preact: "dashboard",

@@ -15,12 +15,12 @@ import type {
   SeriesListJson,
 } from "../../src/features/history/model/json.ts";
 import { latencyBoundsMs } from "../../src/features/http/model/traffic.ts";
-import { run,  isLong, must, programs, until } from "../lib/command.ts";
+import { readChecked, writeChecked } from "../../src/io/files/checked-json.ts";
+import { diskSpace } from "../../src/io/host/load.ts";
+import { isLong, must, programs, run, until } from "../lib/command.ts";
 import { HttpSites } from "../lib/http-site.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
-import { diskSpace } from "../../src/io/host/load.ts";
-import { readChecked, writeChecked } from "../../src/io/files/checked-json.ts";
 
 const swarm = testSwarm("history", 3, 0, "--engine-opt", "metrics-addr=:9323");
 const sites = new HttpSites(swarm);
@@ -225,25 +225,39 @@ test.runIf(isLong)(
 );
 
 test("the access log ends at --until", async () => {
-  const read = async (flags: string) => (await shoal(first, `http logs --format {{.Time}} ${flags}`)).split("\n");
+  const read = async (flags: string) =>
+    (await shoal(first, `http logs --format {{.Time}} ${flags}`)).split("\n");
   const middle = (await read("web"))[200] ?? "";
   expect((await read(`--until ${middle} --tail 1 web`)).at(-1)).toBe(middle);
   await expect(read("--stack shpo")).rejects.toThrow("stack shpo not found");
 });
 
-test("a disk that has kept filling gets a condition, whose advice works", { timeout: 240_000 }, async () => {
+test("a disk that has kept filling gets a condition, whose advice works", {
+  timeout: 240_000,
+}, async () => {
   const path = join(swarm.storage, "machines", second, "data/history/checkpoint.json");
   const { availableBytes } = await diskSpace(path);
-  const disk = [72, 48, 24].map((hours) => [Date.now() / 1000 - hours * 3_600 - 60, availableBytes * (1 + hours / 120)]);
+  const disk = [72, 48, 24].map((hours) => [
+    Date.now() / 1000 - hours * 3_600 - 60,
+    availableBytes * (1 + hours / 120),
+  ]);
   const pids = await pidsOf(swarm.storage, second, "shoald");
   for (const pid of pids) process.kill(pid, "SIGSTOP");
-  await writeChecked(path, { ...((await readChecked(path)) as object), disk }).finally(() => kill(pids));
+  await writeChecked(path, { ...((await readChecked(path)) as object), disk }).finally(() =>
+    kill(pids),
+  );
   const pattern = /disk-filling: .* will be full in 5 days[\s\S]*?Run "shoal ([a-z ]+)"/;
   const line = isLong ? ["alert", "explain"] : ["info"];
-  const advice = await until("the warning", async () => {
-    const { out, err } = await run(join(programs, "shoal"), line, { env: swarm.dockerEnvironment(first) });
-    return pattern.exec(out + err)?.[1] ?? null;
-  }, 180_000);
+  const advice = await until(
+    "the warning",
+    async () => {
+      const { out, err } = await run(join(programs, "shoal"), line, {
+        env: swarm.dockerEnvironment(first),
+      });
+      return pattern.exec(out + err)?.[1] ?? null;
+    },
+    180_000,
+  );
   expect(await shoal(first, advice)).toContain(second);
 });
 

@@ -107,7 +107,10 @@ const issuerGroup: LazyGroup = {
 const httpGroup: LazyGroup = {
   name: "http",
   summary: "Manage HTTP routes and their certificates",
-  load: async () => (await import("../features/http/cli/http.ts")).httpCommands,
+  load: async () => [
+    ...(await import("../features/http/cli/http.ts")).httpCommands,
+    (await import("../features/history/cli/paths.ts")).paths,
+  ],
 };
 /** `shoal import docker` shares its first word with the command that imports an image. */
 const importGroup: LazyGroup = {

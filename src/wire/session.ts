@@ -331,6 +331,8 @@ export interface AssignedTask {
   readonly isMeasured?: true;
   /** True if the service has `shoal.exclusive` now, but did not when the task was created. */
   readonly isExclusive?: true;
+  /** True for a release step or a command, which is not one of the service's replicas. */
+  readonly isOneOff?: true;
   /** True if the task was stopped because its service went to sleep. */
   readonly hasSlept?: true;
   /** True if the task has run before, so a node that does not know it must not start it again. */

@@ -195,6 +195,7 @@ async function open(
       networkCheck: async () => ({}),
       disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
+      history: async () => ({}),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
       volumeFiles: async (_body, response) => void response.end(),

@@ -256,6 +256,7 @@ function toAssignedTask(task: Task): AssignedTask {
     serviceName: task.serviceName,
     slot: task.slot,
     ...(task.jobIteration === undefined ? {} : { jobIteration: task.jobIteration }),
+    ...(task.oneOff && { isOneOff: true }),
     nodeId: task.nodeId ?? "",
     spec: task.spec,
     desired: desiredOnNode(task),

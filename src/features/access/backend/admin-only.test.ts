@@ -47,3 +47,9 @@ test("a user's backend refuses to rebalance tasks", () => {
     expect(method).toThrow("this requires the role admin");
   }
 });
+
+test("a user's backend lists builds, whose own backend applies the rights", async () => {
+  expect(await backend.sourceImages.listBuilds("shop", null, AbortSignal.abort())).toMatchObject({
+    Builds: [],
+  });
+});

@@ -90,7 +90,11 @@ export function restrictBackend(
       ["tryService"],
     ),
     // This backend applies the user's rights itself.
-    sourceImages: reserveForAdmins(user, "builds", backend.sourceImages, ["find", "accept"]),
+    sourceImages: reserveForAdmins(user, "builds", backend.sourceImages, [
+      "find",
+      "accept",
+      "listBuilds",
+    ]),
     plugins: reserveForAdmins(user, "plugins", backend.plugins),
     users: reserveForAdmins(user, "users", backend.users),
     issuers: reserveForAdmins(user, "issuers", backend.issuers),

@@ -7,7 +7,7 @@ import { readTaskApiAccess } from "../../../model/task-api.ts";
 import type { TableName, Tables, TableView, View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { isPattern, overlaps } from "../model/quota.ts";
-import { isShared, ownsLabels, ownsStack, type UserSpec } from "../model/user.ts";
+import { getGrantTime, isShared, ownsLabels, ownsStack, type UserSpec } from "../model/user.ts";
 
 type VisibilityRule<T extends TableName> = (user: UserSpec, row: Tables[T], view: View) => boolean;
 
@@ -44,6 +44,15 @@ export function restrictView(view: View, user: UserSpec): View {
     unrestricted: view.unrestricted ?? view,
     table: (name) => filterTable(view.table(name), (row) => isVisible(user, view, name, row)),
   };
+}
+
+/** Returns since when the user has had the stack, or infinity. Older records may be another team's. */
+export function findGrantTime(view: View, user: UserSpec, stack: string): number {
+  const [row] = view.table("users").by("name", user.name);
+  const patterns = user.stacks.filter((pattern) => ownsStack({ stacks: [pattern] }, stack));
+  return row === undefined
+    ? Infinity
+    : Math.min(...patterns.map((pattern) => getGrantTime(row, pattern)));
 }
 
 function isFileVisible(user: UserSpec, kind: "secret" | "config", row: Secret): boolean {

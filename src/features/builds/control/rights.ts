@@ -7,13 +7,8 @@ import type { View } from "../../../store/types.ts";
 import { requireBuildGrant } from "../../access/control/image-names.ts";
 import { requireGrant } from "../../access/control/rule.ts";
 import { checkUlimits } from "../../access/control/spec-rules.ts";
-import {
-  getGrantTime,
-  listPatterns,
-  notFoundError,
-  ownsStack,
-  type UserSpec,
-} from "../../access/model/user.ts";
+import { findGrantTime } from "../../access/control/visibility.ts";
+import { listPatterns, notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import { type BuildJson, isImageOf } from "../model/build-log.ts";
 import type { BuildJob, ImageDefinition } from "../model/messages.ts";
 
@@ -76,10 +71,8 @@ export function selectReadableBuilds(
   builds: readonly BuildJson[],
 ): readonly BuildJson[] {
   if (user === null) return builds;
-  const [row] = view.table("users").by("name", user.name);
-  const patterns = user.stacks.filter((pattern) => ownsStack({ stacks: [pattern] }, stack));
-  if (row === undefined || patterns.length === 0) return [];
-  const grantedAt = Math.min(...patterns.map((pattern) => getGrantTime(row, pattern)));
+  if (!ownsStack(user, stack)) return [];
+  const grantedAt = findGrantTime(view, user, stack);
   const services = [...view.table("services").by("stack", stack)];
   return builds.filter(
     (build) =>

@@ -112,7 +112,9 @@ test("nothing is written to a full disk, and the manager says so", async () => {
   const before = readdirSync(n2.directory, { recursive: true });
   n2.disk.availableBytes = 1e6;
   await swarm.pass(2);
-  expect(before).toEqual(expect.arrayContaining(readdirSync(n2.directory, { recursive: true })));
+  expect(before).toEqual(
+    expect.arrayContaining(readdirSync(n2.directory, { recursive: true, encoding: "utf8" })),
+  );
   expect((await n2.series(2)).Warnings).toEqual([
     "This manager cannot store new metrics: its disk is full.",
   ]);
@@ -184,7 +186,7 @@ test.each(["viewer", "deployer"] as const)(
     }
     n2.stopTasks();
     await swarm.remove("shop_old");
-await swarm.pass(1);
+    await swarm.pass(1);
     const moved = swarm.service("shop_moved");
     swarm.commit([
       updateRow("services", moved, { spec: { ...moved.spec, labels: { [stackLabel]: "bank" } } }),

@@ -60,7 +60,9 @@ export function createHistoryBackend({
     await scans.run(async () => {
       for (const names = [...listBlockNames(range)]; names.length > 0; ) {
         signal?.throwIfAborted();
-        const blocks = await Promise.all(names.splice(0, blocksPerRead).map((name) => source.read(name)));
+        const blocks = await Promise.all(
+          names.splice(0, blocksPerRead).map((name) => source.read(name)),
+        );
         for (const block of blocks) await runInSlices(visit(block), signal);
       }
     });

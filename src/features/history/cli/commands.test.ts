@@ -2,23 +2,44 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { FixtureEngine } from "../../../cli/testing/fixture-engine.ts";
 
 const range = { Since: 1_800_000_000, Until: 1_800_000_120, Warnings: ["Node w1 is missing."] };
-const web = { Name: "web", Stack: "", Values: { Replicas: [2, null], P95: [1_500, null] }, Total: { Replicas: 2 } };
-const path = { Service: "web", Path: "/\u001b[2J\n", Requests: 9, Errors: 0, P50: 1, P95: 2, P99: 3, TotalMs: 20 };
+const web = {
+  Name: "web",
+  Stack: "",
+  Values: { Replicas: [2, null], P95: [1_500, null] },
+  Total: { Replicas: 2 },
+};
+const path = {
+  Service: "web",
+  Path: "/\u001b[2J\n",
+  Requests: 9,
+  Errors: 0,
+  P50: 1,
+  P95: 2,
+  P99: 3,
+  TotalMs: 20,
+};
 const unknownRoute = { status: 404, json: { message: "page not found" } };
 
 let engine: FixtureEngine;
 let earlier: FixtureEngine;
 beforeAll(async () => {
   engine = await FixtureEngine.open({
-    "GET /shoal/v1/metrics/series": (query) => ({ json: { ...range, Step: 60, Series: query.get("service") === "web" ? [web] : [] } }),
-    "GET /shoal/v1/metrics/paths": (query) => ({ json: { ...range, Slowest: query.has("stack") ? [] : [path], Failing: [] } }),
+    "GET /shoal/v1/metrics/series": (query) => ({
+      json: { ...range, Step: 60, Series: query.get("service") === "web" ? [web] : [] },
+    }),
+    "GET /shoal/v1/metrics/paths": (query) => ({
+      json: { ...range, Slowest: query.has("stack") ? [] : [path], Failing: [] },
+    }),
     "GET /shoal/v1/metrics/events": { json: { ...range, Events: [] } },
     "GET /shoal/v1/whoami": { json: { Role: "viewer" } },
     "GET /services": { json: [] },
     "GET /services/new": { json: {} },
     "GET /services/wbe": { status: 404, json: { message: "service wbe not found" } },
   });
-  earlier = await FixtureEngine.open({ "GET /shoal/v1/metrics/events": unknownRoute, "GET /shoal/v1/metrics/paths": unknownRoute });
+  earlier = await FixtureEngine.open({
+    "GET /shoal/v1/metrics/events": unknownRoute,
+    "GET /shoal/v1/metrics/paths": unknownRoute,
+  });
 });
 afterAll(() => Promise.all([engine.close(), earlier.close()]));
 
@@ -28,7 +49,10 @@ test.each([
   ["top --until 3d", /^There are no metrics from 2027-/],
   ["http paths", /\n\/\\\w+\[2J\\n +web +9 /],
 ])("%s prints its answer, and each warning once", async (line, expected) => {
-  expect(await engine.run(...line.split(" "))).toMatchObject({ out: expect.stringMatching(expected), err: "WARNING: Node w1 is missing.\n" });
+  expect(await engine.run(...line.split(" "))).toMatchObject({
+    out: expect.stringMatching(expected),
+    err: "WARNING: Node w1 is missing.\n",
+  });
 });
 
 test.each([
@@ -39,9 +63,15 @@ test.each([
   ["top --since yesterday", "failed to parse"],
   ["top --since 1h web", 'omit "web"'],
 ])("%s is refused", async (line, message) => {
-  expect(await engine.run(...line.split(" "))).toMatchObject({ out: "", err: expect.stringContaining(message) });
+  expect(await engine.run(...line.split(" "))).toMatchObject({
+    out: "",
+    err: expect.stringContaining(message),
+  });
 });
 
-test.each(["top --since 1h", "http paths", "http logs --until 1h", "http logs --stack shop"])("%s names an earlier release, which would ignore it", async (line) => {
-  expect((await earlier.run(...line.split(" "))).err).toContain("earlier release");
-});
+test.each(["top --since 1h", "http paths", "http logs --until 1h", "http logs --stack shop"])(
+  "%s names an earlier release, which would ignore it",
+  async (line) => {
+    expect((await earlier.run(...line.split(" "))).err).toContain("earlier release");
+  },
+);

@@ -26,7 +26,7 @@ export async function getHistory<T>(cli: Cli, path: string, query: Parameters): 
     if (classifyApiError(error) !== "unknown-route") throw error;
     throw failure(
       "failed-precondition",
-      "this manager runs an earlier release, which lacks this command or option; upgrade it first",
+      "reading the metrics history: this manager runs an earlier release, which keeps none; upgrade it first",
     );
   }
 }

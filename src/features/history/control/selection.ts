@@ -2,15 +2,8 @@
 
 import type { HistoryScope } from "../../../backend/history.ts";
 import type { View } from "../../../store/types.ts";
-import { restrictView } from "../../access/control/visibility.ts";
-import {
-  deny,
-  formatStacks,
-  getGrantTime,
-  getStack,
-  ownsStack,
-  type UserSpec,
-} from "../../access/model/user.ts";
+import { findGrantTime, restrictView } from "../../access/control/visibility.ts";
+import { deny, formatStacks, getStack, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import type { HistoryEvent, Subject } from "../model/batch.ts";
 
@@ -43,14 +36,6 @@ export function select(view: View, user: UserSpec | null, named: HistoryScope): 
       `read the metrics of stack ${scope.stack}: the user's stacks are ${formatStacks(user)}`,
     );
   }
-  const [row] = view.table("users").by("name", user?.name ?? "");
-  const findGrantTime = (stack: string) => {
-    const patterns =
-      user?.stacks.filter((pattern) => ownsStack({ stacks: [pattern] }, stack)) ?? [];
-    return Math.min(
-      ...patterns.map((pattern) => (row ? getGrantTime(row, pattern) / 1000 : Infinity)),
-    );
-  };
   const series: Selection["series"] = (subject) => {
     const current = findCurrentStack(view, subject);
     const stack = current ?? subject.stack;
@@ -63,7 +48,7 @@ export function select(view: View, user: UserSpec | null, named: HistoryScope): 
       return null;
     if (user === null) return { stack, since: 0 };
     return ownsStack(user, stack)
-      ? { stack, since: current === null ? findGrantTime(stack) : 0 }
+      ? { stack, since: current === null ? findGrantTime(view, user, stack) / 1000 : 0 }
       : null;
   };
   return {
@@ -81,7 +66,10 @@ export function select(view: View, user: UserSpec | null, named: HistoryScope): 
       if (user === null) return true;
       const rows = [...services, ...view.table("stackRevisions").by("stack", stack)];
       const isOfPresentStack = rows.some(({ meta }) => meta.createdAt / 1000 <= Time);
-      return ownsStack(user, stack) && (isOfPresentStack || Time >= findGrantTime(stack));
+      return (
+        ownsStack(user, stack) &&
+        (isOfPresentStack || Time >= findGrantTime(view, user, stack) / 1000)
+      );
     },
   };
 }

@@ -1,7 +1,5 @@
 /** The limits of the metrics history. */
 
-const mebibyte = 1024 * 1024;
-
 /** Each node measures at this interval, which is the finest step. */
 export const sampleSeconds = 60;
 export const hourSeconds = 3_600;
@@ -9,16 +7,16 @@ export const daySeconds = 86_400;
 export const retentionSeconds: number = 30 * daySeconds;
 
 /**
- * @limit Metrics history: History on a manager, in bytes, and at most 2 % of its disk. The oldest
+ * @limit Metrics history: History on a manager, in bytes. It takes at most 2 % of the disk. The oldest
  * data is removed.
  */
-export const historyBytesMax: number = 256 * mebibyte;
+export const historyBytesMax: number = 256 * 1024 * 1024;
 export const historyDiskShareMax = 0.02;
 /**
- * @limit Metrics history: Measurements that a node keeps for the managers, in bytes, and at most
- * 1 % of its disk. The oldest are removed.
+ * @limit Metrics history: Measurements that a node keeps for the managers, in bytes. They take at most
+ * 1 % of the disk. The oldest are removed.
  */
-export const spoolBytesMax: number = 16 * mebibyte;
+export const spoolBytesMax: number = 16 * 1024 * 1024;
 export const spoolDiskShareMax = 0.01;
 /**
  * @limit Metrics history: Services, routes, volumes or nodes within six hours. The smallest are

@@ -70,7 +70,7 @@ export class TaskObserver {
   /** A release step or a console is no replica, and its peak says nothing about the service's. */
   #findService({ id, labels }: Container, baselines: TaskBaselines): Subject | undefined {
     const task = this.#options.findTask(labels["com.docker.swarm.task.id"] ?? "");
-    return task?.serviceId && !task.oneOff ? toSubject(task) : baselines[id]?.service;
+    return task?.serviceId && !task.isOneOff ? toSubject(task) : baselines[id]?.service;
   }
 
   #describe({ id, state, startedAt, finishedAt }: Container, service: Subject) {

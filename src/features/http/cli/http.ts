@@ -2,7 +2,6 @@
 
 import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
 import { failure } from "../../../lib/errors.ts";
-import { paths } from "../../history/cli/paths.ts";
 import { httpApiPath } from "../model/status.ts";
 import { ls, nodes } from "./list.ts";
 import { logs } from "./logs.ts";
@@ -27,4 +26,4 @@ const ca: CommandSpec = {
   },
 };
 
-export const httpCommands: GroupSpec["commands"] = [ca, logs, ls, nodes, paths, renew];
+export const httpCommands: GroupSpec["commands"] = [ca, logs, ls, nodes, renew];

@@ -8,8 +8,8 @@ import { logFlags } from "../../../cli/common-flags.ts";
 import { escapeLine, escapeValues } from "../../../cli/output/escape.ts";
 import { parseTemplate } from "../../../cli/output/template.ts";
 import { failure } from "../../../lib/errors.ts";
-import { parseFilterFlags } from "../../../specs/values.ts";
-import { getHistory, readRange } from "../../history/cli/query.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
+import { parseFilterFlags, parseTimestamp } from "../../../specs/values.ts";
 import { eventsApiPath } from "../../history/model/json.ts";
 import type { AccessLogRecord } from "../model/access-log.ts";
 import { compileLogFilters, type RequestTest } from "../model/log-filter.ts";
@@ -47,10 +47,8 @@ export const logs: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const format = createFormatter(flags.text("format") ?? "");
-    const [range, stack] = [readRange(cli, flags), flags.text("stack")];
-    // An earlier release would ignore these parameters. It also has no history, which it reports.
-    if ((stack ?? flags.text("until")) !== null)
-      await getHistory(cli, eventsApiPath, { until: "1" });
+    const [since, until, stack] = [flags.text("since"), flags.text("until"), flags.text("stack")];
+    if ((until ?? stack) !== null) await requireRanges(cli);
     const filters = parseFilterFlags(flags.list("filter"));
     const values = Object.entries(filters ?? {}).map(([name, set]) => [name, Object.keys(set)]);
     const matches = compileLogFilters(Object.fromEntries(values));
@@ -62,7 +60,8 @@ export const logs: CommandSpec = {
         filters: filterQuery(filters),
         tail: flags.text("tail"),
         stack,
-        ...range,
+        since: since === null ? null : parseTimestamp(since, cli.now()),
+        until: until === null ? null : parseTimestamp(until, cli.now()),
       },
       signal: cli.signal,
     });
@@ -71,6 +70,14 @@ export const logs: CommandSpec = {
     return isComplete ? 0 : 1;
   },
 };
+
+/** An earlier release would ignore the parameters. It is recognized by its lack of a history. */
+async function requireRanges(cli: Cli): Promise<void> {
+  const probe = cli.engine().unversionedJson("GET", eventsApiPath, { query: { until: "1" } });
+  if ((await probe.then(() => null, classifyApiError)) !== "unknown-route") return;
+  const reason = "this manager runs an earlier release, which ignores --stack and --until";
+  throw failure("failed-precondition", `filtering the log: ${reason}; upgrade it first`);
+}
 
 /** Returns false if the records of a node are missing. */
 async function printRecords(
