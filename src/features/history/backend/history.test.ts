@@ -238,3 +238,13 @@ test("a scanner's paths are summed as other, and do not hide a failing path", as
   expect(Slowest[0]).toMatchObject({ Path: "other", Requests: 1_200 - 49 });
   expect(Failing).toMatchObject([{ Path: "/<b>pay", Errors: 1 }]);
 });
+
+test("a service without tasks does not hide the gap of its stack", async () => {
+  const { swarm, n1, n2 } = await setUp();
+  await swarm.put({ ...routedSpec("shop_job", null), mode: { kind: "replicated", replicas: 0 } });
+  await swarm.pass(1);
+  n2.isRunning = false;
+  await swarm.pass(1);
+  expect((await n1.series(2, { by: "stack" })).Series[0]?.Values.CPU).toEqual([0.5, null]);
+  expect((await n1.series(2, { service: "shop_job" })).Series[0]?.Values.CPU).toEqual([0, 0]);
+});

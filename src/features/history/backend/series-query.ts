@@ -86,6 +86,10 @@ export class SeriesSums {
       for (const point of steps.values()) {
         // Tasks that run side by side add up, so their common time counts once.
         point.values[field.seconds] = Math.min(read(point, "seconds"), point.to - point.from);
+        // An idle job must not turn the gap of its stack's other services into zero.
+        const isUnmeasured =
+          read(point, "othersRunSeconds") > 0 && read(point, "taskSeconds") === 0;
+        if (by === "stack" && isUnmeasured) point.values[field.seconds] = 0;
         this.#addToCell(group, point);
       }
       yield;

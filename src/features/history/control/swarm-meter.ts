@@ -3,7 +3,7 @@ import type { Steps } from "../../../lib/steps.ts";
 import type { Change, View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
-import { type HistoryEvent, limitEvents, type Measurements } from "../model/batch.ts";
+import { type HistoryEvent, limitEvents, type Measurements, type Subject } from "../model/batch.ts";
 import { dayEventsMax } from "../model/limits.ts";
 import { createPoint, type Period } from "../model/point.ts";
 import { describeChange, listStoredEvents } from "./events.ts";
@@ -42,6 +42,8 @@ export class SwarmMeter {
     if (period.to === period.from) return [];
     const restarts = new Map(this.#restarts);
     this.#restarts.clear();
+    const runningStacks = new Set<string>();
+    const idle: [Subject, from: number][] = [];
     for (const { id, spec, meta } of isLeader || restarts.size > 0
       ? view.table("services").all()
       : []) {
@@ -55,10 +57,17 @@ export class SwarmMeter {
       const count = restarts.get(id);
       if (count)
         into.add(subject, createPoint({ from: period.to - 1, to: period.to }, { restarts: count }));
-      // These points tell a service that uses nothing from one that was not measured.
-      const from = Math.max(period.from, Math.floor(meta.createdAt / 1000));
-      if (isLeader && !(yield* hasRunningTask(view, id)))
-        into.spread(subject, { ...period, from }, () => ({}));
+      if (yield* hasRunningTask(view, id)) runningStacks.add(subject.stack);
+      else if (isLeader)
+        idle.push([subject, Math.max(period.from, Math.floor(meta.createdAt / 1000))]);
+      yield;
+    }
+    // These points tell a service that uses nothing from one that was not measured.
+    for (const [subject, from] of idle) {
+      const share = Number(runningStacks.has(subject.stack));
+      into.spread(subject, { ...period, from }, (seconds) => ({
+        othersRunSeconds: share * seconds,
+      }));
       yield;
     }
     for (const volume of isLeader ? view.table("volumes").all() : []) {

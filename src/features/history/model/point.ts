@@ -2,6 +2,8 @@
  * A point is what was measured in a period. Its values are sums and maxima, so the points of
  * several tasks, nodes and periods can be combined in any order.
  */
+
+import { assert } from "../../../lib/assert.ts";
 import { latencyBoundsMs } from "../../http/model/traffic.ts";
 
 /** The index of each value. The indexes are stored, so they must not change. */
@@ -27,8 +29,15 @@ export const field = {
   latencyMsMax: 16,
   /** The first of the latency buckets. */
   latencies: 17,
+  /** The time in which a service had no task while another one of its stack had. */
+  othersRunSeconds: 28,
 } as const;
-const fieldCount = field.latencies + latencyBoundsMs.length + 1;
+const fieldCount = field.othersRunSeconds + 1;
+const latenciesEnd = field.latencies + latencyBoundsMs.length + 1;
+assert(
+  latenciesEnd === field.othersRunSeconds,
+  "the stored latency buckets are those of the proxy",
+);
 
 export type Amounts = { readonly [F in Exclude<keyof typeof field, "latencies">]?: number };
 
@@ -71,14 +80,14 @@ export function addPoint(sum: Point, { from, to, values }: Point): void {
 }
 
 export function countRequests({ values }: Point): number {
-  return values.slice(field.latencies).reduce((sum, count) => sum + count, 0);
+  return values.slice(field.latencies, latenciesEnd).reduce((sum, count) => sum + count, 0);
 }
 
 /** Interpolates within a bucket, as Prometheus does. Returns null without requests. */
 export function findPercentileMs(point: Point, share: number): number | null {
   let rank = share * countRequests(point);
   const slowestMs = read(point, "latencyMsMax");
-  for (const [index, count] of point.values.slice(field.latencies).entries()) {
+  for (const [index, count] of point.values.slice(field.latencies, latenciesEnd).entries()) {
     if (count > 0 && rank <= count) {
       const lower = latencyBoundsMs[index - 1] ?? 0;
       const bound = latencyBoundsMs[index] ?? Math.max(lower, slowestMs);
