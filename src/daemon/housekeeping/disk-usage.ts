@@ -23,7 +23,7 @@ const ownEntries: readonly (readonly [RegExp, DiskUseKind])[] = [
   [/^volumes$/, "volumes"],
   [/^logs$/, "archive"],
   [/^swarm(?:-before-.*)?$/, "swarm"],
-  [/^(?:containers|audit|plugins|base-layer|\.spare-files|.*\.json)$/, "other"],
+  [/^(?:containers|audit|history|build-logs|plugins|base-layer|\.spare-files|.*\.json)$/, "other"],
 ];
 
 export interface DiskUsageOptions {
