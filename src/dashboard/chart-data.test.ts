@@ -18,6 +18,12 @@ test("counts are drawn per minute, gaps stay gaps, and a metric without data has
   expect(charts[0]?.summary).toMatch(/^720 in total, peak 60\/min at /);
 });
 
+test("a minute that has just begun is not drawn as a drop", () => {
+  const series = { Values: { Requests: [60, 5] }, Total: {} };
+  const [chart] = listCharts({ Since: 0, Step: 60 }, series, { showsTasks: false, now: 65 });
+  expect(chart?.lines[0]?.values).toEqual([60, null]);
+});
+
 test.each([
   [[1], [0]],
   [

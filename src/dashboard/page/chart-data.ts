@@ -123,8 +123,13 @@ export function listCharts(
   { showsTasks, now }: { readonly showsTasks: boolean; readonly now: number },
 ): readonly ChartData[] {
   // The last step is still in progress, and would otherwise look like a drop in traffic.
-  const toRate = (count: number | null, index: number) =>
-    count && count / Math.max(1, Math.min(Step, now - Since - index * Step) / 60);
+  const toRate = (count: number | null, index: number, counts: readonly (number | null)[]) => {
+    const minutes = Math.min(Step, now - Since - index * Step) / 60;
+    if (minutes >= 1) return count && count / minutes;
+    return index === counts.length - 1 && count !== null && count < (counts[index - 1] ?? 0)
+      ? null
+      : count;
+  };
   return [...definitions, ...(showsTasks ? taskDefinitions : [])].flatMap((definition) => {
     const { title, format, scaleMin, isRate, isHiddenAtZero } = definition;
     const read = (metric: Metric) => (isRate ? Values[metric]?.map(toRate) : Values[metric]) ?? [];

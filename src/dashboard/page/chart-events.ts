@@ -20,6 +20,8 @@ export const eventStyles: Readonly<
 const listedEventsMax = 10;
 /** The link of an event shows this much time before and after it. */
 const contextSeconds = 300;
+/** Closer events can still share a mark in that range. */
+const separableSecondsMin = 120;
 
 export interface Mark {
   /** The most important of the events, at whose time the mark is. */
@@ -85,7 +87,9 @@ function eventSymbol({ Kind }: EventJson): ComponentChild {
 function markLink({ main, events }: Mark): string {
   const { Kind, Stack, Service, Revision, Time } = main;
   // A mark with several deployments zooms in, because the newest may not be the one in question.
-  const isOnly = events.every((event) => event === main || event.Kind !== Kind);
+  const isOnly = events.every(
+    (event) => event.Kind !== Kind || Math.abs(event.Time - Time) < separableSecondsMin,
+  );
   if (Kind === "deployment" && isOnly && Service === "" && Revision !== undefined) {
     return `${deploymentLink(Stack, Revision)}&at=${Time}`;
   }
