@@ -8,6 +8,7 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
+import { setTimeout as keepLoading } from "node:timers/promises";
 import { afterAll, expect, test } from "vitest";
 import type {
   EventListJson,
@@ -25,8 +26,8 @@ import { testSwarm } from "../lib/test-swarm.ts";
 const swarm = testSwarm("history", 3, 0, "--engine-opt", "metrics-addr=:9323");
 const sites = new HttpSites(swarm);
 const [first = "", second = "", third = ""] = swarm.managers;
-/** Prometheus misses the seconds in which a daemon restarts, so they must be a small part of the load. */
-const loadMsMin = isLong ? 240_000 : 0;
+/** Prometheus notices the restart of a counter only if it falls, so the faults are this far apart. */
+const phaseMs = isLong ? 80_000 : 0;
 const percentiles = [
   ["P50", 0.5],
   ["P95", 0.95],
@@ -108,12 +109,13 @@ test("requests, errors and percentiles agree with the clients and the access log
   await sites.services.create("busy", ["--limit-cpu", "0.1"], "sh", "-c", "while :; do :; done");
   await sites.create("web", "--replicas", "2", "--update-monitor", "100ms");
   await sites.services.settled("web", 2);
-  const startedAt = Date.now();
   const load = await sites.underLoad("web.test", async () => {
     await shoal(first, "service update -q --no-resolve-image --env-add VERSION=2 web");
+    await keepLoading(phaseMs);
     kill(await pidsOf(swarm.storage, second, "shoald"));
     await swarm.answers(second);
     await swarm.allReady(second);
+    await keepLoading(phaseMs);
     const leader = (await swarm.leader(first)) ?? first;
     const witness = leader === third ? second : third;
     const pids = await pidsOf(swarm.storage, leader, "shoald");
@@ -124,11 +126,7 @@ test("requests, errors and percentiles agree with the clients and the access log
     ).finally(() => kill(pids));
     await swarm.answers(leader);
     await swarm.allReady(leader);
-    await until(
-      "the load to end",
-      async () => Date.now() - startedAt > loadMsMin || null,
-      loadMsMin + 10_000,
-    );
+    await keepLoading(phaseMs);
   });
   // A twentieth of that load is slow. These requests move the 95th percentile off that edge.
   for (let sent = 0; sent < load.count / 50; sent += 30) {

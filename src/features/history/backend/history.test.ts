@@ -38,13 +38,13 @@ test("every manager has the sums of all nodes, with the same totals at each reso
     TaskCPUMax: 0.5,
     Requests: 120,
     Errors: 12,
-    P50: 17.5,
+    P50: 20,
   };
   for (const node of [n1, n2]) {
     expect(await valuesOf(node, 4)).toMatchObject({
       CPU: [null, 1, 1, 1],
       Requests: [null, 60, 60, 0],
-      P50: [null, 17.5, 17.5, null],
+      P50: [null, 20, 20, null],
     });
     for (const minutes of [3, 1_440, monthMinutes])
       expect((await node.series(minutes, { by: "stack" })).Series).toMatchObject([

@@ -33,7 +33,7 @@ beforeAll(async () => {
     "GET /shoal/v1/metrics/events": { json: { ...range, Events: [] } },
     "GET /shoal/v1/whoami": { json: { Role: "viewer" } },
     "GET /services": { json: [] },
-    "GET /services/new": { json: {} },
+    "GET /services/new": { json: { Spec: {} } },
     "GET /services/wbe": { status: 404, json: { message: "service wbe not found" } },
   });
   earlier = await FixtureEngine.open({
@@ -60,7 +60,9 @@ test.each([
   ["service explain --since 1h -v web", "cannot be combined"],
   ["http paths --stack shpo", "stack shpo not found"],
   ["http paths --format table", 'expected "json"'],
-  ["top --since yesterday", "failed to parse"],
+  ["top --since yesterday", "for --since: expected a duration"],
+  ["top --since 30", "such as 30m"],
+  ["http paths --stack blog new", "not in stack blog"],
   ["top --since 1h web", 'omit "web"'],
 ])("%s is refused", async (line, message) => {
   expect(await engine.run(...line.split(" "))).toMatchObject({

@@ -61,7 +61,7 @@ const tables: readonly (readonly [Grouping, Columns])[] = [
   ],
   ["service", serviceColumns],
   ["route", trafficColumns],
-  ["volume", { SIZE: ({ Disk }) => format.bytes(Disk) }],
+  ["volume", { "AVERAGE SIZE": ({ Disk }) => format.bytes(Disk) }],
 ];
 
 export async function showPastSwarm(cli: Cli, flags: Flags): Promise<number> {

@@ -5,7 +5,9 @@ import { escapeLine } from "../../../cli/output/escape.ts";
 import { bytesSize } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
+import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { parseTimestamp } from "../../../specs/values.ts";
+import { getStack, stackLabel } from "../../access/model/user.ts";
 import type { EventJson, RangeJson } from "../model/json.ts";
 
 export type Parameters = Readonly<Record<string, string | null>>;
@@ -14,7 +16,17 @@ type Value = number | null | undefined;
 export function readRange(cli: Cli, flags: { text(name: string): string | null }): Parameters {
   const read = (name: string) => {
     const text = flags.text(name);
-    return text === null ? null : parseTimestamp(text, cli.now());
+    if (text === null) return null;
+    try {
+      // A small number is a duration that lacks its unit, and not a time in 1970.
+      if (!/^[1-9]\d{0,5}$/.test(text)) return parseTimestamp(text, cli.now());
+    } catch {
+      // Docker's error names neither the flag nor the forms.
+    }
+    throw failure(
+      "invalid",
+      `invalid value ${JSON.stringify(text)} for --${name}: expected a duration such as 30m, 12h or 7d, or a time such as ${formatTime(cli.now() / 1000)}`,
+    );
   };
   return { since: read("since"), until: read("until") };
 }
@@ -38,9 +50,13 @@ export function printWarnings(cli: Cli, answers: readonly RangeJson[]): void {
 
 /** Throws if a name without data does not exist, because it is then probably mistyped. */
 export async function requireKnownNames(cli: Cli, { stack, service }: Parameters): Promise<void> {
-  if (service) await cli.engine().json("GET", `/services/${encodeURIComponent(service)}`);
+  const found = service
+    ? await cli.engine().json<ServiceJson>("GET", `/services/${encodeURIComponent(service)}`)
+    : null;
   if (!stack) return;
-  const filters = JSON.stringify({ label: { [`com.docker.stack.namespace=${stack}`]: true } });
+  if (found !== null && getStack(found.Spec.Labels ?? {}) !== stack)
+    throw failure("not-found", `service ${service} is not in stack ${stack}; omit --stack`);
+  const filters = JSON.stringify({ label: { [`${stackLabel}=${stack}`]: true } });
   const services = await cli.engine().json<unknown[]>("GET", "/services", { query: { filters } });
   if (services.length === 0)
     throw failure(
@@ -72,7 +88,7 @@ export const format: Readonly<
   Record<"count" | "cpus" | "share" | "bytes" | "ms", (value: Value) => string>
 > = {
   count: orDash((value) => String(Math.round(value * 10) / 10)),
-  cpus: orDash((value) => value.toFixed(value > 0 && value < 0.1 ? 3 : 2)),
+  cpus: orDash((value) => value.toFixed(3)),
   share: orDash((value) => `${Math.round(value * 100)}%`),
   bytes: orDash(bytesSize),
   ms: orDash((value) =>

@@ -1,9 +1,19 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { compileLogFilters } from "../../http/model/log-filter.ts";
+import type { AccessLogEntry } from "../../http/model/proxy.ts";
+import { latencyBoundsMs } from "../../http/model/traffic.ts";
 import { addDiskReading, type DiskReading, forecastDisk } from "./disk-forecast.ts";
 import { daySeconds, hourSeconds, pointsMax } from "./limits.ts";
 import { generalizePath } from "./paths.ts";
-import { createPoint, packPoints, unpackPoints } from "./point.ts";
+import {
+  addValue,
+  createPoint,
+  field,
+  findPercentileMs,
+  packPoints,
+  unpackPoints,
+} from "./point.ts";
 import { adviseOnSize } from "./sizing.ts";
 import { listBlockNames, planRange } from "./tiers.ts";
 
@@ -122,3 +132,40 @@ test.each([
     expect(advice.map(({ Flag, Value }) => `${Flag} ${Value}`)).toEqual(expected);
   },
 );
+
+function measure(latencies: readonly number[]) {
+  const point = createPoint(
+    { from: 0, to: 1 },
+    { totalMs: latencies.reduce((sum, ms) => sum + ms, 0) },
+  );
+  for (const ms of latencies) addValue(point, field.latencies + toBucket(ms), 1);
+  return point;
+}
+const toBucket = (ms: number) => latencyBoundsMs.filter((bound) => bound < ms).length;
+
+test.each([307, 800, 1_100, 3_000, 25_000])(
+  "slow requests of %i ms have about that 95th percentile",
+  (ms) => {
+    const point = measure(Array.from({ length: 100 }, (_, index) => (index < 70 ? 4 : ms)));
+    expect(Math.abs((findPercentileMs(point, 0.95) ?? 0) / ms - 1)).toBeLessThan(0.2);
+  },
+);
+
+test("a percentile is in the bucket of the exact one", () => {
+  const latencies = fc.array(fc.oneof(fc.nat(300), fc.nat(60_000)), {
+    minLength: 1,
+    maxLength: 200,
+  });
+  const property = fc.property(latencies, fc.constantFrom(0.5, 0.95, 0.99), (list, share) => {
+    const exact = list.toSorted((a, b) => a - b)[Math.ceil(share * list.length) - 1] ?? 0;
+    expect(toBucket((findPercentileMs(measure(list), share) ?? 0) - 1e-9)).toBe(toBucket(exact));
+  });
+  fc.assert(property, { seed: 1, numRuns: 500 });
+});
+
+test("a path selects its requests in the access log", () => {
+  const matches = compileLogFilters({ path: ["/items/*"] });
+  expect(
+    ["/items/7?a=b", "/items/new", "/x/7"].map((uri) => matches({ uri } as AccessLogEntry)),
+  ).toEqual([true, false, false]);
+});

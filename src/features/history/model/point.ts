@@ -83,17 +83,31 @@ export function countRequests({ values }: Point): number {
   return values.slice(field.latencies, latenciesEnd).reduce((sum, count) => sum + count, 0);
 }
 
-/** Interpolates within a bucket, as Prometheus does. Returns null without requests. */
+/**
+ * Returns null without requests. The buckets are wide, so the sum of the latencies decides in which
+ * part of its bucket a request lies. Otherwise, requests of 1.1 s would have a 95th percentile of 2.4 s.
+ */
 export function findPercentileMs(point: Point, share: number): number | null {
+  const slowestMs = read(point, "latencyMsMax") || Number.POSITIVE_INFINITY;
+  const totalMs = read(point, "totalMs");
+  const buckets = point.values.slice(field.latencies, latenciesEnd).map((count, index) => {
+    const lower = latencyBoundsMs[index - 1] ?? 0;
+    // The last bucket has no bound, so it is as wide as the others are in relation to theirs.
+    const upper = Math.min(
+      slowestMs,
+      latencyBoundsMs[index] ?? (read(point, "latencyMsMax") || 3 * lower),
+    );
+    return { count, lower, width: Math.max(0, upper - lower) };
+  });
+  const sum = (name: "lower" | "width") =>
+    buckets.reduce((total, bucket) => total + bucket.count * bucket[name], 0);
+  // The sum lacks the proxy's own responses, so it can be too small.
+  const mean = Math.min(1, Math.max(0.02, (totalMs - sum("lower")) / (sum("width") || 1)));
+  const spread = Math.min(mean, 1 - mean);
   let rank = share * countRequests(point);
-  const slowestMs = read(point, "latencyMsMax");
-  for (const [index, count] of point.values.slice(field.latencies, latenciesEnd).entries()) {
-    if (count > 0 && rank <= count) {
-      const lower = latencyBoundsMs[index - 1] ?? 0;
-      const bound = latencyBoundsMs[index] ?? Math.max(lower, slowestMs);
-      const upper = slowestMs > 0 ? Math.min(bound, slowestMs) : bound;
-      return lower + ((upper - lower) * rank) / count;
-    }
+  for (const { count, lower, width } of buckets) {
+    if (count > 0 && rank <= count)
+      return lower + width * (mean + spread * ((2 * rank) / count - 1));
     rank -= count;
   }
   return null;

@@ -1,9 +1,11 @@
 /** The filters of `shoal http logs`. A request must match one value of each filter. */
+
 import { nsPerMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { goDurationNs } from "../../../lib/go-duration.ts";
 import { contains, parseCidr, parseIpv4 } from "../../../lib/ipv4.ts";
 import { contains6, parseCidr6, parseIpv6 } from "../../../lib/ipv6.ts";
+import { generalizePath } from "../../history/model/paths.ts";
 import type { AccessLogEntry } from "./proxy.ts";
 
 /** @limit HTTP settings and access logs: Filters of `shoal http logs`, in bytes of JSON. */
@@ -64,8 +66,11 @@ function parseDuration(value: string): RequestTest | null {
   return ns === null || ns < 0 ? null : ({ ms }) => ms >= ns / nsPerMs;
 }
 
+/** A `*` stands for an ID, as in the output of `shoal http paths`. */
 function parsePath(value: string): RequestTest | null {
-  return value.startsWith("/") ? ({ uri }) => uri.startsWith(value) : null;
+  if (!value.startsWith("/")) return null;
+  const hasId = value.includes("*");
+  return ({ uri }) => uri.startsWith(value) || (hasId && generalizePath(uri).startsWith(value));
 }
 
 function parseClient(value: string): RequestTest | null {

@@ -469,7 +469,8 @@ export class HttpProxy {
     }
     const listTaskIds = (id: string) =>
       canaries.filter(([, of]) => of === id).map(([task]) => task);
-    if (traffic.length === 0) return traffic;
+    // The responses from before this daemon are too old to judge a task or this node by.
+    if (traffic.length === 0 || this.#isAdopted) return [];
     this.#sendTraffic(
       traffic.map((item) => ({
         ...item,

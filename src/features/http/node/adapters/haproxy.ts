@@ -6,6 +6,7 @@
 
 import { chmod, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { readJson } from "../../../../io/files/atomic-files.ts";
 import { makeDirectories } from "../../../../io/files/make-directories.ts";
 import { type Clock, type InstantMs, monotonic, sleep } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
@@ -41,6 +42,7 @@ import { hasLoaded, noAnswer, type Worker, Workers } from "./workers.ts";
 /** A line of commands must fit into HAProxy's buffer. */
 const commandLineBytesMax = 8_192;
 const startPollMs = 20;
+const readingFile = "counters.json";
 
 export interface HaproxyOptions {
   /** HAProxy's working directory, which it only reads. */
@@ -111,6 +113,7 @@ export class Haproxy {
     this.#failedConfig = null;
     await makeDirectories(directory, 0o755);
     await this.#workers.removeSockets();
+    await this.#removeReading();
     await this.#write(defaultCertificateFile, await createDefaultCertificate(clock.now()));
     this.#firstSocket = await this.#writeFiles(fixedPart, plan, new Set());
   }
@@ -153,12 +156,15 @@ export class Haproxy {
     return hasFailed ? "HAProxy refused its new configuration, and keeps the last one" : refusal;
   }
 
-  /** Returns the responses since the last call. */
+  /** Returns the responses since the last call, which may have been an earlier daemon's. */
   async readTraffic(): Promise<readonly RouteTraffic[]> {
     const { pid, output } = await this.#readTable("traffic");
     if (this.#reload === null) this.#retained.release(pid);
     const outputs = new Map([[pid, output], ...(await this.#retained.readTraffic())]);
-    const [before, counters] = [this.#counters, new Map<number, Counters>()];
+    const [before, counters] = [
+      this.#counters ?? (await this.#loadReading()),
+      new Map<number, Counters>(),
+    ];
     let traffic = this.#unreported;
     for (const [id, text] of outputs) {
       const reading = readCounters(before && (before.get(id) ?? new Map()), text);
@@ -167,7 +173,26 @@ export class Haproxy {
     }
     this.#counters = counters;
     this.#unreported = [];
+    if (traffic.length > 0) await this.#saveReading(outputs);
     return traffic;
+  }
+
+  /** An outdated reading is removed, because the next daemon would report responses again. */
+  async #saveReading(outputs: ReadonlyMap<number, string>): Promise<void> {
+    await this.#write(readingFile, JSON.stringify([...outputs])).catch(() => this.#removeReading());
+  }
+
+  /** Returns the last reading of the previous daemon, or null. */
+  async #loadReading(): Promise<ReadonlyMap<number, Counters> | null> {
+    const saved = await readJson(join(this.#options.directory, readingFile)).catch(() => null);
+    const outputs = saved as [pid: number, text: string][] | null;
+    return (
+      outputs && new Map(outputs.map(([pid, text]) => [pid, readCounters(null, text).counters]))
+    );
+  }
+
+  #removeReading(): Promise<void> {
+    return rm(join(this.#options.directory, readingFile), { force: true });
   }
 
   /** Lets the processes that a reload has replaced exit without a last reading. */
