@@ -111,6 +111,7 @@ describe.runIf(isLong && hasBrowser)("the dashboard", () => {
 async function tracesConstraint(): Promise<void> {
   const flags = "-d --no-resolve-image --name render --constraint node.labels.gpu==yes";
   await docker(...`service create ${flags} --stop-grace-period 0s busybox sleep 1d`.split(" "));
+  await browser.click("Cluster");
   await page.expectText(".cluster", "On 2 nodes: node.labels.gpu==yes does not hold");
   expect((await page.readText(".cluster")).match(/render/g)).toHaveLength(1);
   await page.expectText(".nodes", /CPU\s+\d+% of \d[\s\S]+Reserved\s+0\.\d CPUs, \d+ MiB/);

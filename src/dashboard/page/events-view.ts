@@ -29,7 +29,7 @@ export function eventsView(overview: Overview): ComponentChild {
 function toRow(event: EventRow, { nodes, services }: Overview): SearchableRow {
   const { key, time, node, type, action, actorId, attributes, repeats } = event;
   const name =
-    attributes["name"]?.replace(/(\.[a-z0-9]{25})+$/, "") ||
+    attributes["name"]?.replace(/(\.[a-z0-9]{25})+$/, "").replace(/[0-9a-f]{32,}/, shortId) ||
     nodes[actorId]?.name ||
     shortId(actorId);
   const service = services[attributes["com.docker.swarm.service.id"] ?? actorId];
