@@ -30,6 +30,7 @@ const classifiers: Readonly<Record<string, string>> = {
   "features/stacks/cli/task-output.ts": "the message of an update, to print the canary's output",
   "features/stacks/files/error-location.ts": "an error, to add the line of the stack file",
   "dashboard/page/advice-parts.ts": "advice, to format its commands",
+  "dashboard/page/applications.ts": "the message of a revision, to show its Git commit",
 };
 
 const messageName = /(message|error|err|reason|problem|warning|advice|summary|errorOutput)\)?$/i;
