@@ -39,7 +39,7 @@ test.each<[string, boolean, Partial<VolumeRow>[]]>([
   ["no volumes", false, []],
   ["not configured", false, [{ backup: null }]],
   ["5 h ago", false, [{}, { lastBackupAt: 5 * hour }]],
-  ["none yet", false, [{}, { lastBackupAt: null }]],
+  ["none yet for v1", false, [{}, { lastBackupAt: null }]],
   ["1 h ago, 1 of 2 volumes", false, [{}, { backup: null }]],
   ["1 h ago, overdue", true, [{ backup: { ...backup, overdueAt: 9.5 * hour } }]],
   ["failed for v1", true, [{}, { backup: { ...backup, hasFailed: true } }]],

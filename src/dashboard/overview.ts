@@ -340,6 +340,7 @@ function routeRow(route: RouteStatus, nowMs: number): RouteRow {
     rate: formatRate(route.Traffic),
     errorRate: formatErrorRate(route.Traffic),
     latency: formatLatency(route.Traffic),
+    ...(route.MeanMs && { meanMs: route.MeanMs }),
   };
 }
 

@@ -19,3 +19,12 @@ test("a date passes through the URL unchanged, and so does a duration", () => {
   expect(toFieldTime(toUrlTime("2026-01-31 14:00"))).toBe("2026-01-31 14:00:00");
   expect(toFieldTime(toUrlTime("2h"))).toBe("2h");
 });
+
+test.each([
+  ["8:30", "2027-01-02 08:30:00"],
+  ["23:00", "2027-01-01 23:00:00"],
+  ["Dec 31 14:00", "2026-12-31 14:00:00"],
+  ["25:61", "25:61"],
+])("in the morning, %j is %j", (text, expected) => {
+  expect(toFieldTime(toUrlTime(text, Date.parse("2027-01-02T09:00")))).toBe(expected);
+});

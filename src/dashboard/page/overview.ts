@@ -157,6 +157,8 @@ export interface RouteRow {
   readonly rate: string;
   readonly errorRate: string;
   readonly latency: string;
+  /** Set while canaries answer beside the other tasks. */
+  readonly meanMs?: { readonly Canary: number; readonly Stable: number };
 }
 /** The upgrade that is in progress or has stopped. */
 export interface UpgradeRow {

@@ -1,4 +1,5 @@
 /** Renders the canaries of a stack's services, with the buttons that promote or abort them. */
+
 import { type ComponentChild, h } from "preact";
 import { actionControl } from "./advice.ts";
 import type { Propose } from "./dialog.ts";
@@ -9,6 +10,7 @@ import type { Overview, ServiceRow } from "./overview.ts";
 import { proposeStackAbort, proposeStackPromotion } from "./stack-proposals.ts";
 import type { ClusterState } from "./state.ts";
 import { table } from "./table.ts";
+import { formatLatency } from "./chart-data.ts";
 
 interface Props {
   readonly name: string;
@@ -49,6 +51,7 @@ function toRow(service: ServiceRow, { cluster, overview, propose }: Props) {
     `${running.length} running`,
     canary.requests > 0 && `${plural(canary.requests, "request")} answered`,
     canary.comparison,
+    ...Object.values(overview.routes).map(({ serviceId, name, meanMs }) => serviceId === id && meanMs && `${name} takes ${formatLatency(meanMs.Canary)} on average, against ${formatLatency(meanMs.Stable)} with the other tasks`),
   ];
   return {
     key: id,

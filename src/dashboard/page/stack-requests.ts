@@ -114,7 +114,7 @@ function pathsSection({ Slowest, Failing, Warnings, Since, Until }: PathListJson
   const list = (title: string, paths: readonly PathJson[], emptyText: string) => {
     const rows = paths.slice(0, listedPathsMax).map(({ Service, Path, Requests, Errors, P95 }) => ({
       key: `${Service} ${Path}`,
-      cells: [h("code", null, Path), Service, Requests, Errors, formatLatency(P95)],
+      cells: [Path.startsWith("/") ? h("a", { href: rangeLink({ requests: Path }) }, h("code", null, Path)) : Path, Service, Requests, Errors, formatLatency(P95)],
     }));
     return h("section", { "aria-label": title }, [
       h("h2", null, title),
@@ -141,8 +141,10 @@ function requestsSection(
   parameters: Record<string, string>,
   selected: string | null,
 ): ComponentChild {
-  const current = requestFilters.find(({ value }) => value === selected) ?? requestFilters[0];
-  const links = requestFilters.map(({ value, label }) =>
+  const ofPath = selected?.startsWith("/") ? [{ value: selected, label: "Selected path", filters: { path: { [selected]: true } } }] : [];
+  const choices = [...requestFilters, ...ofPath];
+  const current = choices.find(({ value }) => value === selected) ?? requestFilters[0];
+  const links = choices.map(({ value, label }) =>
     h(
       "a",
       {

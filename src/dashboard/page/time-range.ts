@@ -11,6 +11,17 @@ function parseDate(text: string): number | null {
   return Number.isNaN(ms) ? null : ms;
 }
 
+/** Reads the forms that the charts print, `14:00` and `Jan 31 14:00`, as their latest occurrence. */
+function parseShortDate(text: string, nowMs: number): number | null {
+  const [, day, clock] = /^([A-Za-z]{3} \d\d? )?(\d\d?:\d\d)$/.exec(text) ?? [];
+  const now = new Date(nowMs);
+  const time = new Date(`${day ? day + now.getFullYear() : now.toDateString()} ${clock}`);
+  if (clock === undefined || Number.isNaN(time.getTime())) return null;
+  // The end of a range may be rounded up beyond the present.
+  if (time.getTime() <= nowMs + 3_600_000) return time.getTime();
+  return day ? time.setFullYear(time.getFullYear() - 1) : time.setDate(time.getDate() - 1);
+}
+
 /** Returns the time in Unix seconds, or an empty string for an empty text. Throws if it is invalid. */
 export function toUnixSeconds(label: string, text: string, nowMs: number): string {
   if (text === "") return "";
@@ -25,8 +36,8 @@ export function toUnixSeconds(label: string, text: string, nowMs: number): strin
 }
 
 /** Converts the text of a field for the URL. */
-export function toUrlTime(text = ""): string {
-  const ms = parseDate(text);
+export function toUrlTime(text = "", nowMs: number = Date.now()): string {
+  const ms = parseDate(text) ?? parseShortDate(text, nowMs);
   return ms === null ? text : new Date(ms).toISOString();
 }
 

@@ -10,7 +10,7 @@ import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { EntryNodeStatus, RouteStatus, TrafficStatus } from "../model/status.ts";
-import {
+import { trafficKey, 
   addCounts,
   countErrors,
   countRequests,
@@ -90,7 +90,10 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
     yield;
   }
   const counts = new Map<string, TrafficCounts>();
+  const means = new Map<string, number>();
   for (const entry of traffic?.routes ?? []) {
+    const responses = countResponses(entry.counts);
+    if (responses > 0) means.set(trafficKey(entry), Math.round(entry.counts.totalMs / responses));
     const key = `${entry.serviceId}/${entry.route}`;
     counts.set(key, addCounts(counts.get(key) ?? noTraffic, entry.counts));
     yield;
@@ -108,6 +111,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
       const host = tls === "" || tls === "off" ? undefined : findVisibleHost(view, name, user);
       const Tasks = tasks.get(serviceId) ?? null;
       const served = conflict === null ? counts.get(`${serviceId}/${formatRoute(route)}`) : null;
+      const [Canary, Stable] = [true, false].map((isCanary) => means.get(trafficKey({ route: formatRoute(route), serviceId, isCanary })));
       const problems = [
         conflict === null ? proxyProblem : describeConflict(conflict),
         service !== null && Tasks !== null ? findServiceProblem(view, service, Tasks.Ready) : null,
@@ -121,6 +125,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
         TLS: tls,
         ...describeCertificate(host),
         Traffic: traffic && summarizeTraffic(served ?? noTraffic, traffic.windowMs),
+        ...(Canary !== undefined && Stable !== undefined && { MeanMs: { Canary, Stable } }),
         ...judgeRoute(problems),
       });
     }

@@ -35,6 +35,8 @@ export interface RouteStatus {
   readonly Issuance: IssuanceStatus | null;
   /** Null if the leader did not answer. */
   readonly Traffic: TrafficStatus | null;
+  /** The average latencies, if both canaries and other tasks have answered in the last minute. */
+  readonly MeanMs?: { readonly Canary: number; readonly Stable: number };
   /** A `waiting` route serves no request. A `degraded` one serves them, but has a problem. */
   readonly State: "serving" | "degraded" | "waiting";
   readonly Problems: readonly RouteProblem[];

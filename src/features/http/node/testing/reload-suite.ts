@@ -133,6 +133,14 @@ export function testReloads(program: string): void {
     expect(await proxy.apply()).toBeNull();
   });
 
+  test("a new daemon reads the responses since the last reading of the previous one", async () => {
+    await body("a.test");
+    await proxy.haproxy.readTraffic();
+    await body("a.test");
+    proxy.replaceDaemon();
+    expect(await proxy.haproxy.readTraffic()).toMatchObject([{ route: "a.test", counts: { statuses: [0, 1, 0, 0, 0] } }]);
+  });
+
   test("after a configuration that HAProxy refuses, the last worker follows the routes", async () => {
     const refusal = "HAProxy refused its new configuration, and keeps the last one";
     for (const subnet of ["not/valid", "neither/valid"]) {
