@@ -4,6 +4,7 @@ import { noOptions } from "../features/stacks/backend/testing/stack-fixture.ts";
 import type { Overview } from "./page/overview.ts";
 import { judgeStack } from "./page/stack-health.ts";
 import { canAbort, findRevision, findRollbackTarget, getStart } from "./page/stack-revisions.ts";
+import { aRevision } from "./testing/applications.ts";
 
 const healthy = {
   services: { a: { id: "a", name: "st_web", stack: "st" }, b: { id: "b", stack: "other" } },
@@ -66,4 +67,13 @@ test("an event of a removed stack does not open a later revision with the same n
   const [start = 0] = revisions.map(getStart);
   const found = [null, start, start - 3600].map((at) => findRevision(revisions, 1, at)?.Revision);
   expect(found).toEqual([1, 1, undefined]);
+});
+
+test("a revision that has undone a failure offers no rollback to what it has restored", () => {
+  const revisions = [
+    aRevision({ Revision: 1 }),
+    aRevision({ Revision: 2, Outcome: "failed" }),
+    aRevision({ Revision: 3, RollbackTo: 1 }),
+  ];
+  expect([2, 3].map((number) => findRollbackTarget(revisions, number))).toEqual([1, null]);
 });

@@ -71,7 +71,9 @@ export function describeBackup(
   const oldest = Math.min(...enabled.map(({ lastBackupAt }) => lastBackupAt ?? 0));
   const isOverdue = enabled.some(({ backup }) => (backup?.overdueAt ?? now) < now);
   const parts = [
-    oldest === 0 ? `none yet for ${enabled.find(({ lastBackupAt }) => !lastBackupAt)?.name}` : `${formatAge(oldest, now)} ago`,
+    oldest === 0
+      ? `none yet for ${enabled.find(({ lastBackupAt }) => !lastBackupAt)?.name}`
+      : `${formatAge(oldest, now)} ago`,
     ...(isOverdue ? ["overdue"] : []),
     ...(enabled.length < count ? [`${enabled.length} of ${plural(count, "volume")}`] : []),
   ];

@@ -22,7 +22,10 @@ export function rangeControls(query: URLSearchParams): ComponentChild {
   const input = (name: string, value: string, placeholder: string) =>
     h("input", { name, placeholder, defaultValue: toFieldTime(value) });
   const submit = (values: Readonly<Record<string, string>>) => {
-    location.hash = rangeLink({ since: toUrlTime(values["from"]), until: toUrlTime(values["to"]) || new Date().toISOString() });
+    location.hash = rangeLink({
+      since: toUrlTime(values["from"]),
+      until: toUrlTime(values["to"]) || new Date().toISOString(),
+    });
   };
   return h("div", { class: "range" }, [
     h("nav", { "aria-label": "Time range" }, links),

@@ -7,7 +7,16 @@ import { SearchableTable, table } from "./table.ts";
 /** The maximum number of routes that the first page lists as needing attention. */
 const attentionRowsMax = 20;
 const severities = { serving: "ok", degraded: "notice", waiting: "problem" } as const;
-const headers = ["Route", "Service", "State", "Ready", "Certificate", "Requests/s", "5xx", "p95"];
+const headers = [
+  "Route",
+  "Service",
+  "State",
+  "Ready",
+  "Certificate",
+  "Requests/s",
+  "5xx",
+  "p95 below",
+];
 
 export function routesView(overview: Overview): ComponentChild {
   const rows = listRoutes(overview).map((route) => ({

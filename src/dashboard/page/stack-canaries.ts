@@ -2,6 +2,7 @@
 
 import { type ComponentChild, h } from "preact";
 import { actionControl } from "./advice.ts";
+import { formatLatency } from "./chart-data.ts";
 import type { Propose } from "./dialog.ts";
 import { byName, plural, taskPhase } from "./format.ts";
 import { healthCell } from "./health.ts";
@@ -10,7 +11,6 @@ import type { Overview, ServiceRow } from "./overview.ts";
 import { proposeStackAbort, proposeStackPromotion } from "./stack-proposals.ts";
 import type { ClusterState } from "./state.ts";
 import { table } from "./table.ts";
-import { formatLatency } from "./chart-data.ts";
 
 interface Props {
   readonly name: string;
@@ -51,7 +51,12 @@ function toRow(service: ServiceRow, { cluster, overview, propose }: Props) {
     `${running.length} running`,
     canary.requests > 0 && `${plural(canary.requests, "request")} answered`,
     canary.comparison,
-    ...Object.values(overview.routes).map(({ serviceId, name, meanMs }) => serviceId === id && meanMs && `${name} takes ${formatLatency(meanMs.Canary)} on average, against ${formatLatency(meanMs.Stable)} with the other tasks`),
+    ...Object.values(overview.routes).map(
+      ({ serviceId, name, meanMs }) =>
+        serviceId === id &&
+        meanMs &&
+        `${name} takes ${formatLatency(meanMs.Canary)} on average, against ${formatLatency(meanMs.Stable)} with the other tasks`,
+    ),
   ];
   return {
     key: id,

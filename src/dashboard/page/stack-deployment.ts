@@ -153,7 +153,7 @@ function renderLogs(
   if (!hasRole("operator")) return null;
   const end = Math.min(start + periodSeconds, next ? getStart(next) : Number.POSITIVE_INFINITY);
   const since = new Date(start * 1000).toISOString();
-  const { until } = toUrlRange({ since: start, until: end });
+  const until = new Date(end * 1000).toISOString();
   const isLive = next === undefined && (isActive || end > Date.now() / 1000);
   return logsSection(name, isLive ? { since, follow: "1" } : { since, until }, overview);
 }

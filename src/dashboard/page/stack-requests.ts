@@ -114,7 +114,15 @@ function pathsSection({ Slowest, Failing, Warnings, Since, Until }: PathListJson
   const list = (title: string, paths: readonly PathJson[], emptyText: string) => {
     const rows = paths.slice(0, listedPathsMax).map(({ Service, Path, Requests, Errors, P95 }) => ({
       key: `${Service} ${Path}`,
-      cells: [Path.startsWith("/") ? h("a", { href: rangeLink({ requests: Path }) }, h("code", null, Path)) : Path, Service, Requests, Errors, formatLatency(P95)],
+      cells: [
+        Path.startsWith("/")
+          ? h("a", { href: rangeLink({ requests: Path }) }, h("code", null, Path))
+          : Path,
+        Service,
+        Requests,
+        Errors,
+        formatLatency(P95),
+      ],
     }));
     return h("section", { "aria-label": title }, [
       h("h2", null, title),
@@ -141,7 +149,9 @@ function requestsSection(
   parameters: Record<string, string>,
   selected: string | null,
 ): ComponentChild {
-  const ofPath = selected?.startsWith("/") ? [{ value: selected, label: "Selected path", filters: { path: { [selected]: true } } }] : [];
+  const ofPath = selected?.startsWith("/")
+    ? [{ value: selected, label: "Selected path", filters: { path: { [selected]: true } } }]
+    : [];
   const choices = [...requestFilters, ...ofPath];
   const current = choices.find(({ value }) => value === selected) ?? requestFilters[0];
   const links = choices.map(({ value, label }) =>

@@ -22,7 +22,7 @@ export function findRevision(
   );
 }
 
-/** Returns the last good revision before this one, or null if there is none or this one was undone. */
+/** Returns the last good revision before this one, or null if there is none, or if this one was undone or has restored it. */
 export function findRollbackTarget(
   revisions: readonly RevisionJson[],
   number: number,
@@ -33,7 +33,8 @@ export function findRollbackTarget(
   const target = revisions.findLast(
     ({ Revision, Outcome }) => Revision < number && Outcome === "deployed",
   );
-  return isUndone ? null : (target?.Revision ?? null);
+  const restored = revisions.find(({ Revision }) => Revision === number)?.RollbackTo;
+  return isUndone || target === undefined || target.Revision === restored ? null : target.Revision;
 }
 
 export function canAbort(revisions: readonly RevisionJson[]): boolean {

@@ -14,7 +14,7 @@ import { canAbort } from "./stack-revisions.ts";
 const listedReasonsMax = 5;
 
 export function statePanel(
-  { name, overview, propose }: StackPageProps,
+  { name, query, overview, propose }: StackPageProps,
   revisions: readonly RevisionJson[],
 ): ComponentChild {
   const { severity, state, reasons } = judgeStack(name, overview, revisions);
@@ -30,6 +30,7 @@ export function statePanel(
     reasons.slice(0, listedReasonsMax).map((reason) => h("p", null, reason)),
     omitted > 0 && h("p", { class: "why" }, `Not shown: ${plural(omitted, "more message")}.`),
     undone &&
+      query.get("revision") !== String(undone.Revision) &&
       h(
         "p",
         null,

@@ -90,7 +90,7 @@ export function createHistoryBackend({
 
   async function sumSeries(query: SeriesQuery, isCurrent: boolean, signal?: AbortSignal) {
     const range = planRange("series", query, query.points, now());
-    const sums = new SeriesSums(query, range, select(view(), user, query));
+    const sums = new SeriesSums(query, range, select(view, user, query));
     if (isCurrent) await refresh(range);
     await scan(range, (block) => sums.add(block), signal);
     return { range, sums, list: await runInSlices(sums.list(), signal) };
@@ -114,14 +114,14 @@ export function createHistoryBackend({
     },
     async paths(query, signal) {
       const range = planRange("paths", query, 0, now());
-      const sums = new PathSums(range, select(view(), user, query));
+      const sums = new PathSums(range, select(view, user, query));
       await refresh(range);
       await scan(range, (block) => sums.add(block), signal);
       return { ...describe(query, range), ...(await runInSlices(sums.list(), signal)) };
     },
     async events(query, signal) {
       const range = planRange("events", query, 0, now());
-      const selection = select(view(), user, query);
+      const selection = select(view, user, query);
       let [events, count]: [EventJson[], number] = [[], 0];
       function* visit(block: Block): Steps {
         for (const event of block.events) {

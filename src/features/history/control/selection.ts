@@ -25,10 +25,10 @@ export interface Selection {
 /**
  * As with logs, an object that exists is judged by its current stack. Of a removed one, a user sees
  * only the time since the user was given the stack, because the name may have been another team's.
- * `view` has all rows, and `user` is null for an admin.
+ * `view` returns all current rows, which change during a query. `user` is null for an admin.
  */
-export function select(view: View, user: UserSpec | null, named: HistoryScope): Selection {
-  const scope = { ...named, service: named.service && expandId(view, user, named.service) };
+export function select(view: () => View, user: UserSpec | null, named: HistoryScope): Selection {
+  const scope = { ...named, service: named.service && expandId(view(), user, named.service) };
   if (user !== null && scope.stack !== null && !ownsStack(user, scope.stack)) {
     throw deny(
       user,
@@ -37,7 +37,7 @@ export function select(view: View, user: UserSpec | null, named: HistoryScope): 
     );
   }
   const series: Selection["series"] = (subject) => {
-    const current = findCurrentStack(view, subject);
+    const current = findCurrentStack(view(), subject);
     const stack = current ?? subject.stack;
     if (scope.stack !== null && stack !== scope.stack) return null;
     if (
@@ -48,7 +48,7 @@ export function select(view: View, user: UserSpec | null, named: HistoryScope): 
       return null;
     if (user === null) return { stack, since: 0 };
     return ownsStack(user, stack)
-      ? { stack, since: current === null ? findGrantTime(view, user, stack) / 1000 : 0 }
+      ? { stack, since: current === null ? findGrantTime(view(), user, stack) / 1000 : 0 }
       : null;
   };
   return {
@@ -58,17 +58,17 @@ export function select(view: View, user: UserSpec | null, named: HistoryScope): 
         return Time >= (series({ kind: "service", id, name, stack })?.since ?? Infinity);
       // The trouble of a node or of the swarm can slow any service, so it passes the filters.
       if (stack === "") return user === null;
-      const services = [...view.table("services").by("stack", stack)];
+      const services = [...view().table("services").by("stack", stack)];
       const isNamed = services.some(
         (one) => one.id === scope.service || one.spec.name === scope.service,
       );
       if ((scope.stack ?? stack) !== stack || (scope.service !== null && !isNamed)) return false;
       if (user === null) return true;
-      const rows = [...services, ...view.table("stackRevisions").by("stack", stack)];
+      const rows = [...services, ...view().table("stackRevisions").by("stack", stack)];
       const isOfPresentStack = rows.some(({ meta }) => meta.createdAt / 1000 <= Time);
       return (
         ownsStack(user, stack) &&
-        (isOfPresentStack || Time >= findGrantTime(view, user, stack) / 1000)
+        (isOfPresentStack || Time >= findGrantTime(view(), user, stack) / 1000)
       );
     },
   };

@@ -175,7 +175,11 @@ export class TestNode {
   backend(user: UserSpec | null = null): HistoryBackend {
     const { store, collector } = this;
     const source = {
-      read: (name: string) => store.read(name),
+      read: (name: string) => {
+        // Raft applies entries while a query waits for the disk.
+        this.#swarm.cluster.setNode(this.#id, {});
+        return store.read(name);
+      },
       refresh: async () => {},
       listWarnings: collector.listWarnings.bind(collector),
     };

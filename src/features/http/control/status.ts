@@ -10,7 +10,7 @@ import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { EntryNodeStatus, RouteStatus, TrafficStatus } from "../model/status.ts";
-import { trafficKey, 
+import {
   addCounts,
   countErrors,
   countRequests,
@@ -19,6 +19,7 @@ import { trafficKey,
   noTraffic,
   type RecentTraffic,
   type TrafficCounts,
+  trafficKey,
 } from "../model/traffic.ts";
 import { findAddressProblem, findAddressStatus } from "./address-holder.ts";
 import {
@@ -111,7 +112,9 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
       const host = tls === "" || tls === "off" ? undefined : findVisibleHost(view, name, user);
       const Tasks = tasks.get(serviceId) ?? null;
       const served = conflict === null ? counts.get(`${serviceId}/${formatRoute(route)}`) : null;
-      const [Canary, Stable] = [true, false].map((isCanary) => means.get(trafficKey({ route: formatRoute(route), serviceId, isCanary })));
+      const [Canary, Stable] = [true, false].map((isCanary) =>
+        means.get(trafficKey({ route: formatRoute(route), serviceId, isCanary })),
+      );
       const problems = [
         conflict === null ? proxyProblem : describeConflict(conflict),
         service !== null && Tasks !== null ? findServiceProblem(view, service, Tasks.Ready) : null,

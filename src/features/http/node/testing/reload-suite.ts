@@ -138,7 +138,9 @@ export function testReloads(program: string): void {
     await proxy.haproxy.readTraffic();
     await body("a.test");
     proxy.replaceDaemon();
-    expect(await proxy.haproxy.readTraffic()).toMatchObject([{ route: "a.test", counts: { statuses: [0, 1, 0, 0, 0] } }]);
+    expect(await proxy.haproxy.readTraffic()).toMatchObject([
+      { route: "a.test", counts: { statuses: [0, 1, 0, 0, 0] } },
+    ]);
   });
 
   test("after a configuration that HAProxy refuses, the last worker follows the routes", async () => {
