@@ -172,7 +172,7 @@ test("the CPU of a busy task is its limit, and the update and the paths are list
   expect(deviation(total.CPU, 0.1)).toBeLessThan(isLong ? 0.02 : 0.3);
   expect(total.Throttled).toBeGreaterThan(0.5);
   expect((await explain(third, "web")).Events.map(({ Text }) => Text)).toContain(
-    "Revision 2 of web by root",
+    "web updated by root (environment)",
   );
   expect(await shoal(third, "http paths")).toMatch(/SLOWEST.*\n\/wait\/\* +web /);
   expect(await shoal(third, "top --since 1h")).toMatch(/NODE[\s\S]*\nbusy [\s\S]*\nweb\.test /);

@@ -80,9 +80,17 @@ export function nodeImageRoutes(routes: RouteTable): void {
     const [retained, usages] = [await backend.listRetainedImages(), await backend.images.usage()];
     // As in `docker image ls`, the intermediate images of builds are omitted.
     const listed = images.filter(({ id, tags }) => tags.length > 0 || !usages.get(id)?.children);
-    return sendJsonList(reply, listed, (image) =>
-      writeNodeImage(image, usages.get(image.id), retained.has(image.id)),
+    // An image that came from another node has no tag, but its containers know its name.
+    const references = new Map(
+      (await backend.containers.list()).map(({ imageId, imageRef }) => [
+        imageId,
+        imageRef.split("@", 1),
+      ]),
     );
+    return sendJsonList(reply, listed, (image) => {
+      const json = writeNodeImage(image, usages.get(image.id), retained.has(image.id));
+      return json.Names.length > 0 ? json : { ...json, Names: references.get(image.id) ?? [] };
+    });
   });
 
   routes.delete(`${path}/:id`, { action: "delete", ...shared }, async (request, reply) => {

@@ -25,7 +25,7 @@ const objects: Readonly<Record<Resource, string>> = {
   volume: "volumes",
   http: "the HTTP proxy",
   log: "the archive",
-  metric: "metrics",
+  metric: "these metrics",
   container: "containers",
   exec: "containers",
   image: "images",

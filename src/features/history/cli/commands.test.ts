@@ -38,6 +38,7 @@ beforeAll(async () => {
   });
   earlier = await FixtureEngine.open({
     "GET /shoal/v1/metrics/events": unknownRoute,
+    "GET /shoal/v1/metrics/series": unknownRoute,
     "GET /shoal/v1/metrics/paths": unknownRoute,
   });
 });
@@ -77,3 +78,10 @@ test.each(["top --since 1h", "http paths", "http logs --until 1h", "http logs --
     expect((await earlier.run(...line.split(" "))).err).toContain("earlier release");
   },
 );
+
+test("the events are those of the printed range", async () => {
+  await engine.run("service", "explain", "--since", "90s", "web");
+  expect(engine.requests.at(-1)?.path).toBe(
+    "/shoal/v1/metrics/events?since=1800000000&until=1800000120&service=web",
+  );
+});

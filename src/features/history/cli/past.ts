@@ -66,7 +66,10 @@ const tables: readonly (readonly [Grouping, Columns])[] = [
 
 export async function showPastSwarm(cli: Cli, flags: Flags): Promise<number> {
   const range = readRange(cli, flags);
-  const events = await getHistory<EventListJson>(cli, eventsApiPath, range);
+  const get = (by: Grouping) =>
+    getHistory<SeriesListJson>(cli, seriesApiPath, { ...range, by, points: "0" });
+  const services = await get("service");
+  const events = await getEvents(cli, services, null);
   const { Role } = await cli.engine().unversionedJson<{ Role: string }>("GET", "/shoal/v1/whoami");
   const answers = await Promise.all(
     tables
@@ -74,12 +77,12 @@ export async function showPastSwarm(cli: Cli, flags: Flags): Promise<number> {
       .map(async ([by, columns]) => ({
         by,
         columns,
-        ...(await getHistory<SeriesListJson>(cli, seriesApiPath, { ...range, by, points: "0" })),
+        ...(by === "service" ? services : await get(by)),
       })),
   );
   printWarnings(cli, [...answers, events]);
   const filled = answers.filter(({ Series }) => Series.length > 0);
-  const period = formatRange(answers[0] ?? events);
+  const period = formatRange(services);
   printLine(
     cli,
     filled.length > 0 ? `Averages and totals ${period}` : `There are no metrics ${period}.`,
@@ -97,10 +100,11 @@ export async function showPastSwarm(cli: Cli, flags: Flags): Promise<number> {
 
 export async function explainPast(cli: Cli, service: string, flags: Flags): Promise<number> {
   const query: Parameters = { ...readRange(cli, flags), service };
-  const [steps, events] = await Promise.all([
-    getHistory<SeriesListJson>(cli, seriesApiPath, { ...query, points: String(stepsMax) }),
-    getHistory<EventListJson>(cli, eventsApiPath, query),
-  ]);
+  const steps = await getHistory<SeriesListJson>(cli, seriesApiPath, {
+    ...query,
+    points: String(stepsMax),
+  });
+  const events = await getEvents(cli, steps, service);
   if (steps.Series.length === 0) await requireKnownNames(cli, query);
   printWarnings(cli, [steps, events]);
   if (flags.text("format") === "json") {
@@ -146,6 +150,19 @@ export async function printSizing(cli: Cli, service: string): Promise<void> {
         ),
       );
   }
+}
+
+/** Returns the events of the range that is printed, which is longer than the requested one. */
+function getEvents(
+  cli: Cli,
+  { Since, Until }: SeriesListJson,
+  service: string | null,
+): Promise<EventListJson> {
+  return getHistory(cli, eventsApiPath, {
+    since: String(Math.max(0, Since)),
+    until: String(Until),
+    service,
+  });
 }
 
 function printTable(

@@ -1,7 +1,7 @@
 /** Derives the events of the history from the rows. Their texts have nothing that a viewer may not read. */
 
 import type { Steps } from "../../../lib/steps.ts";
-import { isJob, type Service } from "../../../model/service.ts";
+import { type ServiceSpec, isJob, type Service } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
@@ -17,10 +17,23 @@ import type {
 } from "../../stacks/model/revision.ts";
 import { isActivePhase } from "../../stacks/model/rollout.ts";
 import type { HistoryEvent } from "../model/batch.ts";
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
+import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
 
 const textLengthMax = 200;
 /** A service that keeps failing gets one event in this time. The series has the number of failures. */
 const restartEventMs = 600_000;
+
+/** The parts of a service that an event names if they have changed. */
+const specParts: Readonly<Record<string, (spec: ServiceSpec) => unknown>> = {
+  image: ({ task }) => task.container.image,
+  command: ({ task }) => [task.container.command, task.container.args],
+  environment: ({ task }) => task.container.env,
+  limits: ({ task }) => task.limits,
+  reservations: ({ task }) => task.reservations,
+  placement: ({ task }) => task.placement,
+  labels: ({ labels }) => labels,
+};
 
 export function describeChange(change: Change, view: View): HistoryEvent | null {
   if (change.after === null) return null;
@@ -51,7 +64,12 @@ export function* listStoredEvents(view: View): Steps<HistoryEvent[]> {
 }
 
 function describeStackRevision(row: StackRevision): HistoryEvent {
-  return { ...describeRevision(row, ""), Stack: row.stack, Service: "", serviceId: "" };
+  return {
+    ...describeRevision(row, `Revision ${row.number}`, row.isAbort ? ", an abort" : ""),
+    Stack: row.stack,
+    Service: "",
+    serviceId: "",
+  };
 }
 
 function describeServiceRevision(row: ServiceRevision, view: View): HistoryEvent | null {
@@ -67,18 +85,34 @@ function describeServiceRevision(row: ServiceRevision, view: View): HistoryEvent
     last === undefined
       ? deployments.length > 0
       : last.user === row.user && (isRunning || at <= last.meta.updatedAt);
-  return isStep ? null : { ...describeRevision(row, ` of ${owner.Service}`), ...owner };
+  if (isStep) return null;
+  const before = listServiceRevisions(view, row.serviceId).find(
+    ({ number }) => number === row.number - 1,
+  );
+  const changed = Object.entries(specParts)
+    .filter(([, read]) => before && !isDeepEqual(read(before.spec), read(row.spec)))
+    .map(([name]) => name);
+  const title = `${owner.Service} ${row.number === 1 ? "created" : "updated"}`;
+  return {
+    ...describeRevision(row, title, changed.length > 0 ? ` (${changed.join(", ")})` : ""),
+    ...owner,
+  };
 }
 
-function describeRevision(row: Stored & RevisionSource & { number: number }, subject: string) {
+function describeRevision(
+  row: Stored & RevisionSource & { number: number },
+  title: string,
+  remark: string,
+) {
   const { id, meta, number, rollbackTo, message } = row;
   const author = row.identity?.name ?? row.user;
   const details = [
     author && ` by ${author}`,
-    rollbackTo !== null && `, a rollback to ${rollbackTo}`,
+    remark,
+    rollbackTo !== null && `, back to revision ${rollbackTo}`,
     message && `: ${message}`,
   ];
-  const text = `Revision ${number}${subject}${details.filter(Boolean).join("")}`;
+  const text = `${title}${details.filter(Boolean).join("")}`;
   return {
     ...createEvent("deployment", `${id} ${meta.createdAt}`, meta.createdAt, text),
     Revision: number,
@@ -105,6 +139,12 @@ function describeService(before: Service, after: Service): HistoryEvent | null {
   const state = after.updateStatus?.state;
   if (state === "rollback_started" && before.updateStatus?.state !== state)
     return create("deployment", "began to roll back");
+  const phase = after.canary?.phase;
+  if (phase !== before.canary?.phase) {
+    if (phase === "promoted" || phase === "switched")
+      return create("deployment", "had its canaries promoted");
+    if (phase === "aborting") return create("deployment", "had its canaries aborted");
+  }
   const [wasAsleep, isAsleep] = [before, after].map(({ sleep }) => sleep?.phase === "asleep");
   if (wasAsleep !== isAsleep) return create("scaling", isAsleep ? "went to sleep" : "woke up");
   const [from, to] = [before, after].map(({ spec: { mode } }) =>

@@ -1,0 +1,26 @@
+import { expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { ReleaseFixture } from "../../stacks/backend/testing/release-fixture.ts";
+import { describeChange, listStoredEvents } from "./events.ts";
+
+const file = (image: string, labels = "") =>
+  `services: {web: {image: "${image}", deploy: {replicas: 2, labels: {${labels}}}}}`;
+
+test("a deployment is one event, also when it is read from the rows again, and a promotion is another", async () => {
+  const stack = new ReleaseFixture();
+  const { store } = stack.cluster;
+  const texts: string[] = [];
+  store.watch(({ changes }) =>
+    texts.push(...changes.flatMap((change) => describeChange(change, store.view())?.Text ?? [])),
+  );
+  await stack.deploy(file("app:1"));
+  await stack.deployAtomically(file("app:2"));
+  await stack.deploy(file("app:3", 'shoal.canary: "1"'));
+  await stack.backend.stacks.promote("st");
+  await stack.settle();
+  const revisions = [1, 2, 3].map((number) => `Revision ${number} by root`);
+  expect(texts).toEqual([...revisions, "st_web had its canaries promoted"]);
+  expect(runToCompletion(listStoredEvents(store.view())).map(({ Text }) => Text)).toEqual(
+    revisions,
+  );
+});
