@@ -102,7 +102,7 @@ export class Browser {
     method: string,
     params: object = {},
     session: string | null | undefined = this.#session,
-    timeoutMs = answerMsMax,
+    timeoutMs: number = answerMsMax,
   ): Promise<Record<string, unknown>> {
     this.#last += 1;
     const id = this.#last;
