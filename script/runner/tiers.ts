@@ -21,6 +21,7 @@ export const quickFiles: readonly string[] = [
 /** The unit tests that the quick tier leaves out, by what they need. */
 export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
   restic: [
+    "/file-sources.",
     "/restic-checks.",
     "/restic-locks.",
     "/restic-servers.",
@@ -31,7 +32,12 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
   "other versions of HAProxy": ["/haproxy-versions.test.ts"],
   "oauth2-proxy": ["/oauth2-proxy.test.ts"],
   "nginx and Traefik": ["/http-proxy/seeds.test.ts"],
-  Chromium: ["/dashboard/page.test.ts", "/login-forms.test.ts"],
+  Chromium: [
+    "/dashboard/page.test.ts",
+    "/dashboard/first-page.test.ts",
+    "/dashboard/stack-page.test.ts",
+    "/login-forms.test.ts",
+  ],
   Prometheus: ["/api/prometheus.test.ts"],
   "a registry": ["/registry-client/debian.test.ts", "/transfer/push.test.ts"],
   "a mail server": ["/notifier/adapters/sender.test.ts"],

@@ -79,7 +79,9 @@ export function nodeImageRoutes(routes: RouteTable): void {
     const images = await backend.images.list();
     const [retained, usages] = [await backend.listRetainedImages(), await backend.images.usage()];
     // As in `docker image ls`, the intermediate images of builds are omitted.
-    const listed = images.filter(({ id, tags }) => tags.length > 0 || !usages.get(id)?.children);
+    const listed = images.filter(
+      ({ id, tags }) => tags.length > 0 || usages.get(id)?.containers || !usages.get(id)?.children,
+    );
     // An image that came from another node has no tag, but its containers know its name.
     const references = new Map(
       (await backend.containers.list()).map(({ imageId, imageRef }) => [

@@ -14,6 +14,7 @@ export const eventStyles: Readonly<
   deployment: { color: "main", symbol: "D" },
   alert: { color: "bad", symbol: "!" },
   restart: { color: "warn", symbol: "R" },
+  node: { color: "soft", symbol: "N" },
   scaling: { color: "soft", symbol: "S" },
 };
 /** @limit Dashboard: Events of each kind that are listed below a chart. The newest are shown. */
@@ -93,6 +94,8 @@ function markLink({ main, events }: Mark): string {
   if (Kind === "deployment" && isOnly && Service === "" && Revision !== undefined) {
     return `${deploymentLink(Stack, Revision)}&at=${Time}`;
   }
+  if (events.length === 1 && Revision !== undefined && main.ServiceID)
+    return `#/services/${main.ServiceID}/history`;
   const times = events.map((event) => event.Time);
   const [since, until] = [Math.min(...times) - contextSeconds, Math.max(...times) + contextSeconds];
   return rangeLink(toUrlRange({ since, until }));

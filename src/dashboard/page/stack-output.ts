@@ -56,6 +56,7 @@ class Output extends Component<Props, { isOpen?: boolean }> {
 export function buildsSection(
   stack: string,
   select: (builds: readonly BuildJson[]) => readonly BuildJson[],
+  showsWarnings = true,
 ): ComponentChild {
   if (!hasRole("operator")) return null;
   const path = `${stackApiPath(stack)}/builds`;
@@ -83,7 +84,7 @@ export function buildsSection(
       return [
         items.length > 0 &&
           h("section", { "aria-label": "Builds" }, [h("h2", null, "Builds"), items]),
-        warningList(Warnings),
+        showsWarnings && warningList(Warnings),
       ];
     },
   });

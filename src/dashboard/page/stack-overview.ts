@@ -31,7 +31,7 @@ export function overviewSection(props: StackPageProps): ComponentChild {
   return [
     withRevisions(props, (revisions) => [
       services.length + revisions.length > 0 && statePanel(props, revisions),
-      buildsSection(name, (builds) => selectUnfinished(builds, revisions.at(-1))),
+      buildsSection(name, (builds) => selectUnfinished(builds, revisions.at(-1)), false),
     ]),
     expiryLine(name),
     services.length === 0

@@ -248,3 +248,11 @@ test("a service without tasks does not hide the gap of its stack", async () => {
   expect((await n1.series(2, { by: "stack" })).Series[0]?.Values.CPU).toEqual([0.5, null]);
   expect((await n1.series(2, { service: "shop_job" })).Series[0]?.Values.CPU).toEqual([0, 0]);
 });
+
+test("the changes of a node are among the events of every stack", async () => {
+  const { swarm, n1 } = await setUp();
+  for (const state of ["down", "ready"] as const) swarm.cluster.setNode("n2", { state });
+  await swarm.pass(1);
+  const { Events } = await n1.backend().events({ ...everything, stack: "shop" });
+  expect(Events.map(({ Text }) => Text)).toEqual(["Node n2 is down", "Node n2 is back"]);
+});

@@ -128,8 +128,11 @@ export function createHistoryBackend({
           yield;
           if (event.Time < range.from || event.Time >= range.to || !selection.hasEvent(event))
             continue;
-          const { key: _key, serviceId: _id, ...json } = event;
-          events.push(json);
+          const { key: _key, serviceId, ...json } = event;
+          events.push({
+            ...json,
+            ...(view().table("services").get(serviceId) && { ServiceID: serviceId }),
+          });
           count++;
         }
         events = limitEvents(events, listedEventsMax);

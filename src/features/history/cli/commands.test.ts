@@ -82,6 +82,6 @@ test.each(["top --since 1h", "http paths", "http logs --until 1h", "http logs --
 test("the events are those of the printed range", async () => {
   await engine.run("service", "explain", "--since", "90s", "web");
   expect(engine.requests.at(-1)?.path).toBe(
-    "/shoal/v1/metrics/events?since=1800000000&until=1800000120&service=web",
+    "/shoal/v1/metrics/events?service=web&since=1800000000&until=1800000120",
   );
 });

@@ -1,7 +1,9 @@
 /** Derives the events of the history from the rows. Their texts have nothing that a viewer may not read. */
 
+import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Steps } from "../../../lib/steps.ts";
-import { type ServiceSpec, isJob, type Service } from "../../../model/service.ts";
+import type { Node } from "../../../model/node.ts";
+import { isJob, type Service, type ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
@@ -10,15 +12,15 @@ import { getStack } from "../../access/model/user.ts";
 import type { Alert } from "../../alerts/model/alert.ts";
 import { alertRules, fillName, type RuleName } from "../../alerts/model/rules.ts";
 import { toLine } from "../../alerts/model/text.ts";
+import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
 import type {
   RevisionSource,
   ServiceRevision,
   StackRevision,
 } from "../../stacks/model/revision.ts";
 import { isActivePhase } from "../../stacks/model/rollout.ts";
+import { hostnameOf } from "../../volumes/control/lookup.ts";
 import type { HistoryEvent } from "../model/batch.ts";
-import { isDeepEqual } from "../../../lib/deep-equal.ts";
-import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
 
 const textLengthMax = 200;
 /** A service that keeps failing gets one event in this time. The series has the number of failures. */
@@ -46,6 +48,8 @@ export function describeChange(change: Change, view: View): HistoryEvent | null 
       return change.before?.rule === change.after.rule ? null : describeAlert(change.after);
     case "services":
       return change.before && describeService(change.before, change.after);
+    case "nodes":
+      return change.before && describeNode(change.before, change.after);
     case "tasks":
       return describeFailure(change.before, change.after, view);
     default:
@@ -151,6 +155,23 @@ function describeService(before: Service, after: Service): HistoryEvent | null {
     mode.kind === "replicated" ? mode.replicas : null,
   );
   return from === to ? null : create("scaling", `scaled from ${from} to ${to}`);
+}
+
+function describeNode(before: Node, after: Node): HistoryEvent | null {
+  const { id, meta, state, spec } = after;
+  const changes = [
+    (state === "down") !== (before.state === "down") && (state === "down" ? "is down" : "is back"),
+    spec.role !== before.spec.role && `has become a ${spec.role}`,
+    spec.availability !== before.spec.availability && `has the availability ${spec.availability}`,
+  ].filter(Boolean);
+  if (changes.length === 0) return null;
+  const text = `Node ${hostnameOf(after)} ${changes.join(" and ")}`;
+  return {
+    ...createEvent("node", `${id} ${meta.version}`, meta.updatedAt, text),
+    Stack: "",
+    Service: "",
+    serviceId: "",
+  };
 }
 
 function describeFailure(before: Task | null, task: Task, view: View): HistoryEvent | null {

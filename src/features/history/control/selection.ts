@@ -53,11 +53,11 @@ export function select(view: () => View, user: UserSpec | null, named: HistorySc
   };
   return {
     series,
-    hasEvent({ serviceId: id, Service: name, Stack: stack, Time }) {
+    hasEvent({ serviceId: id, Service: name, Stack: stack, Time, Kind }) {
       if (id !== "")
         return Time >= (series({ kind: "service", id, name, stack })?.since ?? Infinity);
       // The trouble of a node or of the swarm can slow any service, so it passes the filters.
-      if (stack === "") return user === null;
+      if (stack === "") return user === null || Kind === "node";
       const services = [...view().table("services").by("stack", stack)];
       const isNamed = services.some(
         (one) => one.id === scope.service || one.spec.name === scope.service,

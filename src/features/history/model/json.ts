@@ -89,10 +89,12 @@ export interface PathListJson extends RangeJson {
 
 export interface EventJson {
   readonly Time: number;
-  readonly Kind: "deployment" | "alert" | "scaling" | "restart";
+  readonly Kind: "deployment" | "alert" | "scaling" | "restart" | "node";
   readonly Stack: string;
   /** Empty for the deployment of a whole stack. */
   readonly Service: string;
+  /** Set while the service exists. */
+  readonly ServiceID?: string;
   /** Such as "Revision 7 by alice: Add the search" or "shop_web scaled from 2 to 4". */
   readonly Text: string;
   /** The revision of the stack, or of `Service` if it is set. It may no longer be restorable. */
