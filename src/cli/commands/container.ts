@@ -1,6 +1,7 @@
 /** The container commands `ps`, `logs` and `top`, and the generic `inspect` command. */
 
 import { hasRange, rangeFlags } from "../../features/history/cli/flags.ts";
+import { showPastSwarm } from "../../features/history/cli/past.ts";
 import { failure } from "../../lib/errors.ts";
 import type { ContainerSummaryJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
@@ -133,7 +134,7 @@ const top: CommandSpec = {
           "invalid",
           `--since and --until show the whole swarm, so omit ${JSON.stringify(container)}; "shoal service explain" takes them for one service`,
         );
-      return await (await import("../../features/history/cli/past.ts")).showPastSwarm(cli, flags);
+      return await showPastSwarm(cli, flags);
     }
     if (container === undefined) return await (await import("../swarm-top.ts")).showSwarm(cli);
     const table = await cli

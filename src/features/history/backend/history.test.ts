@@ -256,3 +256,25 @@ test("the changes of a node are among the events of every stack", async () => {
   const { Events } = await n1.backend().events({ ...everything, stack: "shop" });
   expect(Events.map(({ Text }) => Text)).toEqual(["Node n2 is down", "Node n2 is back"]);
 });
+
+test("a service keeps the requests of the minute in which its route is removed", async () => {
+  const { swarm, n1, n2, browse } = await setUp();
+  await swarm.pass(1, (second) => (second < 30 ? browse(second) : n2.removeRoutes()));
+  expect((await valuesOf(n1, 1))?.Requests).toEqual([30]);
+  expect((await n1.backend().paths(everything)).Slowest).toMatchObject([{ Requests: 30 }]);
+});
+
+test("a new service does not get the logged requests of an earlier one with its name", async () => {
+  const { swarm, n1, n2 } = await setUp();
+  n2.request("shop_web", "/earlier");
+  await swarm.remove("shop_web");
+  await swarm.put(routedSpec("shop_web", null));
+  n2.request("shop_web", "/later");
+  n2.restart();
+  await swarm.pass(1);
+  const service = swarm.service("shop_web").id;
+  expect((await n1.series(1, { service })).Series[0]?.Total.Requests).toBe(1);
+  expect((await n1.backend().paths({ ...everything, service })).Slowest).toMatchObject([
+    { Path: "/later" },
+  ]);
+});

@@ -10,7 +10,8 @@ export interface LogPosition {
 export interface LoggedRequest {
   /** When the request ended, in Unix seconds on the host's clock. */
   readonly time: number;
-  readonly service: string;
+  /** The ID of the service. A request that the proxy has refused or redirected has none. */
+  readonly id: string;
   readonly host: string;
   readonly uri: string;
   readonly status: number;
@@ -80,12 +81,10 @@ function parseLine(line: string): LoggedRequest | null {
   if (!line.startsWith('{"log":"{')) return null;
   try {
     const { log, time } = JSON.parse(line) as { log: string; time: string };
-    const { service, host, uri, status, ms, protocol } = JSON.parse(log) as LoggedRequest & {
+    const { id, host, uri, status, ms, protocol } = JSON.parse(log) as LoggedRequest & {
       protocol: string;
     };
-    return protocol === "TCP"
-      ? null
-      : { time: Date.parse(time) / 1000, service, host, uri, status, ms };
+    return protocol === "TCP" ? null : { time: Date.parse(time) / 1000, id, host, uri, status, ms };
   } catch {
     return null;
   }

@@ -1,4 +1,5 @@
 /** Measures a node, and puts each period into its spool. It needs no manager. */
+
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { readChecked, writeChecked } from "../../../io/files/checked-json.ts";
@@ -11,6 +12,7 @@ import type { Random } from "../../../lib/random.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { runInSlices } from "../../../lib/time-slices.ts";
 import { type DiskSpace, diskLevel } from "../../../model/disk-level.ts";
+import type { RouteTraffic } from "../../http/model/traffic.ts";
 import {
   type Batch,
   type Cursor,
@@ -29,7 +31,12 @@ import type { Period } from "../model/point.ts";
 import { Spool } from "./spool.ts";
 import { measureTasks, type TaskBaselines } from "./task-meter.ts";
 import { findCorrection, type TaskObserver } from "./task-observer.ts";
-import { type CounterReading, measureTraffic, type TrafficBaseline } from "./traffic-meter.ts";
+import {
+  type CounterReading,
+  createReading,
+  measureTraffic,
+  type TrafficBaseline,
+} from "./traffic-meter.ts";
 
 export interface HostReading extends Omit<HostLoad, "load1"> {
   readonly hostname: string;
@@ -88,9 +95,9 @@ export class Recorder {
     return this.#forecast;
   }
 
-  noteCounters(traffic: CounterReading["traffic"], table: CounterReading["table"]): void {
+  noteCounters(traffic: readonly RouteTraffic[] | null, table: CounterReading["table"]): void {
     if (this.#counters.length >= counterReadingsMax) this.#counters = [];
-    this.#counters.push({ at: this.#now(), traffic, table });
+    this.#counters.push(createReading(this.#now(), traffic, table));
   }
 
   /**

@@ -2,7 +2,14 @@
  * Counts the requests of an entry node. The proxy's counters give the totals of routes, as they do
  * for Prometheus. The access log gives the paths, and the totals while the daemon read no counters.
  */
-import { countErrors, latencyBoundsMs, type RouteTraffic } from "../../http/model/traffic.ts";
+
+import { TimeSlices } from "../../../lib/time-slices.ts";
+import {
+  countErrors,
+  latencyBoundsMs,
+  type RouteTraffic,
+  type TrafficCounts,
+} from "../../http/model/traffic.ts";
 import type { RouteTable } from "../../http/node/plan.ts";
 import { type Measurements, other, type Subject } from "../model/batch.ts";
 import { pathsMax, sampleSeconds, servicePathsMax } from "../model/limits.ts";
@@ -19,7 +26,7 @@ export interface TrafficBaseline {
 export interface CounterReading {
   readonly at: number;
   /** Null if the proxy has counted for an unknown time, as after a restart of the daemon. */
-  readonly traffic: readonly RouteTraffic[] | null;
+  readonly traffic: readonly { readonly subject: Subject; readonly counts: TrafficCounts }[] | null;
   readonly table: Pick<RouteTable, "hosts" | "services">;
 }
 
@@ -30,6 +37,19 @@ const candidatePathsMax = 4 * servicePathsMax;
 /** The duration of a WebSocket is not a latency. */
 const switchingProtocols = 101;
 
+/** The services are looked up at once, because the table loses those that are removed. */
+export function createReading(
+  at: number,
+  traffic: readonly RouteTraffic[] | null,
+  table: CounterReading["table"],
+): CounterReading {
+  const named = traffic?.flatMap(({ route, serviceId, counts }) => {
+    const subject = toSubject(table, serviceId, route);
+    return subject === null ? [] : { subject, counts };
+  });
+  return { at, traffic: named ?? null, table };
+}
+
 export async function measureTraffic(
   into: Measurements,
   baseline: TrafficBaseline,
@@ -39,19 +59,23 @@ export async function measureTraffic(
   const table = readings.at(-1)?.table;
   if (table === undefined) return baseline;
   const pauses: Period[] = [];
+  const counted = new Map<string, Subject>();
+  const slices = new TimeSlices();
   let { countedUntil } = baseline;
   for (const reading of readings) {
     const period = { from: countedUntil, to: reading.at };
     if (reading.traffic === null || period.to - period.from > pauseSecondsMax) pauses.push(period);
     else addCounts(into, reading);
+    for (const { subject } of reading.traffic ?? []) counted.set(subject.id, subject);
     countedUntil = reading.at;
+    if (slices.isExpired()) await slices.next();
   }
   const paths = new PathChooser();
   const position = await readRequests(log.path, baseline.position, (request) => {
     const time = request.time + log.correction;
     // A line from much later was written before the clock was set back.
     if (time > countedUntil) return time > countedUntil + sampleSeconds;
-    const route = findRoute(table, request);
+    const route = findRoute(table, request) ?? counted.get(request.id) ?? null;
     const isOld = time < baseline.countedUntil - (baseline.position ? sampleSeconds : 0);
     if (route === null || isOld || request.status === switchingProtocols) return true;
     const point = toPoint(time, request);
@@ -65,10 +89,8 @@ export async function measureTraffic(
   return { countedUntil, position };
 }
 
-function addCounts(into: Measurements, { at, traffic, table }: CounterReading): void {
-  for (const { route, serviceId, counts } of traffic ?? []) {
-    const subject = toSubject(table, serviceId, route);
-    if (subject === null) continue;
+function addCounts(into: Measurements, { at, traffic }: CounterReading): void {
+  for (const { subject, counts } of traffic ?? []) {
     // The counters are read every two seconds, so this is the middle of their period.
     const to = Math.floor(at);
     const point = createPoint(
@@ -104,19 +126,17 @@ function toSubject(
 /** Returns the route with the longest matching prefix among those of the service that has answered. */
 function findRoute(
   table: CounterReading["table"],
-  { service, host, uri }: LoggedRequest,
+  { id, host, uri }: LoggedRequest,
 ): Subject | null {
   const name = host.toLowerCase().replace(/\.?(:\d+)?$/, "");
   for (const candidate of [name, name.replace(/^[^.]*/, "*")]) {
-    let best: { id: string; path: string; score: number } | null = null;
+    let best: { path: string; score: number } | null = null;
     for (const { path, target } of table.hosts.get(candidate)?.routes ?? []) {
-      if (target.kind !== "service" || table.services.get(target.serviceId)?.name !== service)
-        continue;
+      if (target.kind !== "service" || target.serviceId !== id) continue;
       const score = uri.startsWith(path) ? path.length : -1;
-      if (best === null || score > best.score) best = { id: target.serviceId, path, score };
+      if (best === null || score > best.score) best = { path, score };
     }
-    if (best !== null)
-      return toSubject(table, best.id, `${candidate}${best.path}`.replace(/\/$/, ""));
+    if (best !== null) return toSubject(table, id, `${candidate}${best.path}`.replace(/\/$/, ""));
   }
   return null;
 }

@@ -12,13 +12,12 @@ import type { Node } from "../../../model/node.ts";
 import type { ProxyHost, ProxyService } from "../../../wire/http.ts";
 import { getStack, type UserSpec } from "../../access/model/user.ts";
 import { RouteFixture } from "../../http/control/testing/route-fixture.ts";
-import { noTraffic } from "../../http/model/traffic.ts";
+import { noTraffic, type RouteTraffic } from "../../http/model/traffic.ts";
 import { createHistoryBackend } from "../backend/history.ts";
 import { SwarmMeter } from "../control/swarm-meter.ts";
 import type { HistoryRequest, Subject } from "../model/batch.ts";
 import type { SeriesListJson } from "../model/json.ts";
 import { Recorder } from "../node/recorder.ts";
-import type { CounterReading } from "../node/traffic-meter.ts";
 import { type AskNode, Collector } from "../store/collector.ts";
 import { HistoryStore } from "../store/history-store.ts";
 
@@ -75,7 +74,7 @@ export class TestNode {
     services: new Map<string, ProxyService>(),
   };
   #tasks: { service: Subject; startedAt: number }[] = [];
-  #traffic: CounterReading["traffic"] = [];
+  #traffic: readonly RouteTraffic[] | null = [];
 
   constructor(swarm: HistorySwarm, id: string) {
     [this.#swarm, this.#id] = [swarm, id];
@@ -154,7 +153,14 @@ export class TestNode {
       pem: null,
     });
     this.#table.services.set(serviceId, { name: service } as ProxyService);
-    const log = JSON.stringify({ service, host: `${host}:443`, uri, status, ms: 20 });
+    const log = JSON.stringify({
+      service,
+      id: serviceId,
+      host: `${host}:443`,
+      uri,
+      status,
+      ms: 20,
+    });
     appendFileSync(
       this.logPath,
       `${JSON.stringify({ log, stream: "stdout", time: new Date(this.#clock.now() + 1) })}\n`,
@@ -165,6 +171,11 @@ export class TestNode {
       totalMs: 20,
     };
     this.#traffic &&= [...this.#traffic, { route: host, serviceId, isCanary: false, counts }];
+  }
+
+  removeRoutes(): void {
+    this.#table.hosts.clear();
+    this.#table.services.clear();
   }
 
   poll(): void {

@@ -58,6 +58,8 @@ const logFormat = `{${[
     ["client", "client"],
     ["host", "host"],
     ["uri", "uri"],
+    // The metrics history needs the service's ID, because a name can pass to another service.
+    ["id", "counted"],
   ].map(([key, variable]) => `"${key}":"%[var(txn.${variable}),json(utf8s)]"`),
   '"method":"%[capture.req.method,json(utf8s)]","protocol":"%HV"',
   '"status":%ST,"bytes":%B,"ms":%Ta,"state":"%ts","hop":"%[var(txn.hop)]"',

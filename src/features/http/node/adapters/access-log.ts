@@ -63,7 +63,11 @@ function createSelector({ isProxy, services, filters = {} }: NodeLogQuery): Sele
 /** Returns null for a line that was cut off. */
 export function parseEntry(text: string): AccessLogEntry | null {
   try {
-    const { hop, ...entry } = JSON.parse(text) as AccessLogEntry & { hop?: string };
+    const {
+      hop,
+      id: _,
+      ...entry
+    } = JSON.parse(text) as AccessLogEntry & { hop?: string; id?: string };
     // The lines of earlier releases are complete.
     return hop === undefined ? entry : applyHopToLog(entry, hop);
   } catch {
