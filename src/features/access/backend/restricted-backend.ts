@@ -117,13 +117,7 @@ export function restrictBackend(
       "remove",
       "findRemovedTask",
     ]),
-    // So does the backend of the history.
-    history: reserveForAdmins(user, "metrics", backend.history, [
-      "series",
-      "paths",
-      "events",
-      "sizing",
-    ]),
+    history: restrictHistory(backend.history, scope),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),
@@ -290,6 +284,18 @@ function restrictHttp(http: HttpBackend, scope: Scope): HttpBackend {
     http.logs(reference === null ? null : findVisible(scope, "services", reference).id, ...rest);
   const allowed = ["authority", "logs", "renew", "routes"] as const;
   return reserveForAdmins(scope.user, "the HTTP proxy", { ...http, logs }, allowed);
+}
+
+/** The same holds for the backend of the history. */
+function restrictHistory(history: Backend["history"], scope: Scope): Backend["history"] {
+  const sizing: typeof history.sizing = async (reference, signal) =>
+    history.sizing(findVisible(scope, "services", reference).id, signal);
+  return reserveForAdmins(scope.user, "metrics", { ...history, sizing }, [
+    "series",
+    "paths",
+    "events",
+    "sizing",
+  ]);
 }
 
 function restrictTasks(tasks: TaskBackend, scope: Scope): TaskBackend {

@@ -43,7 +43,7 @@ afterAll(() => fixture.close());
 /** Returns whether the route's request names an object of a stack. */
 function hasTarget({ method, path }: Route): boolean {
   if (/\/(registry-logins|silences)$/.test(path)) return method === "POST";
-  return /:id|:name|\/(create|trial|reach)$/.test(path) && !path.startsWith("/nodes");
+  return /:id|:name|\/(create|trial|reach|sizing)$/.test(path) && !path.startsWith("/nodes");
 }
 
 /** Returns a valid request for the route that names an object of `stack`. */
@@ -58,6 +58,7 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     exec: "e".repeat(64),
   };
   if (path.includes("/registry-logins")) return await buildLoginRequest(method, path, stack);
+  if (path.endsWith("/sizing")) return { url: `${path}?service=${Name}`, body: undefined };
   if (resource === "silence") {
     const body = { Target: Name, Kind: "service", Duration: "1h" };
     await fixture.call("root", "POST", "/shoal/v1/alerts/silences", body);
@@ -102,6 +103,7 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
   const query = `version=${version}&path=/a&stdout=1&h=1&w=1&stream=0&since=0&until=2&verbose=1&all=1&to=1&copy=${Name}`;
   const url = path
     .replace(":port", "80")
+    .replace(":revision", "1")
     .replace(/:\w+/g, references[resource] ?? Name)
     .replace("*", "shop/web/json");
   const reach = path.endsWith("/reach") ? `&source=shop_a&target=${Name}` : "";
@@ -163,6 +165,8 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
           expect.stringContaining("earlier release"),
           [`${role} failed`],
         ]);
+      } else if (name.endsWith("/builds/:build")) {
+        expect([status, results], `${name}: ${text}`).toEqual([404, [`${role} failed`]]);
       } else if (name.endsWith("/wake")) {
         expect(text, name).toContain("it never sleeps");
         expect(results, name).toEqual([`${role} failed`]);
