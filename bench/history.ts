@@ -71,6 +71,7 @@ async function measurePage(swarm: Swarm, manager: string): Promise<void> {
     await browser.goto(
       /http:\S+/.exec(await new ManagedVolumes(swarm).shoal("dashboard"))?.[0] ?? "",
     );
+    await browser.untilShown("stack1");
     const times: number[] = [];
     while (times.length < rounds) {
       await browser.evaluate('location.hash = "#/nodes"');
