@@ -351,9 +351,7 @@ async function openNode(
       boot: rebooter.describe(),
     }),
     openAgent: (options) =>
-      worker
-        .openAgent(sources.withImageLookup(options))
-        .finally(() => void history.recorder.measure()),
+      worker.openAgent(sources.withImageLookup(options)).finally(() => history.beginMeasuring()),
     taskLogs: (query, signal) =>
       query.get("source") === accessLogSource
         ? serveAccessLog(join(dataRoot, accessLogPath), query, signal)

@@ -40,6 +40,7 @@ export class NodeHistory implements HistorySource {
   #cancelMeasurement: () => void = () => {};
   #cancelCollection: () => void = () => {};
   #expiredAt = 0;
+  #isStarted = false;
   #isStopped = false;
 
   constructor(options: NodeHistoryOptions) {
@@ -61,12 +62,23 @@ export class NodeHistory implements HistorySource {
   }
 
   start(): void {
+    this.#isStarted = true;
+    this.beginMeasuring();
+    this.#scheduleMeasurement();
+  }
+
+  /** Takes the first readings in a swarm. It waits for `start`, because a failed start must change no file. */
+  beginMeasuring(): void {
+    if (this.#isStarted) void this.recorder.measure();
+  }
+
+  #scheduleMeasurement(): void {
     const { clock } = this.#options;
     const now = clock.now();
     // A timer can fire slightly early.
     const minute = floorTo(now / 1000 + 0.1, sampleSeconds) + sampleSeconds;
     this.#cancelMeasurement = clock.wakeAt(after(now, minute * 1000 - now), () => {
-      this.start();
+      this.#scheduleMeasurement();
       void this.recorder.measure(minute);
       this.#scheduleCollection();
       this.#expire();

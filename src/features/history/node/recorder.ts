@@ -3,6 +3,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { readChecked, writeChecked } from "../../../io/files/checked-json.ts";
+import { listDirectory } from "../../../io/files/own-files.ts";
 import type { HostLoad } from "../../../io/host/load.ts";
 import { type Clock, waitAtMost } from "../../../lib/clock.ts";
 import { CoalescedJob } from "../../../lib/coalesced-job.ts";
@@ -172,6 +173,11 @@ export class Recorder {
     const saved = (await readChecked(this.#checkpointPath()).catch(
       () => null,
     )) as Checkpoint | null;
+    const { directory } = this.#options;
+    for (const name of await listDirectory(directory)) {
+      if (/^checkpoint\.json\.tmp-\d+$/.test(name))
+        await rm(join(directory, name), { force: true });
+    }
     await this.#spool.open(saved?.nodeId === nodeId);
     if (saved?.nodeId === nodeId) return saved;
     const source = this.#options.random.id();
