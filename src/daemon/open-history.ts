@@ -63,7 +63,7 @@ export function openHistory(options: HistoryOptions): {
   return { history, taskObserver };
 }
 
-/** The figures are rounded, because each change of a condition is written to Raft. */
+/** The values are rounded, because each change of a condition is written to Raft. */
 function describeForecast(forecast: DiskForecast | null): readonly Finding[] {
   if (forecast === null) return [];
   const rate = formatDiskSize(Number(forecast.bytesPerDay.toPrecision(1)));

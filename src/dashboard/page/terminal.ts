@@ -44,7 +44,7 @@ export async function runTerminal(element: HTMLElement, options: TerminalOptions
 function openTerminal(element: HTMLElement, signal: AbortSignal): Terminal {
   // A container's output is untrusted, so the hyperlinks in it do nothing.
   const terminal = new Terminal({ fontSize: 13, linkHandler: { activate: () => {} } });
-  // The shell needs Tab, so Shift+Tab is the way out for keyboard users.
+  // The shell needs Tab, so Shift+Tab moves the focus out of the terminal.
   terminal.attachCustomKeyEventHandler(({ key, shiftKey }) => !(key === "Tab" && shiftKey));
   const fit = new FitAddon();
   terminal.loadAddon(fit);
