@@ -2,10 +2,12 @@
  * A node of the swarm: the description that it reports, and the state that the managers keep for
  * it.
  */
+
 import type { MeshMember, MeshStatus } from "./mesh.ts";
 import type { NodeDevice } from "./resources.ts";
 import { type GenericResource, noResources, type Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
+import type { UserNamespaceSupport } from "./user-namespace.ts";
 import type { VolumeDriverStatus } from "./volume-driver.ts";
 
 /** The maximum length of `NodeDescription.otherAddresses`. */
@@ -89,6 +91,8 @@ export interface NodeDescription {
   readonly devices?: readonly NodeDevice[];
   /** The installed OCI runtimes besides the built-in one. Absent if it has none. */
   readonly runtimes?: readonly string[];
+  /** Absent in earlier releases, which run every container with the host's IDs. */
+  readonly userNamespaces?: UserNamespaceSupport;
   /** Absent if the node has none, or runs an earlier release. */
   readonly conditions?: readonly NodeCondition[];
   /** The part of `resources.memoryBytes` that tasks cannot reserve. Absent in earlier releases. */

@@ -3,8 +3,11 @@
 import type { HostConfig } from "../../model/host-config.ts";
 import type { OciRuntime } from "../../model/runtimes.ts";
 import type { ContainerSpec } from "../../model/task.ts";
+import type { IdMapping } from "../../model/user-namespace.ts";
 
 export interface ContainerDefaults {
+  /** The IDs of `userns-remap`. Absent if that setting is off. */
+  readonly remap?: IdMapping;
   readonly ulimits: ContainerSpec["ulimits"];
   readonly init: boolean;
   /** The default namespace mode. If absent or empty, the namespace is private. */
