@@ -74,6 +74,9 @@ export interface Config {
   readonly logDriver: NonNullable<TaskSpec["logDriver"]>;
   /** The defaults for settings that a container does not specify. */
   readonly containerDefaults: ContainerDefaults;
+  readonly selinuxEnabled: boolean;
+  /** The value of `userns-remap`: `USER`, `USER:GROUP` or `default`. Null if the setting is off. */
+  readonly usernsRemap: string | null;
   /** Mirror URLs with a trailing slash. They are tried in order before Docker Hub. */
   readonly registryMirrors: readonly string[];
   /**
@@ -235,6 +238,8 @@ function buildConfig(settings: Settings): Config {
       hostGatewayIps: readHostGatewayIps(settings),
       ...runtimeSettings.defaults,
     },
+    selinuxEnabled: settings.switch("selinux-enabled") ?? false,
+    usernsRemap: settings.text("userns-remap"),
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
     proxies: readProxies((key) => settings.text(key), process.env),

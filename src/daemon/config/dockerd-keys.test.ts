@@ -81,7 +81,7 @@ test.each([
   [{ "log-driver": "journald", "log-opts": { "max-size": "1m" } }, "for journald log driver"],
   [{ features: { cdi: false } }, '"features": cdi=false is not supported'],
   [{ builder: { entitlements: { "network-host": false } } }, "Remove the entitlement"],
-  [{ "userns-remap": "default", "selinux-enabled": true }, /"selinux-enabled".*\n"userns-remap"/],
+  [{ rootless: true, "init-path": "/init" }, /"init-path".*\n"rootless"/],
   [{ "nri-opts": { enable: true } }, "does not run Node Resource Interface"],
   [{ "default-stop-timeout": 60 }, "--stop-timeout"],
   [{ "bridge-accept-fwmark": "1" }, "publish the ports"],
@@ -107,6 +107,8 @@ test("flags are equivalent to configuration keys", () => {
   const fromFile = parse({
     bip: "10.1.0.1/24",
     icc: false,
+    "selinux-enabled": true,
+    "userns-remap": "default",
     dns: ["10.0.0.1", "10.0.0.2"],
     "dns-opts": ["ndots:2"],
     "host-gateway-ip": "10.0.0.3",
@@ -114,7 +116,7 @@ test("flags are equivalent to configuration keys", () => {
     "default-network-opts": { bridge: { [mtu]: "1400" } },
     containerd: "/run/containerd.sock",
   });
-  const flags = `--bip 10.1.0.1/24 --icc=false --dns 10.0.0.1,10.0.0.2 --dns-opt ndots:2 --host-gateway-ip 10.0.0.3 --default-shm-size 1g --default-network-opt bridge=${mtu}=1400 --containerd=/run/containerd.sock`;
+  const flags = `--bip 10.1.0.1/24 --icc=false --selinux-enabled --userns-remap default --dns 10.0.0.1,10.0.0.2 --dns-opt ndots:2 --host-gateway-ip 10.0.0.3 --default-shm-size 1g --default-network-opt bridge=${mtu}=1400 --containerd=/run/containerd.sock`;
   expect(parse({}, ...flags.split(" "))).toEqual(fromFile);
   expect(() => parse({}, "--ip-masq=false")).toThrow("--ip-masq: false is not supported");
 });

@@ -92,13 +92,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
     'Set the subnet with "fixed-cidr-v6".',
   ),
   defineKey(
-    ["bridge", "bridge", "b"],
-    "text",
-    [""],
-    "Shoal always creates the default bridge network itself.",
-    "Remove the setting, and run containers with --network none or on a macvlan network.",
-  ),
-  defineKey(
     "bridge-accept-fwmark",
     "text",
     [""],
@@ -240,7 +233,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Containers get the built-in seccomp profile by default.",
     "Give containers their profile with --security-opt seccomp=FILE.",
   ),
-  defineKey("selinux-enabled", "switch", [false], "Shoal does not apply SELinux labels."),
   withToleratedValues(
     /^(aufs|btrfs|devicemapper|fuse-overlayfs|overlay|overlayfs|vfs|zfs)$/,
     defineKey(
@@ -270,7 +262,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
   defineKey("swarm-raft-election-tick", "count", [0], raftTiming, useSlowdown),
   defineKey("swarm-raft-heartbeat-tick", "count", [0], raftTiming, useSlowdown),
   defineKey("userland-proxy-path", "text", anyValue, "The userland proxy is built in."),
-  defineKey("userns-remap", "text", [""], "Shoal does not remap user IDs.", rootOnly),
 ];
 
 function isAccepted({ accepts }: DockerdKey, item: string): boolean {

@@ -38,6 +38,7 @@ export function readBridgeSettings(settings: Settings): BridgeSettings {
   }
   if (parseIpv4(ip) === null) throw invalid("ip", ip, "use an IPv4 address of this host");
   return {
+    device: settings.text("bridge"),
     ipv4: parseBridgeIpv4(settings.text("bip"), settings.text("fixed-cidr")),
     ipv6,
     mtu,

@@ -24,6 +24,7 @@ interface Setting {
 const settings: readonly Setting[] = [
   ...dockerdKeys,
   text("bip", "Gateway address and prefix length of the default bridge network"),
+  { ...text("bridge", 'Existing bridge for the default bridge network, or "none"'), short: "b" },
   text("cgroup-parent", 'Parent cgroup of containers (default "/shoal")'),
   text(
     "core",
@@ -162,6 +163,7 @@ const settings: readonly Setting[] = [
   ),
   text("registry-tlskey", "Path to the registry's TLS key"),
   list("registry-mirrors", "registry-mirror", "Registry mirror to try before Docker Hub"),
+  toggle("selinux-enabled", "Give containers SELinux labels"),
   {
     ...text("shutdown-timeout", "Seconds to wait for a graceful shutdown (default 15)"),
     kind: "count",
@@ -186,6 +188,7 @@ const settings: readonly Setting[] = [
     kind: "switch",
   },
   toggle("userland-proxy", "Serve published TCP ports over IPv6 through a proxy (default true)"),
+  text("userns-remap", 'Run containers with the subordinate IDs of USER[:GROUP], or "default"'),
 ];
 
 function text(key: string, help: string): Setting {

@@ -20,6 +20,8 @@ import type { LocalNetwork } from "../plan/local-network.ts";
 import { localUplinkName } from "../plan/plan.ts";
 
 export interface BridgeSettings {
+  /** The value of `bridge`. If null, the daemon creates the bridge. */
+  readonly device: string | null;
   /** The settings from `bip` and `fixed-cidr`. If null, the subnet comes from the address pools. */
   readonly ipv4: {
     readonly subnet: string;
@@ -38,6 +40,7 @@ export interface BridgeSettings {
 }
 
 export const defaultBridgeSettings: BridgeSettings = {
+  device: null,
   ipv4: null,
   ipv6: null,
   mtu: 1500,
