@@ -7,6 +7,7 @@ import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { OciRuntime } from "../model/runtimes.ts";
 import type { TaskUsageJson } from "../model/task-usage.ts";
+import type { IdMapping } from "../model/user-namespace.ts";
 import type { Principal } from "./requests.ts";
 
 /** The API paths from which a manager's dashboard reads the data of another node. */
@@ -84,6 +85,8 @@ export interface SystemInfo {
   readonly ipv4Forwarding: boolean;
   /** Whether containers run with the default AppArmor profile. */
   readonly appArmor: boolean;
+  /** The IDs of `userns-remap`, if it is set. */
+  readonly remap?: IdMapping | undefined;
   /** Whether the data root's file system reports the types of directory entries; null if this could not be checked. */
   readonly supportsDType: boolean | null;
   readonly storageDriver: string;

@@ -9,6 +9,7 @@ import { cleanupConfig, parseConfig, usage } from "./config/config.ts";
 import { startDaemon } from "./daemon.ts";
 import { removeHttpProxy, shutDownHost } from "./host-shutdown-command.ts";
 import { delayOptimization } from "./tune-runtime.ts";
+import { withRemap } from "./userns-remap/with-remap.ts";
 
 async function main(): Promise<void> {
   const shutdownConfig = cleanupConfig(process.argv.slice(2), "hostShutdown");
@@ -49,7 +50,7 @@ async function main(): Promise<void> {
   process.on("uncaughtException", onFault);
   process.on("unhandledRejection", onFault);
   const notifyReady = takeReadyNotifier(process.env);
-  const daemon = await startDaemon(config, log, (error) => {
+  const daemon = await startDaemon(await withRemap(config, log), log, (error) => {
     log.error({ error: error.message }, "shoald is exiting because it cannot write the Raft log");
     process.exit(74);
   });

@@ -154,8 +154,11 @@ export function writeInfo(
     SecurityOptions: [
       ...(info.appArmor ? ["name=apparmor"] : []),
       "name=seccomp,profile=builtin",
+      ...(info.remap ? ["name=userns"] : []),
       "name=cgroupns",
     ],
+    // An extension, with which `shoal import docker` compares the ranges of the two daemons.
+    ...(info.remap && { UsernsRemap: info.remap }),
     FirewallBackend: { Driver: "nftables" },
     CDISpecDirs: cdiSpecDirectories,
     ...omitEmpty({ DiscoveredDevices: info.cdiDevices.map((ID) => ({ Source: "cdi", ID })) }),

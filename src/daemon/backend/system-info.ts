@@ -61,6 +61,7 @@ export function systemInfo({
     supportsDType: host.storage.supportsDType,
     storageDriver,
     labels: config.labels,
+    remap: config.containerDefaults.remap,
     genericResources: config.genericResources,
     cdiDevices,
     ...describeRuntimes(config.containerDefaults),
