@@ -62,6 +62,8 @@ export const featureLevels = {
   volumeFiles: 16,
   /** The metrics history. */
   history: 16,
+  /** A user namespace for each stack. */
+  userNamespaces: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 

@@ -5,6 +5,7 @@
 import { assert } from "../lib/assert.ts";
 import type { FeatureLevel } from "./feature-level.ts";
 import type { LabelParser } from "./label-parsers.ts";
+import type { Labels } from "./stored.ts";
 
 /** The kinds of objects that carry labels. */
 export type LabelTarget =
@@ -38,7 +39,7 @@ interface LabelDeclaration<T> {
   /** Never change this to `replaces-task` for a released label, or an upgrade would replace tasks. */
   readonly change: LabelChange;
   /** Returns the part of the value that `change` applies to. The rest of the value is live. */
-  taskPart?(value: T): unknown;
+  taskPart?(value: T, labels: Labels): unknown;
   /** The feature level that managers need to support the label. */
   readonly level: FeatureLevel;
   /** The answer to a request while a manager is below `level`. Refuse if ignoring the label can do harm. */

@@ -34,7 +34,7 @@ const taskBoundKeys: ReadonlySet<string> = new Set([
 export function replacingValues(labels: Labels): readonly unknown[] {
   return replacingLabels.map((definition) => {
     const value = readLabel(definition, labels);
-    return definition.taskPart === undefined ? value : definition.taskPart(value);
+    return definition.taskPart === undefined ? value : definition.taskPart(value, labels);
   });
 }
 

@@ -16,3 +16,4 @@ export * from "./labels/containers.ts";
 export * from "./labels/jobs.ts";
 export * from "./labels/placement.ts";
 export * from "./labels/updates.ts";
+export * from "./labels/user-namespaces.ts";

@@ -29,6 +29,8 @@ export interface UserNamespaceSupport {
   readonly problem: string | null;
   /** Whether it can map a volume of the type tmpfs, which needs Linux 6.3. */
   readonly mapsTmpfs: boolean;
+  /** Set if the daemon runs with `userns-remap`. */
+  readonly isRemapped?: true;
 }
 
 /** Returns the owner of the IDs that a stack's containers share. */

@@ -1,0 +1,72 @@
+/**
+ * Derives the user namespace of a task from the labels of its service. The managers record a default
+ * or a requirement in a label when they write the spec, so it is part of the service's version.
+ */
+import { getStack } from "../features/access/model/user.ts";
+import { boolean } from "./label-parsers.ts";
+import type { Labels } from "./stored.ts";
+import type { Task } from "./task.ts";
+import {
+  stackOwner,
+  type UserNamespaceRequest,
+  type UserNamespaceSupport,
+} from "./user-namespace.ts";
+
+export const userNamespaceKey = "shoal.userns";
+export const userNamespaceSourceKey = "shoal.userns.source";
+
+/** Why a service without the label `shoal.userns` has a user namespace. */
+export const userNamespaceSources = ["required", "default", "expiry"] as const;
+export type UserNamespaceSource = (typeof userNamespaceSources)[number];
+
+/** With `preferred`, a node that cannot create the namespace runs the task without it. */
+export type UserNamespaceMode = "on" | "preferred" | "off" | "unset";
+
+/** What a task's node must be able to map: ordinary mounts, or also volumes of the type tmpfs. */
+export type MappingNeed = "mounts" | "tmpfs";
+
+export function readUserNamespaceSource(labels: Labels): UserNamespaceSource | null {
+  return userNamespaceSources.find((source) => source === labels[userNamespaceSourceKey]) ?? null;
+}
+
+export function readUserNamespaceMode(labels: Labels): UserNamespaceMode {
+  const isOn = boolean.parse(labels[userNamespaceKey] ?? "");
+  if (isOn !== undefined) return isOn ? "on" : "off";
+  const source = readUserNamespaceSource(labels);
+  if (source === null) return "unset";
+  return source === "expiry" ? "preferred" : "on";
+}
+
+export function getMappingNeed({ container }: Task["spec"]): MappingNeed {
+  const hasTmpfs = container.mounts.some(
+    ({ volume }) => volume?.driver?.options["type"] === "tmpfs",
+  );
+  return hasTmpfs ? "tmpfs" : "mounts";
+}
+
+/** Returns why a node cannot meet the need, or null. An earlier release reports no support. */
+export function findMappingProblem(
+  need: MappingNeed,
+  support: UserNamespaceSupport | undefined,
+): string | null {
+  if (support === undefined) return "the node runs an earlier release";
+  if (support.problem !== null || need !== "tmpfs" || support.mapsTmpfs) return support.problem;
+  return "a volume of the type tmpfs needs Linux 6.3 or later";
+}
+
+/**
+ * A task that must have a namespace requests it even without support, so that it fails to start.
+ * The owner comes from the service's stack label, which only admins can choose freely.
+ */
+export function userNamespaceOfTask(
+  { serviceName, serviceLabels, spec }: Pick<Task, "serviceName" | "serviceLabels" | "spec">,
+  support: UserNamespaceSupport,
+): UserNamespaceRequest | undefined {
+  const mode = readUserNamespaceMode(serviceLabels);
+  if (mode === "off") return { kind: "host" };
+  const fallsBack =
+    mode === "preferred" && findMappingProblem(getMappingNeed(spec), support) !== null;
+  if (mode === "unset" || fallsBack) return undefined;
+  const stack = getStack(serviceLabels);
+  return { kind: "private", owner: stack ? stackOwner(stack) : `service:${serviceName}` };
+}
