@@ -79,7 +79,7 @@ export interface MachineRecord {
   readonly stock?: StockGuest | null;
 }
 
-export const stockSystems = ["debian-12", "debian-13"] as const;
+export const stockSystems = ["debian-12", "debian-13", "debian-13-selinux"] as const;
 export type StockSystem = (typeof stockSystems)[number];
 
 export interface StockGuest {

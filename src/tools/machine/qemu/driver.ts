@@ -48,7 +48,7 @@ import { type Accelerator, guestCommand, probeCommand } from "./guest-command.ts
 import { guestStartScript } from "./guest-scripts.ts";
 import { ensureImage, type GuestImage, getImagePaths, recipeForPackage } from "./image.ts";
 import { firstBootFiles, type GuestKeys, waitUntilBooted, writeArchive } from "./stock-guest.ts";
-import { stockRecipe } from "./stock-image.ts";
+import { stockRecipe, usesSelinux } from "./stock-image.ts";
 
 const packagesByTool: Readonly<Record<string, string>> = {
   "qemu-system-x86_64": "qemu-system-x86",
@@ -221,6 +221,7 @@ export class QemuDriver implements Driver {
         ...(machine.stock ? [] : [this.#file(machine, "shoal.tar")]),
       ],
       isStock: Boolean(machine.stock),
+      hasSelinux: machine.stock ? usesSelinux(machine.stock.system) : false,
       port: uplink.device,
       mac: machineMac(this.#store.hash, machine.index),
       consoleLog: this.#file(machine, "machine.log"),

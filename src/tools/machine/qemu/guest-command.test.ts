@@ -10,6 +10,7 @@ const plan: GuestPlan = {
   ramdisk: "/c/ramdisk",
   disks: ["/m/a,b/disk.qcow2", "/m/own.tar", "/m/shoal.tar"],
   isStock: false,
+  hasSelinux: false,
   port: "v3",
   mac: "02:53:00:00:00:03",
   consoleLog: "/m/machine.log",

@@ -17,6 +17,7 @@ export interface GuestPlan {
    * QEMU exit.
    */
   readonly isStock: boolean;
+  readonly hasSelinux: boolean;
   readonly port: string;
   readonly mac: string;
   readonly consoleLog: string;
@@ -41,6 +42,7 @@ export function guestCommand(plan: GuestPlan): readonly string[] {
   const kernelCommandLine = [
     kernelArguments,
     ...(plan.isStock ? [] : [exitOnPanic]),
+    ...(plan.hasSelinux ? ["security=selinux"] : []),
     // QEMU reuses translated code only at the same address, so programs start much faster without address randomization.
     ...(plan.accelerator === "tcg" ? ["norandmaps"] : []),
   ];

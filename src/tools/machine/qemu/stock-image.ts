@@ -5,6 +5,7 @@ import { type ImageRecipe, mmdebstrapCommand, ramdiskBuildScript } from "./image
 interface Release {
   readonly suite: string;
   readonly extraPackages: readonly string[];
+  readonly hasSelinux?: true;
 }
 
 /**
@@ -14,7 +15,21 @@ interface Release {
 const releases: Readonly<Record<StockSystem, Release>> = {
   "debian-12": { suite: "bookworm", extraPackages: ["firewalld"] },
   "debian-13": { suite: "trixie", extraPackages: ["docker-cli"] },
+  // Debian 12's SELinux policy has no module for containers.
+  "debian-13-selinux": {
+    suite: "trixie",
+    extraPackages: ["docker-cli", "selinux-policy-default", "auditd"],
+    hasSelinux: true,
+  },
 };
+
+/** Returns true if the system boots with SELinux, in permissive mode, instead of AppArmor. */
+export function usesSelinux(system: StockSystem): boolean {
+  return releases[system].hasSelinux === true;
+}
+
+const labelFilesScript =
+  "setfiles -m -F -e /proc -e /sys -e /dev /etc/selinux/default/contexts/files/file_contexts /\n";
 
 const packages = [
   ...["systemd-sysv", "udev", "dbus", "apparmor", "linux-image-cloud-amd64", "busybox-static"],
@@ -67,7 +82,7 @@ locale: false
 `;
 
 /** Runs in the new system. It also removes the name servers, package sources and identity that mmdebstrap took from the host. */
-const setupScript = ({ extraPackages }: Release): string => `set -e
+const setupScript = ({ extraPackages, hasSelinux }: Release): string => `set -e
 cd /tmp
 version=$(ls /usr/lib/modules)
 ${ramdiskBuildScript}
@@ -83,7 +98,7 @@ rm -rf /etc/ssh/ssh_host_* /etc/resolv.conf /var/lib/dbus/machine-id /usr/lib/sh
 : > /etc/machine-id
 : > /etc/apt/sources.list
 rm -f /etc/apt/sources.list.d/*
-`;
+${hasSelinux ? labelFilesScript : ""}`;
 
 export function stockRecipe(system: StockSystem): ImageRecipe {
   const files = { ramdisk: ramdiskScript, "cloud-init": cloudInitSettings };
