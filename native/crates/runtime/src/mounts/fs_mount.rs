@@ -4,6 +4,7 @@ use super::{Mounter, PlannedMount, bind, copy_up, mount_failure};
 use crate::mount_options::Options;
 use crate::rootfs_path::Kind;
 use crate::sys::{self, FsContext, file};
+use rustix::fs::{Mode, OFlags, XattrFlags};
 use rustix::io::Errno;
 use shoal_protocol::Failure;
 use std::io;
@@ -53,6 +54,10 @@ pub(super) fn data(options: &Options) -> String {
         .data
         .iter()
         .map(|(key, value)| match value {
+            // The categories of an SELinux level are separated by commas too.
+            Some(value) if key == "context" && !value.starts_with('"') => {
+                format!("{key}=\"{value}\"")
+            }
             Some(value) => format!("{key}={value}"),
             None => key.clone(),
         })
@@ -68,7 +73,9 @@ impl Mounter<'_> {
         let target = self.target(planned, Kind::Directory)?;
         let mut options = planned.options.clone();
         options.set |= options.set_recursive;
-        let needs_label = !matches!(kind, "proc" | "sysfs") && !options.has_data("context");
+        // The superblock of mqueue is created with the IPC namespace, and rejects a context.
+        let needs_label =
+            !matches!(kind, "proc" | "sysfs" | "mqueue") && !options.has_data("context");
         if needs_label && !self.label.is_empty() {
             options
                 .data
@@ -178,7 +185,23 @@ impl Mounter<'_> {
                 fs_context.flag(name)?;
             }
         }
-        fs_context.mount(options.set)
+        let tree = fs_context.mount(options.set)?;
+        let is_writable = options.set & libc::MOUNT_ATTR_RDONLY == 0;
+        // A joined IPC namespace keeps the label that its owner gave it.
+        if kind == "mqueue"
+            && is_writable
+            && !self.label.is_empty()
+            && self.has_namespace(libc::CLONE_NEWIPC)
+        {
+            let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+            let root = rustix::fs::openat(&tree, ".", flags, Mode::empty())?;
+            let label = self.label.as_bytes();
+            match rustix::fs::fsetxattr(&root, "security.selinux", label, XattrFlags::empty()) {
+                Ok(()) | Err(Errno::NOTSUP) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(tree)
     }
 
     /// Calls mount(2) on an open mount point, through the descriptor's path in the host's /proc.
