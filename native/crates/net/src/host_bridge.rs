@@ -2,9 +2,10 @@
 //! container is connected to it by a veth pair.
 //!
 //! A bridge belongs to this core if it is in Shoal's device group and its alias identifies this
-//! core. No other interface is changed or removed.
+//! core. No other interface is changed or removed. `external_bridge` handles the operator's bridges.
 
 use crate::error::SandboxError;
+use crate::external_bridge;
 use crate::host_filter::{self, BridgeRules, GROUP};
 use crate::link::{self, Link, require};
 use crate::namespace;
@@ -16,7 +17,7 @@ use crate::route;
 use crate::settings;
 use crate::types::{self, Address, Cidr};
 use crate::uplink::Host;
-use crate::veth::{self, Endpoint, PortFlags};
+use crate::veth::{self, BridgePort, Endpoint, PortFlags};
 use serde::Serialize;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
@@ -29,9 +30,12 @@ pub struct HostBridgeSnapshot {
     /// None if the bridge is down, or lacks its address or its filter rules.
     pub settings: Option<HostBridgeSettings>,
     pub ports: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub external: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct HostBridgeSettings {
     pub address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,6 +43,8 @@ pub struct HostBridgeSettings {
     pub mtu: u32,
     pub mode: BridgeMode,
     pub isolated: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inhibit_ipv4: bool,
 }
 
 /// Creates a bridge, or changes it in place.
@@ -49,13 +55,18 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
     let local_route = desired.local_route.as_deref().map(Ipv4Addr::read);
     let mtu = types::checked_mtu(desired.mtu)?;
     let (mode, isolated) = (desired.mode, desired.isolated);
+    if desired.external {
+        return external_bridge::add(host, desired);
+    }
     if find(host, device)?.is_none() {
-        let bridge = link::create(device, "bridge", 0, |data| {
+        let mut bridge = link::create(device, "bridge", 0, |data| {
             data.u32(nl::IFLA_BR_STP_STATE, 0)
                 .u8(nl::IFLA_BR_MCAST_SNOOPING, 0)
         });
-        let mac = types::derive_mac(gateway.address);
-        let bridge = bridge.attribute(nl::IFLA_ADDRESS, &mac.0);
+        // The bridges of several hosts may share a segment and its gateway.
+        if !desired.inhibit_ipv4 {
+            bridge = bridge.attribute(nl::IFLA_ADDRESS, &types::derive_mac(gateway.address).0);
+        }
         host.socket.request(&bridge.u32(nl::IFLA_GROUP, GROUP))?;
     }
     let index = require(&mut host.socket, device)?.index;
@@ -66,6 +77,7 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
         gateway,
         mode,
         isolated,
+        inhibited: desired.inhibit_ipv4,
     };
     host_filter::put_bridge(&mut host.filter, device, rules)?;
     let is_routed = mode != BridgeMode::Internal;
@@ -88,7 +100,9 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
     // Set the MTU after creation, so that it persists when the last port is removed.
     host.socket
         .request(&link::change(index).u32(nl::IFLA_MTU, mtu))?;
-    link::set_address(&mut host.socket, index, gateway)?;
+    if !desired.inhibit_ipv4 {
+        link::set_address(&mut host.socket, index, gateway)?;
+    }
     if let Some(address) = local_route.transpose()? {
         route::add_local(&mut host.socket, address, index)?;
     }
@@ -102,6 +116,7 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
         gateway,
         mode,
         isolated,
+        inhibited: false,
     };
     host_filter::put_bridge(&mut host.filter, device, rules)?;
     Ok(link::set_address(&mut host.socket, index, gateway)?)
@@ -110,6 +125,9 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
 /// Removes a bridge and the ports of its containers. A missing bridge is not an error.
 pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     let device = types::interface_name(device)?;
+    if external_bridge::remove(host, device)? {
+        return Ok(());
+    }
     if let Some(bridge) = find(host, device)? {
         for port in link::all(&mut host.socket)? {
             if is_container_port(&port, &bridge) {
@@ -133,6 +151,9 @@ pub fn add_endpoint(
     container: &OwnedFd,
     endpoint: &Endpoint<'_>,
 ) -> Result<bool, SandboxError> {
+    if let Some(network) = host.external_bridges.get(device).cloned() {
+        return external_bridge::add_endpoint(host, &network, container, endpoint);
+    }
     let bridge = require_managed_bridge(host, device)?;
     find_managed_port(host, endpoint.port)?;
     let flags = port_flags(host, endpoint.isolated)?;
@@ -146,14 +167,22 @@ pub fn add_endpoint(
         &bridge,
         container,
         endpoint,
-        (flags, GROUP),
+        BridgePort {
+            flags,
+            group: GROUP,
+            mac: None,
+            mtu: endpoint.mtu,
+        },
         configure_port,
     )
 }
 
 /// Removes a container's veth pair. A missing pair is not an error.
-pub fn remove_endpoint(host: &mut Host, port: &str) -> Result<(), SandboxError> {
+pub fn remove_endpoint(host: &mut Host, device: &str, port: &str) -> Result<(), SandboxError> {
     let port = types::interface_name(port)?;
+    if host.external_bridges.contains_key(device) {
+        return external_bridge::remove_endpoint(host, port);
+    }
     match find_managed_port(host, port)? {
         Some(found) => Ok(link::remove(&mut host.socket, found.index)?),
         None => Ok(()),
@@ -189,9 +218,9 @@ pub fn all(host: &mut Host) -> Result<Vec<HostBridgeSnapshot>, NetlinkError> {
     let addresses_ipv6 = link::addresses_by_link::<Ipv6Addr>(&mut host.socket)?;
     let read = |bridge: &Link| {
         let key = interface_key(&bridge.name);
-        let rules = rules
-            .get(&key)
-            .filter(|rules| bridge.up && addresses.contains(&(bridge.index, rules.gateway)));
+        let rules = rules.get(&key).filter(|rules| {
+            bridge.up && (rules.inhibited || addresses.contains(&(bridge.index, rules.gateway)))
+        });
         let ipv6 = rules_ipv6
             .get(&key)
             .filter(|rules| addresses_ipv6.contains(&(bridge.index, rules.gateway)));
@@ -208,8 +237,10 @@ pub fn all(host: &mut Host) -> Result<Vec<HostBridgeSnapshot>, NetlinkError> {
                 mtu: bridge.mtu,
                 mode: rules.mode,
                 isolated: rules.isolated,
+                inhibit_ipv4: rules.inhibited,
             }),
             ports,
+            external: false,
         }
     };
     Ok(bridges.into_iter().map(read).collect())

@@ -45,12 +45,15 @@ pub struct BridgeRules<A> {
     pub gateway: Cidr<A>,
     pub mode: BridgeMode,
     pub isolated: bool,
+    /// The bridge does not have the gateway address.
+    pub inhibited: bool,
 }
 
 impl<A: Address> BridgeRules<A> {
     fn comment(&self) -> String {
         let isolated = if self.isolated { " isolated" } else { "" };
-        format!("{} {}{isolated}", self.gateway, self.mode.name())
+        let inhibited = if self.inhibited { " inhibited" } else { "" };
+        format!("{} {}{isolated}{inhibited}", self.gateway, self.mode.name())
     }
 
     fn parse(comment: &str) -> Option<Self> {
@@ -58,7 +61,8 @@ impl<A: Address> BridgeRules<A> {
         Some(Self {
             gateway: words.next()?.parse().ok()?,
             mode: BridgeMode::from_name(words.next()?)?,
-            isolated: words.next().is_some(),
+            isolated: words.clone().any(|word| word == "isolated"),
+            inhibited: words.any(|word| word == "inhibited"),
         })
     }
 }
@@ -143,7 +147,7 @@ pub fn adopt<A: Address>(filter: &mut Filter) -> Result<(), NetlinkError> {
     })
 }
 
-fn define_table_for_family<A: Address>(transaction: &mut Transaction) {
+pub fn define_table_for_family<A: Address>(transaction: &mut Transaction) {
     if A::IS_IPV6 {
         define_ipv6_table(transaction)
     } else {
@@ -309,14 +313,7 @@ fn add_forward_rules(transaction: &mut Transaction) {
         Meta::OutputGroup,
     ] {
         transaction.rule(FORWARD_CHAIN, |rule| {
-            const SYN: u8 = 2;
-            const SYN_AND_RESET: u8 = 6;
-            match_own_interface(rule, device)
-                .protocol(Protocol::Tcp)
-                .load(0, TCP_FLAGS)
-                .mask(0, &[SYN_AND_RESET])
-                .equals(0, &[SYN])
-                .clamp_mss()
+            clamp_handshake(match_own_interface(rule, device))
         });
     }
     // Allow only replies and connections to published ports into a network.
@@ -335,8 +332,19 @@ fn add_forward_rules(transaction: &mut Transaction) {
     }
 }
 
+/// Fits the segment size in both directions of a TCP handshake to the path.
+pub fn clamp_handshake(rule: Expressions) -> Expressions {
+    const SYN: u8 = 2;
+    const SYN_AND_RESET: u8 = 6;
+    rule.protocol(Protocol::Tcp)
+        .load(0, TCP_FLAGS)
+        .mask(0, &[SYN_AND_RESET])
+        .equals(0, &[SYN])
+        .clamp_mss()
+}
+
 /// Matches connections that have one of these bits.
-fn has_bits(rule: Expressions, key: Connection, bits: u32) -> Expressions {
+pub fn has_bits(rule: Expressions, key: Connection, bits: u32) -> Expressions {
     rule.connection(0, key)
         .mask(0, &bits.to_ne_bytes())
         .not_equals(0, &[0; 4])

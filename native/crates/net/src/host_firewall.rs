@@ -1,17 +1,21 @@
 //! Observes the firewall of the host's network namespace, so that the daemon runs `iptables` only after a change.
 
+use crate::external_bridge::{PORT_GROUP, filter::records};
 use crate::host_filter::{DEVICE_PREFIX, GROUP};
 use crate::link::{self, Link};
 use crate::mesh;
+use crate::netfilter::Filter;
 use crate::netfilter::constants as nf;
 use crate::netfilter::transaction::TABLE;
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
 use crate::netlink::message::Message;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
+use crate::types::Address;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use serde::Serialize;
 use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::{fs, io};
 
@@ -46,6 +50,15 @@ pub struct State {
     pub foreign_bridges: BTreeSet<String>,
     /// The tables of other programs that have an input or forward chain, as `FAMILY NAME`.
     pub tables: BTreeSet<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub external_endpoints: BTreeSet<ExternalEndpoint>,
+}
+
+/// The address of a container on one of the operator's bridges.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct ExternalEndpoint {
+    bridge: String,
+    address: String,
 }
 
 pub struct HostFirewall {
@@ -103,9 +116,17 @@ impl HostFirewall {
     }
 
     pub fn state(&mut self) -> Result<State, NetlinkError> {
-        let links = link::all(&mut self.links)?.into_iter();
+        let links = link::all(&mut self.links)?;
+        let mut external_endpoints = BTreeSet::new();
+        if links.iter().any(|link| link.group == PORT_GROUP) {
+            let mut filter = Filter::open();
+            external_endpoints.extend(read_endpoints::<Ipv4Addr>(&mut filter)?);
+            external_endpoints.extend(read_endpoints::<Ipv6Addr>(&mut filter)?);
+        }
         Ok(State {
+            external_endpoints,
             interfaces: links
+                .into_iter()
                 .filter(|link| is_shoal_link(link) && link.master.is_none())
                 .map(|link| link.name)
                 .collect(),
@@ -137,6 +158,16 @@ impl HostFirewall {
             tables => Ok(tables?.into_iter().collect()),
         }
     }
+}
+
+fn read_endpoints<A: Address>(filter: &mut Filter) -> Result<Vec<ExternalEndpoint>, NetlinkError> {
+    let records = records::<A>(filter)?.into_iter();
+    Ok(records
+        .map(|(address, record)| ExternalEndpoint {
+            bridge: record.bridge,
+            address: address.to_string(),
+        })
+        .collect())
 }
 
 fn is_shoal_link(link: &Link) -> bool {

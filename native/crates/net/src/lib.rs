@@ -4,6 +4,7 @@
 mod connection_counts;
 pub mod encryption;
 mod error;
+pub mod external_bridge;
 pub mod hold;
 pub mod host_bridge;
 pub mod host_filter;
@@ -178,6 +179,10 @@ impl NetHandler {
         let (sandboxes, ports) = networks.dump(&|id| (self.container_netns)(id))?;
         let mut response =
             json!({ "sandboxes": sandboxes, "bridges": networks.dump_bridges()?, "ports": ports });
+        let external_bridges = networks.dump_external_bridges()?;
+        if !external_bridges.is_empty() {
+            response["externalBridges"] = json!(external_bridges);
+        }
         if let Some(encryption) = networks.dump_encryption()? {
             response["encryption"] = json!(encryption);
         }

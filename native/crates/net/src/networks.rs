@@ -3,6 +3,7 @@
 
 use crate::encryption::{DesiredEncryption, Encryption, EncryptionSnapshot};
 use crate::error::SandboxError;
+use crate::external_bridge::{self, snapshot::ExternalBridge};
 use crate::host_bridge::{self, HostBridgeSnapshot};
 use crate::ipv6;
 use crate::link::{self, BRIDGE, Vxlan};
@@ -157,8 +158,17 @@ impl Networks {
 
     /// Reads the bridges on the host back from the kernel.
     pub fn dump_bridges(&mut self) -> Result<Vec<HostBridgeSnapshot>, Failure> {
-        host_bridge::all(&mut self.host)
-            .map_err(|error| SandboxError::from(error).failure("reading the host's bridges"))
+        let to_failure = |error: SandboxError| error.failure("reading the host's bridges");
+        let mut bridges =
+            host_bridge::all(&mut self.host).map_err(|error| to_failure(error.into()))?;
+        bridges.extend(external_bridge::snapshot::in_use(&mut self.host).map_err(to_failure)?);
+        Ok(bridges)
+    }
+
+    /// Lists the bridges that Shoal did not create.
+    pub fn dump_external_bridges(&mut self) -> Result<Vec<ExternalBridge>, Failure> {
+        external_bridge::snapshot::available(&mut self.host)
+            .map_err(|error| error.failure("reading the bridges of other programs"))
     }
 
     /// Reads the encryption between nodes back from the kernel.
@@ -219,7 +229,9 @@ impl Networks {
                 }
                 Ok(())
             }
-            Operation::HostEndpointRemove { port, .. } => host_bridge::remove_endpoint(host, port),
+            Operation::HostEndpointRemove { bridge, port } => {
+                host_bridge::remove_endpoint(host, bridge, port)
+            }
             _ => self.apply_in_sandbox(operation, container, stale),
         }
     }

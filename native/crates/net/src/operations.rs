@@ -129,6 +129,12 @@ pub struct HostBridgeAdd {
     pub isolated: bool,
     /// An additional address at which containers can reach the host.
     pub local_route: Option<String>,
+    /// The IPv4 gateway is another machine, so the bridge does not get `address`.
+    #[serde(default)]
+    pub inhibit_ipv4: bool,
+    /// The bridge belongs to the operator, and is neither created nor changed.
+    #[serde(default)]
+    pub external: bool,
 }
 
 /// How the containers of a host bridge reach other networks.
@@ -418,6 +424,9 @@ impl Operation {
             Self::BridgeAdd {
                 sandbox, address, ..
             } => format!("adding the bridge with {address} to sandbox {sandbox:?}"),
+            Self::HostBridgeAdd(add) if add.external => {
+                format!("using the bridge {:?}", add.device)
+            }
             Self::HostBridgeAdd(add) => {
                 format!("creating the bridge {:?} with {}", add.device, add.address)
             }

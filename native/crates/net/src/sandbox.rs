@@ -108,7 +108,12 @@ pub fn add_endpoint(
         &bridge,
         container,
         endpoint,
-        (flags, 0),
+        veth::BridgePort {
+            flags,
+            group: 0,
+            mac: None,
+            mtu: endpoint.mtu,
+        },
         |_| Ok(()),
     )?;
     if let Some((address, _)) = endpoint.ipv6 {

@@ -12,6 +12,8 @@ const DIRECTORY: &str = "/proc/sys/net";
 /// Passes bridged packets through the packet filter.
 const BRIDGE_FILTER_SYSCTL: &str = "bridge/bridge-nf-call-iptables";
 const BRIDGE_FILTER_SYSCTL_IPV6: &str = "bridge/bridge-nf-call-ip6tables";
+/// The kernel treats any value but 0 as true. This one tells Shoal's change from the operator's.
+const ENABLED_BY_SHOAL: &str = "2";
 const MODPROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sets a sysctl unless it already has the value. Returns false if the kernel does not have it.
@@ -55,6 +57,34 @@ pub fn configure_host_interface(device: &str) -> io::Result<()> {
     extend_close_wait()
 }
 
+/// Lets replies to 127.0.0.1 arrive on an interface of the operator.
+pub fn enable_loopback_routing(device: &str) -> io::Result<()> {
+    replace(
+        &format!("ipv4/conf/{device}/route_localnet"),
+        "0",
+        ENABLED_BY_SHOAL,
+    )?;
+    extend_close_wait()
+}
+
+/// Undoes `enable_loopback_routing`.
+pub fn restore_loopback_routing(device: &str) -> io::Result<()> {
+    replace(
+        &format!("ipv4/conf/{device}/route_localnet"),
+        ENABLED_BY_SHOAL,
+        "0",
+    )
+}
+
+/// Sets a sysctl only if it has the value `old`.
+fn replace(name: &str, old: &str, new: &str) -> io::Result<()> {
+    let current = fs::read_to_string(Path::new(DIRECTORY).join(name));
+    if current.is_ok_and(|value| value.trim() == old) {
+        set(name, new)?;
+    }
+    Ok(())
+}
+
 /// Enables IPv6 on statically addressed interfaces, without duplicate address detection or router
 /// advertisements. Fails if the kernel has no IPv6.
 pub fn enable_ipv6_on(interfaces: &[&str]) -> io::Result<()> {
@@ -87,11 +117,7 @@ fn extend_close_wait() -> io::Result<()> {
     const CLOSE_WAIT: &str = "netfilter/nf_conntrack_tcp_timeout_close_wait";
     const KERNEL_DEFAULT_SECONDS: &str = "60";
     const CLOSE_WAIT_SECONDS: &str = "3600";
-    let current = fs::read_to_string(Path::new(DIRECTORY).join(CLOSE_WAIT));
-    if current.is_ok_and(|seconds| seconds.trim() == KERNEL_DEFAULT_SECONDS) {
-        set(CLOSE_WAIT, CLOSE_WAIT_SECONDS)?;
-    }
-    Ok(())
+    replace(CLOSE_WAIT, KERNEL_DEFAULT_SECONDS, CLOSE_WAIT_SECONDS)
 }
 
 /// Passes bridged packets through the packet filter, loading br_netfilter if necessary. Returns

@@ -13,13 +13,14 @@ use crate::netfilter::Filter;
 use crate::netfilter::transaction::{Data, Element};
 use crate::netlink::constants as nl;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
-use crate::operations::UplinkAdd;
+use crate::operations::{HostBridgeAdd, UplinkAdd};
 use crate::route;
 use crate::services::{self, HOST_GATEWAY, MASQUERADED, ROUTED};
 use crate::settings;
 use crate::types::{self, Address, Cidr};
 use crate::veth;
 use serde::Serialize;
+use std::collections::HashMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
@@ -41,6 +42,8 @@ pub struct Host {
     /// The alias of this core's bridges, which distinguishes them from those of another daemon on
     /// the host.
     pub owner: String,
+    /// The settings of the networks on the operator's bridges, by device name.
+    pub external_bridges: HashMap<String, HostBridgeAdd>,
 }
 
 /// The state of an uplink in the kernel.
@@ -60,17 +63,22 @@ impl Host {
     /// Opens the calling thread's namespace as the host, for the core whose sandboxes are in
     /// `directory`.
     pub fn open(directory: &Path) -> io::Result<Self> {
-        let mut owner = format!("shoal {}", directory.display());
-        while owner.len() > ALIAS_BYTES_MAX {
-            owner.pop();
-        }
         Ok(Self {
-            owner,
+            owner: fit_alias(format!("shoal {}", directory.display())),
+            external_bridges: HashMap::new(),
             namespace: namespace::open(Path::new("/proc/thread-self/ns/net"))?,
             socket: NetlinkSocket::open()?,
             filter: Filter::open(),
         })
     }
+}
+
+/// Shortens a text to the length that the alias of a link may have.
+pub fn fit_alias(mut text: String) -> String {
+    while text.len() > ALIAS_BYTES_MAX {
+        text.pop();
+    }
+    text
 }
 
 /// Returns whether a link is one of Shoal's uplinks. The name is not sufficient: it must have

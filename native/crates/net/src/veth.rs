@@ -47,14 +47,30 @@ pub struct PortFlags {
     pub isolated: bool,
 }
 
-/// Creates or repairs the pair, and configures the container's end. `socket` is in the bridge's namespace. A new port is put into
-/// the device group `group`, and `prepare` runs before it comes up. Returns whether the pair is new.
+/// The bridge's end of a pair.
+#[derive(Debug, Clone, Copy)]
+pub struct BridgePort {
+    pub flags: PortFlags,
+    pub group: u32,
+    /// If `None`, the kernel chooses the address.
+    pub mac: Option<Mac>,
+    /// It also limits the MTU of the container's end.
+    pub mtu: u32,
+}
+
+/// Creates or repairs the pair, and configures the container's end. `socket` is in the bridge's
+/// namespace. `prepare` runs before a new port comes up. Returns whether the pair is new.
 pub fn connect(
     socket: &mut NetlinkSocket,
     bridge: &Link,
     container: &OwnedFd,
     endpoint: &Endpoint<'_>,
-    (flags, group): (PortFlags, u32),
+    BridgePort {
+        flags,
+        group,
+        mac,
+        mtu,
+    }: BridgePort,
     prepare: impl FnOnce(&str) -> io::Result<()>,
 ) -> Result<bool, SandboxError> {
     let mut container_socket = namespace::inside(container, NetlinkSocket::open)?;
@@ -80,12 +96,20 @@ pub fn connect(
                 .u32(nl::IFLA_MTU, endpoint.mtu)
                 .namespace(container)
         });
-        let pair = pair.u32(nl::IFLA_MTU, endpoint.mtu);
+        let mut pair = pair.u32(nl::IFLA_MTU, mtu);
+        if let Some(mac) = mac {
+            pair = pair.attribute(nl::IFLA_ADDRESS, &mac.0);
+        }
         socket.request(&pair.u32(nl::IFLA_GROUP, group))?;
         prepare(endpoint.port)?;
     }
     let port = require(socket, endpoint.port)?;
-    enslave(socket, &port, bridge, endpoint.mtu)?;
+    if let Some(mac) = mac.filter(|mac| port.mac != Some(*mac)) {
+        socket.request(
+            &link::message(nl::RTM_SETLINK, port.index).attribute(nl::IFLA_ADDRESS, &mac.0),
+        )?;
+    }
+    enslave(socket, &port, bridge, mtu)?;
     set_flags(socket, port.index, flags)?;
     if !flags.learning {
         socket.request(
@@ -97,9 +121,12 @@ pub fn connect(
             .attribute(nl::NDA_LLADDR, &endpoint.mac.0),
         )?;
     }
-    if let Err(error) =
-        interface::configure(container, &mut container_socket, endpoint, endpoint.mtu)
-    {
+    if let Err(error) = interface::configure(
+        container,
+        &mut container_socket,
+        endpoint,
+        endpoint.mtu.min(mtu),
+    ) {
         // Remove the new port, which would otherwise be reported as a complete endpoint.
         if is_new {
             link::remove(socket, port.index)?;
