@@ -211,7 +211,7 @@ test("a bridge exists as long as its network, and another program's interface is
   await node.docker("network", "rm", "short");
   expect(await sh(node, "ip link; nft list ruleset")).not.toContain(bridge);
 
-  await node.inside("ip", "link", "add", "br-lan", "type", "bridge");
+  await node.inside("ip", "link", "add", "br-lan", "type", "veth");
   const refused = await node.dockerRun(
     "network",
     "create",

@@ -34,7 +34,8 @@ import {
   importClusterPort,
   importDataPathPort,
 } from "../model/defaults.ts";
-import { defaultBridgeSettings, withDefaultPools } from "../overlay-net/node/default-bridge.ts";
+import { withDefaultPools } from "../overlay-net/node/default-bridge.ts";
+import { defaultBridgeSettings } from "../overlay-net/plan/bridge-settings.ts";
 import { type Config, parseConfig } from "./config/config.ts";
 
 const defaultClusterPort = 2377;

@@ -81,7 +81,7 @@ export interface NodeEngine {
   readonly images: ImageStore;
   /** The repositories of the node's registry. Their blobs are stored with those of the images. */
   readonly repositories: Repositories;
-  readonly bridge: LocalNetwork;
+  readonly bridge: LocalNetwork | null;
   readonly ownNetworks: LocalNetworkStore;
   readonly networks: NodeNetworks;
   readonly records: ContainerRecords;
@@ -249,7 +249,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...plugins.warnings(),
       ...listProxyWarnings(http),
       ...appArmor.warnings(),
-      ...bridge.warnings,
+      ...(bridge?.warnings ?? []),
       ...networks.warnings(),
       ...(await foreignFiles()),
     ],

@@ -14,6 +14,7 @@ import {
 } from "../overlay-net/node/local-network-store.ts";
 import { gatewayNetworkName } from "../overlay-net/plan/gateway-network.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
+import { nameOption } from "../overlay-net/plan/plan-local.ts";
 import type { NativeCore } from "../wire/native-core.ts";
 import { hasDockerdSocket } from "./api-sockets.ts";
 
@@ -26,9 +27,10 @@ export async function openNetworks(
       readonly apiSocket: string | null;
       readonly nameServers: () => readonly string[];
     },
-): Promise<{ readonly bridge: DefaultBridge; readonly ownNetworks: LocalNetworkStore }> {
+): Promise<{ readonly bridge: DefaultBridge | null; readonly ownNetworks: LocalNetworkStore }> {
   const pools = withDefaultPools(options.pools);
-  const { bridges, sandboxes } = await options.native.call("network-dump", {});
+  const dump = () => options.native.call("network-dump", {});
+  const { bridges, externalBridges = [], sandboxes } = await dump();
   const uplinks = sandboxes.flatMap(({ uplink }) => uplink?.device ?? []);
   // Avoid dockerd's bridge names. A dockerd that starts later, for example by socket activation,
   // would take those bridges over.
@@ -36,7 +38,9 @@ export async function openNetworks(
     ? ["docker0", gatewayNetworkName]
     : [];
   const inspectHost = async (
-    ownBridges: readonly string[] = bridges.map(({ device }) => device),
+    ownBridges: readonly string[] = bridges.flatMap(({ device, external }) =>
+      external ? [] : device,
+    ),
   ) => {
     const isOwn = (device: string) =>
       ownBridges.includes(device) || uplinks.includes(device) || isUplinkName(device);
@@ -45,6 +49,7 @@ export async function openNetworks(
       connected: connectedNetworks(isOwn),
       interfaces: [...(await interfaceNames()), ...reserved],
       ownBridges,
+      externalBridges,
       nameServers: options.nameServers(),
     };
   };
@@ -56,6 +61,12 @@ export async function openNetworks(
     busyBridges: bridges.flatMap(({ device, ports }) => (ports.length > 0 ? device : [])),
     bootId: (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim(),
     otherSubnets: stored.flatMap(({ numbers }) => numbers?.subnet ?? []),
+    otherBridges: new Map(
+      stored.flatMap(({ numbers, spec }) => {
+        const device = spec.driverOptions[nameOption];
+        return numbers && device ? [[device, spec.name]] : [];
+      }),
+    ),
     otherIpv6Subnets: new Map(
       stored.flatMap(({ numbers, spec }) =>
         numbers?.ipv6 ? [[spec.name, numbers.ipv6.subnet]] : [],
@@ -77,6 +88,7 @@ export async function openNetworks(
       bridge,
       pools,
       machine: inspectHostWithConfiguredSubnet,
+      readExternalBridges: async () => (await dump()).externalBridges ?? [],
     }),
   };
 }

@@ -28,6 +28,8 @@ export type NetworkOp =
       readonly op: "host-bridge-add";
       readonly device: string;
       readonly localRoute?: string;
+      /** The bridge belongs to the operator, and is neither created, changed nor removed. */
+      readonly external?: true;
     } & NativeBridgeSettings)
   | { readonly op: "host-bridge-remove"; readonly device: string }
   /** Like endpoint-add, but for a bridge in the host namespace. */
@@ -210,9 +212,21 @@ export interface NativeBridgeSettings {
   readonly mode: "nat" | "routed" | "internal";
   /** If true, containers on the bridge cannot reach each other. */
   readonly isolated: boolean;
+  /** If true, the bridge does not get `address`. */
+  readonly inhibitIpv4?: true;
 }
-/** A bridge that this core created on the host. */
+/** A bridge that Shoal did not create. */
+export interface NativeExternalBridge {
+  readonly device: string;
+  readonly mtu: number;
+  /** Its IPv4 and IPv6 addresses with their prefix lengths, in the kernel's order. */
+  readonly addresses: readonly string[];
+  /** Whether it has ports other than those of Shoal's containers. */
+  readonly hasOtherPorts: boolean;
+}
+/** A bridge on the host that this core created, or an external one that it uses. */
 export interface NativeHostBridge {
+  readonly external?: true;
   readonly device: string;
   /** Null if the bridge is down, or lacks its address or its filter rules. */
   readonly settings: NativeBridgeSettings | null;

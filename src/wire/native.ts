@@ -11,6 +11,7 @@ import type { NativeFirewallCall, NativeFirewallResults } from "./native-firewal
 import type { NativeMeshCall, NativeMeshResults } from "./native-mesh.ts";
 import type {
   NativeEncryption,
+  NativeExternalBridge,
   NativeHostBridge,
   NativePort,
   NativeSandbox,
@@ -492,6 +493,7 @@ export interface NativeResults
   readonly "network-dump": {
     readonly sandboxes: readonly NativeSandbox[];
     readonly bridges: readonly NativeHostBridge[];
+    readonly externalBridges?: readonly NativeExternalBridge[];
     readonly ports: readonly NativePort[];
     /**
      * Absent if nothing is encrypted. Its remotes and secrets are empty if the kernel's state

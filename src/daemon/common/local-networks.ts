@@ -34,7 +34,7 @@ export interface LocalNetworks {
 }
 export interface LocalNetworksOptions {
   readonly engineId: string;
-  readonly bridge: LocalSubnet;
+  readonly bridge: LocalSubnet | null;
   readonly startedAtMs: number;
   readonly store: LocalNetworkStore;
   readonly containers: () => Promise<readonly Container[]>;
@@ -53,14 +53,7 @@ export interface LocalNetworksOptions {
 export function createLocalNetworks(options: LocalNetworksOptions): LocalNetworks {
   const { bridge, engineId, store, startedAtMs } = options;
   const predefined = [
-    {
-      name: "bridge",
-      driver: "bridge",
-      subnet: { block: bridge.subnet, gateway: bridge.gateway },
-      addressRange: bridge.addressRange,
-      ...(bridge.ipv6 !== undefined && { ipv6: bridge.ipv6 }),
-      driverOptions: bridgeOptions(bridge),
-    },
+    ...(bridge === null ? [] : [describeDefaultBridge(bridge)]),
     { name: "host", driver: "host", subnet: null },
     { name: "none", driver: "null", subnet: null },
   ].map((network) => ({
@@ -153,6 +146,17 @@ export function refuseLocalNetworks(
       `The network ${local.name} cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.`,
     );
   }
+}
+
+function describeDefaultBridge(bridge: LocalSubnet): Omit<LocalNetwork, "id" | "createdAtMs"> {
+  return {
+    name: "bridge",
+    driver: "bridge",
+    subnet: { block: bridge.subnet, gateway: bridge.gateway },
+    addressRange: bridge.addressRange,
+    ...(bridge.ipv6 !== undefined && { ipv6: bridge.ipv6 }),
+    driverOptions: bridgeOptions(bridge),
+  };
 }
 
 /**

@@ -22,7 +22,8 @@ import type { GenericResource } from "../../model/resources.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import { ulimitNames } from "../../model/validate.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
-import type { AddressPool, BridgeSettings } from "../../overlay-net/node/default-bridge.ts";
+import type { AddressPool } from "../../overlay-net/node/default-bridge.ts";
+import type { BridgeSettings } from "../../overlay-net/plan/bridge-settings.ts";
 import { collectNotices, collectWarnings } from "./dockerd-keys.ts";
 import {
   collectNetworkNotices,

@@ -50,8 +50,6 @@ function withToleratedValues(tolerates: RegExp, key: DockerdKey): DockerdKey {
 
 const noContainerd = "Shoal does not use containerd.";
 const noRealtime = "Shoal does not give containers real-time CPU time.";
-const ownGateway = "Containers on the default bridge network always use its own gateway.";
-const useMacvlan = "Create a macvlan network with --gateway instead.";
 const raftTiming = "Shoal sets the Raft timeouts itself.";
 const useSlowdown = 'Use "slowdown" to lengthen them.';
 const rootOnly = "Remove the setting, and run containers with --user.";
@@ -83,13 +81,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
     [],
     "Shoal does not run authorization plugins.",
     "Restrict the API with the socket's group or with TLS client certificates.",
-  ),
-  defineKey(
-    "bip6",
-    "text",
-    [""],
-    "Shoal chooses the IPv6 gateway of the default bridge network.",
-    'Set the subnet with "fixed-cidr-v6".',
   ),
   defineKey(
     "bridge-accept-fwmark",
@@ -125,8 +116,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
     noContainerd,
     "Run containerd as a separate service for Kubernetes.",
   ),
-  defineKey("default-gateway", "text", [""], ownGateway, useMacvlan),
-  defineKey("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
   defineKey(
     "default-stop-timeout",
     "count",

@@ -3,16 +3,22 @@ import { isIP } from "node:net";
 import type { ResolvConf } from "../../engine/containers/etc-files.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { contains, formatCidr, formatIpv4, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
-import { formatCidr6, parseCidr6 } from "../../lib/ipv6.ts";
+import { formatCidr6, formatIpv6, parseCidr6, parseIpv6 } from "../../lib/ipv6.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
 import { enableIpv4Option, enableIpv6Option, parseBoolean } from "../../model/network-options.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
+import { defaultGateway, isHostAddress } from "../../overlay-net/plan/addresses.ts";
 import {
   type BridgeSettings,
   defaultBridgeSettings,
-} from "../../overlay-net/node/default-bridge.ts";
-import { defaultGateway, isHostAddress } from "../../overlay-net/plan/addresses.ts";
-import { driverOptionsProblem } from "../../overlay-net/plan/plan-local.ts";
+  noBridge,
+} from "../../overlay-net/plan/bridge-settings.ts";
+import { isWithin } from "../../overlay-net/plan/external-bridge.ts";
+import {
+  deviceNamePattern,
+  deviceNameRule,
+  driverOptionsProblem,
+} from "../../overlay-net/plan/plan-local.ts";
 import { prefixLengthMin } from "../../overlay-net/plan/subnets.ts";
 import type { Settings } from "./settings.ts";
 
@@ -22,6 +28,7 @@ const ipv6MtuMin = 1280;
 const mtuMax = 65_535;
 
 export function readBridgeSettings(settings: Settings): BridgeSettings {
+  const device = readBridgeDevice(settings);
   const ipv6 = readBridgeIpv6(settings);
   const mtu = settings.count("mtu") || defaultBridgeSettings.mtu;
   const minimumMtu = ipv6 === null ? mtuMin : ipv6MtuMin;
@@ -38,7 +45,8 @@ export function readBridgeSettings(settings: Settings): BridgeSettings {
   }
   if (parseIpv4(ip) === null) throw invalid("ip", ip, "use an IPv4 address of this host");
   return {
-    device: settings.text("bridge"),
+    device,
+    ...readRouters(settings),
     ipv4: parseBridgeIpv4(settings.text("bip"), settings.text("fixed-cidr")),
     ipv6,
     mtu,
@@ -47,12 +55,37 @@ export function readBridgeSettings(settings: Settings): BridgeSettings {
   };
 }
 
+function readBridgeDevice(settings: Settings): string | null {
+  const device = settings.text("bridge");
+  if (device === null) return null;
+  const conflict = ["bip", "bip6"].find((key) => settings.text(key) !== null);
+  if (conflict !== undefined) {
+    throw failure(
+      "invalid",
+      `You specified -b & --${conflict}, mutually exclusive options. Please specify only one`,
+    );
+  }
+  if (deviceNamePattern.test(device)) return device;
+  throw invalid("bridge", device, `use "${noBridge}", or ${deviceNameRule}`);
+}
+
+function readRouters(settings: Settings): Pick<BridgeSettings, "routers"> {
+  const ipv4 = settings.text("default-gateway");
+  if (ipv4 !== null && parseIpv4(ipv4) === null)
+    throw invalid("default-gateway", ipv4, "use an IPv4 address");
+  const text = settings.switch("ipv6") ? settings.text("default-gateway-v6") : null;
+  if (text === null) return ipv4 === null ? {} : { routers: { ipv4 } };
+  const ipv6 = parseIpv6(text);
+  if (ipv6 === null) throw invalid("default-gateway-v6", text, "use an IPv6 address");
+  return { routers: { ...(ipv4 !== null && { ipv4 }), ipv6: formatIpv6(ipv6) } };
+}
+
 function parseBridgeIpv4(bip: string | null, fixedCidr: string | null): BridgeSettings["ipv4"] {
   const range = fixedCidr === null ? null : validateCidr("fixed-cidr", fixedCidr).block;
   if (bip === null) {
     if (range === null) return null;
     const subnet = formatCidr(range);
-    return { subnet, gateway: formatIpv4(defaultGateway(range)), addressRange: null };
+    return { subnet, gateway: formatIpv4(defaultGateway(range)), addressRange: subnet };
   }
   const { address, block } = validateCidr("bip", bip);
   if (!isHostAddress(block, address)) {
@@ -82,18 +115,46 @@ function validateCidr(key: string, text: string): NonNullable<ReturnType<typeof 
 
 function readBridgeIpv6(settings: Settings): BridgeSettings["ipv6"] {
   if (settings.switch("ipv6") !== true) return null;
-  const text = settings.text("fixed-cidr-v6");
-  if (text === null) return { subnet: null };
-  const block = parseCidr6(text)?.block;
-  if (block === undefined) throw invalid("fixed-cidr-v6", text, "use a subnet such as fd00::/64");
-  return { subnet: formatCidr6(block) };
+  const fixed = readCidr6(settings, "fixed-cidr-v6", "a subnet such as fd00::/64");
+  const range = fixed && formatCidr6(fixed.block);
+  const bip = readCidr6(settings, "bip6", "the address of the gateway, such as fd00::1/64");
+  if (bip === null) return { subnet: range, gateway: null, ...(range !== null && { range }) };
+  const subnet = formatCidr6(bip.block);
+  if (range !== null && !isWithin(range, subnet)) {
+    throw invalid("fixed-cidr-v6", range, `it must be within ${subnet}, the subnet of bip6`);
+  }
+  return { subnet, gateway: formatIpv6(bip.address), ...(range !== null && { range }) };
+}
+
+function readCidr6(
+  settings: Settings,
+  key: string,
+  expected: string,
+): ReturnType<typeof parseCidr6> {
+  const text = settings.text(key);
+  if (text === null) return null;
+  const cidr = parseCidr6(text);
+  if (cidr === null) throw invalid(key, text, `use ${expected}`);
+  return cidr;
+}
+
+function unusedBridgeNotices(settings: Settings): readonly string[] {
+  const notices = (keys: readonly string[], reason: string) =>
+    keys
+      .filter((key) => settings.items(key).some(Boolean))
+      .map((key) => `The setting "${key}" has no effect, because ${reason}.`);
+  const ipv6Keys = ["bip6", "default-gateway-v6", "fixed-cidr-v6"];
+  if (settings.text("bridge") === noBridge) {
+    const keys = ["default-gateway", "fixed-cidr", "icc", "ip", "ipv6", "mtu", ...ipv6Keys];
+    return notices(keys, `"bridge" is "${noBridge}"`);
+  }
+  return settings.switch("ipv6") ? [] : notices(ipv6Keys, '"ipv6" is not true');
 }
 
 /** Returns a log message for each network setting that has no effect, or less effect than in dockerd. */
 export function collectNetworkNotices(settings: Settings): readonly string[] {
-  const unused = settings.text("fixed-cidr-v6") !== null && settings.switch("ipv6") !== true;
   return [
-    ...(unused ? ['The setting "fixed-cidr-v6" has no effect, because "ipv6" is not true.'] : []),
+    ...unusedBridgeNotices(settings),
     ...["iptables", "ip6tables"]
       .filter((key) => settings.switch(key) === false)
       .map(

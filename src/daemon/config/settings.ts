@@ -24,6 +24,7 @@ interface Setting {
 const settings: readonly Setting[] = [
   ...dockerdKeys,
   text("bip", "Gateway address and prefix length of the default bridge network"),
+  text("bip6", "IPv6 gateway address and prefix length of the default bridge network"),
   { ...text("bridge", 'Existing bridge for the default bridge network, or "none"'), short: "b" },
   text("cgroup-parent", 'Parent cgroup of containers (default "/shoal")'),
   text(
@@ -47,6 +48,8 @@ const settings: readonly Setting[] = [
     "default-cgroupns-mode",
     "Default cgroup namespace of standalone containers: private or host",
   ),
+  text("default-gateway", "IPv4 router for containers on the default bridge network"),
+  text("default-gateway-v6", "IPv6 router for containers on the default bridge network"),
   text("default-runtime", "Default OCI runtime for containers (default: the built-in runtime)"),
   {
     key: "runtimes",

@@ -10,6 +10,7 @@ import type { Log } from "../../lib/log.ts";
 import type { NativeResults } from "../../wire/native.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { HostFirewall } from "../node/host-firewall.ts";
+import { endpointKey } from "../plan/host-interfaces.ts";
 import { ChangeRecord } from "./change-record.ts";
 import { Firewalld } from "./firewalld.ts";
 import { enableForwarding, type Family, forwardsSelectively, isForwarding } from "./forwarding.ts";
@@ -155,7 +156,8 @@ export class ManagedFirewall implements HostFirewall {
 
   async #update(): Promise<void> {
     await this.#rulesJob.run();
-    const { interfaces } = this.#state;
+    const { externalEndpoints = [], interfaces: devices } = this.#state;
+    const interfaces = [...devices, ...externalEndpoints.map(endpointKey)];
     await this.#zoneJob.run();
     const requested = new Set(this.#requestedInterfaces.split(","));
     this.#allowedInterfaces = new Set(interfaces.filter((name) => requested.has(name)));

@@ -1,9 +1,10 @@
 /**
- * Plans Shoal's changes to an iptables filter table. The rules use only interface names and verdicts:
+ * Plans Shoal's changes to an iptables filter table. The rules use only interface names, addresses and verdicts:
  * iptables-nft stores those as native expressions, so they survive `nft list ruleset` and `nft -f`.
  */
 
 import { meshDevicePrefix } from "../../features/mesh/model/addresses.ts";
+import type { ExternalEndpoint } from "../../wire/native-firewall.ts";
 
 export const userChain = "DOCKER-USER";
 export const forwardChain = "SHOAL-FORWARD";
@@ -28,6 +29,8 @@ export interface FilterTable {
 export interface DesiredRules {
   readonly interfaces: readonly string[];
   readonly foreignBridges: readonly string[];
+  /** The endpoints of this table's address family. */
+  readonly externalEndpoints?: readonly ExternalEndpoint[];
   /** Whether to set the FORWARD policy to DROP. */
   readonly setsPolicy: boolean;
   /**
@@ -65,6 +68,9 @@ export function restrictsPorts(table: FilterTable): boolean {
  */
 export function planRules(table: FilterTable, desired: DesiredRules): readonly string[] {
   const foreignBridges = desired.foreignBridges.filter((name) => safeNamePattern.test(name));
+  const endpoints = (desired.externalEndpoints ?? []).filter(({ bridge }) =>
+    safeNamePattern.test(bridge),
+  );
   const inAndOutRules = (name: string, target: string) => [
     `-i ${name} -j ${target}`,
     `-o ${name} -j ${target}`,
@@ -73,7 +79,13 @@ export function planRules(table: FilterTable, desired: DesiredRules): readonly s
     // Leave dockerd's bridges to dockerd's rules, which also protect its containers from Shoal's.
     ...foreignBridges
       .filter((name) => dockerdBridgePattern.test(name))
+      .filter((name) => !endpoints.some(({ bridge }) => bridge === name))
       .flatMap((name) => inAndOutRules(name, "RETURN")),
+    // The firewall still decides about the other machines on the operator's bridges.
+    ...endpoints.flatMap(({ address, bridge }) => {
+      const host = `${address}/${address.includes(":") ? 128 : 32}`;
+      return [`-s ${host} -i ${bridge} -j ACCEPT`, `-d ${host} -o ${bridge} -j ACCEPT`];
+    }),
     ...desired.interfaces
       .filter((name) => safeNamePattern.test(name))
       .flatMap((name) => inAndOutRules(name, "ACCEPT")),

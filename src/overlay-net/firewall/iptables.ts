@@ -114,10 +114,13 @@ export class Iptables {
     // After a reboot, saved rules can contain Shoal's policy together with its exception for bridges.
     const ownsPolicy =
       isDefault && (record.list("policy").includes(family) || table.chains.has(bridgedChain));
+    const externalEndpoints = (state.externalEndpoints ?? []).filter(
+      ({ address }) => address.includes(":") === (family === "IPv6"),
+    );
     const commands = enabled
-      ? planRules(table, { ...state, setsPolicy, ownsPolicy })
+      ? planRules(table, { ...state, externalEndpoints, setsPolicy, ownsPolicy })
       : planRemoval(table);
-    const key = JSON.stringify([state.interfaces, state.foreignBridges]);
+    const key = JSON.stringify([state.interfaces, state.foreignBridges, externalEndpoints]);
     if (commands.length > 0) {
       const input = ["*filter", ...commands, "COMMIT", ""].join("\n");
       await runProgram(`${tool}-restore`, [...waitForLock, "--noflush"], input);

@@ -12,7 +12,7 @@ import type { PublishedPort } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
 import { findGatewayRequirement, gatewayAttachment } from "../plan/gateway-network.ts";
 import { deriveIpv6Address, type Ipv6Subnet, ipv6Problem } from "../plan/ipv6.ts";
-import { type LocalNetwork, localAttachment } from "../plan/local-network.ts";
+import { findDefaultBridge, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
 import {
   egressGateways,
   findEgress,
@@ -44,7 +44,7 @@ export interface UserContainerNetworksOptions {
 }
 
 /** The properties of a network that matter to the containers on it. */
-interface NetworkInfo {
+interface NetworkInfo extends Pick<LocalNetwork, "routers"> {
   readonly id: string;
   readonly name: string;
   readonly gateway: string;
@@ -85,7 +85,16 @@ export class UserContainerNetworks implements ContainerNetworks {
     return await Promise.all(resolved);
   }
 
+  /** As in dockerd, a container starts without the network `bridge` if the daemon has none. */
+  #isDisabled({ networkId, networkName }: EndpointConfig): boolean {
+    return (
+      [networkId, networkName].includes("bridge") &&
+      findDefaultBridge(this.#options.locals()) === undefined
+    );
+  }
+
   async #resolveOne(endpoint: EndpointConfig): Promise<EndpointConfig> {
+    if (this.#isDisabled(endpoint)) return endpoint;
     const { address, ipv6Address } = endpoint;
     const reference = endpoint.networkId || endpoint.networkName;
     const network = this.#findLocal(reference);
@@ -139,16 +148,12 @@ export class UserContainerNetworks implements ContainerNetworks {
     const { containerId = null, hostPorts = [] } = previousUser ?? {};
     const networkIds = (items: readonly { readonly networkId: string }[]) =>
       items.map((item) => item.networkId);
+    const endpoints = hostConfig.endpoints.filter((endpoint) => !this.#isDisabled(endpoint));
     try {
-      const swarmAttachments = await this.#joinSwarmNetworks(container, hostConfig.endpoints);
+      const swarmAttachments = await this.#joinSwarmNetworks(container, endpoints);
       if (swarmAttachments.size > 0) await this.#options.reconciler.ensureGateway();
       const previous = previousUser?.attachments ?? [];
-      const attached = this.#buildAttachments(
-        container,
-        hostConfig.endpoints,
-        previous,
-        swarmAttachments,
-      );
+      const attached = this.#buildAttachments(container, endpoints, previous, swarmAttachments);
       const attachments = [...attached, ...this.#gatewayAttachments(container, attached, previous)];
       this.#register(container, attachments, { containerId, hostPorts });
       await this.#openPorts(container, hostConfig);
@@ -173,7 +178,15 @@ export class UserContainerNetworks implements ContainerNetworks {
     const isConnected =
       this.#publishedNetworks.has(containerId) || (user?.attachments.length ?? 0) > 0;
     if (user === null || !isConnected) return;
-    await reconciler.applyFor(containerId);
+    try {
+      await reconciler.applyFor(containerId);
+    } catch (error) {
+      // Another machine on the operator's bridge may have the address.
+      for (const network of this.#options.locals()) {
+        if (network.external) users.getAllocator(network).discardOnRelease(containerId);
+      }
+      throw error;
+    }
     this.#publishChanges(
       containerId,
       user.attachments.flatMap(({ isGateway, networkId }) =>

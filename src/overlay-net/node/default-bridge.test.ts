@@ -3,9 +3,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { silentLog } from "../../lib/log.ts";
+import { defaultBridgeSettings } from "../plan/bridge-settings.ts";
 import {
   chooseSubnet,
-  defaultBridgeSettings,
   defaultPools,
   openDefaultBridge,
   withDefaultPools,
@@ -92,7 +92,7 @@ test.each([
 ])("after a restart, the default bridge %s", async (_, change, subnet) => {
   const first = await firstStart();
   await openDefaultBridge(first);
-  expect((await openDefaultBridge({ ...first, ...change })).subnet).toBe(subnet);
+  expect((await openDefaultBridge({ ...first, ...change }))?.subnet).toBe(subnet);
 });
 
 test("after bip is removed, the bridge returns to the pools once its containers have stopped", async () => {
@@ -112,6 +112,68 @@ test.each([
   await expect(openDefaultBridge({ ...(await firstStart()), settings, ...change })).rejects.toThrow(
     message,
   );
+});
+
+const addresses = ["10.8.0.9/24", "10.9.0.9/23", "10.9.0.10/23", "fe80::9/64", "fd00::9/64"];
+const hostWith = (bridge: object = {}) => ({
+  routes: ["10.8.0.0/24", "10.9.0.0/23"],
+  interfaces: ["eth0", "br0"],
+  externalBridges: [{ device: "br0", mtu: 1400, addresses, hasOtherPorts: false, ...bridge }],
+});
+const fixedCidr = { ipv4: { ...ipv4, addressRange: ipv4.subnet } };
+const anyIpv6 = { ipv6: { subnet: null, gateway: null } };
+const openOnBridge = async (change: object, bridge: object, others: object = {}) =>
+  await openDefaultBridge({
+    ...(await firstStart()),
+    machine: hostWith(bridge),
+    settings: { ...defaultBridgeSettings, device: "br0", ...change },
+    ...others,
+  });
+
+test.each([
+  [{}, {}, { bridgeName: "br0", external: true, gateway: "10.8.0.9", mtu: 1400, warnings: [] }],
+  [fixedCidr, {}, { subnet: "10.9.0.0/23", gateway: "10.9.0.9", reservedAddresses: ["10.9.0.10"] }],
+  [anyIpv6, {}, { ipv6: { subnet: "fd00::/64", gateway: "fd00::9" } }],
+  [
+    { ...anyIpv6, routers: { ipv4: "10.8.0.1", ipv6: "fd00::2" } },
+    {},
+    { reservedAddresses: ["10.8.0.1", "10.8.0.2"] },
+  ],
+  [{}, { hasOtherPorts: true }, { warnings: [expect.stringContaining('Set "fixed-cidr"')] }],
+  [fixedCidr, { addresses: [] }, { warnings: [expect.stringContaining("10.9.0.254/24")] }],
+  [{ device: "docker0" }, {}, { bridgeName: "docker0", subnet: "172.17.0.0/16" }],
+])("the settings %j fit the operator's bridge %j", async (change, bridge, want) => {
+  expect(await openOnBridge(change, bridge)).toMatchObject(want);
+});
+
+test.each([
+  [{ device: "br1" }, {}, {}, "must be created manually"],
+  [{ device: "eth0" }, {}, {}, "is not a bridge"],
+  [{ mtu: 9000 }, {}, {}, "larger than the MTU 1400"],
+  [{ routers: { ipv4: "10.7.0.1" } }, {}, {}, "must be within 10.8.0.0/24"],
+  [fixedCidr, { addresses: ["10.9.0.9/25"] }, {}, "choose a range within 10.9.0.0/25"],
+  [fixedCidr, { addresses: [], hasOtherPorts: true }, {}, "has no IPv4 address"],
+  [anyIpv6, { addresses: ["10.8.0.9/24", "fe80::9/64"] }, {}, "has no IPv6 address"],
+  [{}, {}, { otherBridges: new Map([["br0", "lan"]]) }, "the network lan uses it"],
+])("the settings %j are refused on the bridge %j", async (change, bridge, others, message) => {
+  await expect(openOnBridge(change, bridge, others)).rejects.toThrow(message);
+});
+
+test.each([
+  [null, "br0", "docker0", "br0"],
+  [null, "none", "docker0", undefined],
+  ["br0", null, "br0", "docker0"],
+  ["br0", "none", "br0", undefined],
+])("a change of bridge from %s to %s waits for containers", async (from, to, before, after) => {
+  const options = { ...(await firstStart()), machine: hostWith() };
+  const open = (device: string | null, ...busyBridges: string[]) =>
+    openDefaultBridge({ ...options, busyBridges, settings: { ...defaultBridgeSettings, device } });
+  const first = await open(from);
+  expect(await open(to, before)).toEqual({
+    ...first,
+    warnings: [expect.stringContaining("keeps")],
+  });
+  expect((await open(to))?.bridgeName).toBe(after);
 });
 
 async function firstStart() {

@@ -10,43 +10,23 @@ import { formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { Log } from "../../lib/log.ts";
 import { defaultGateway, firstFreeSubnet } from "../plan/addresses.ts";
 import {
+  type BridgeSettings,
+  defaultBridgeSettings,
+  externalBridgeWarnings,
+  fitBridgeSettings,
+  noBridge,
+} from "../plan/bridge-settings.ts";
+import { isWithin, reserveKnownAddresses } from "../plan/external-bridge.ts";
+import {
   chooseBridgeName,
   defaultBridgeName,
+  findExternalBridge,
   type HostNetworkInfo,
   overlapsHost,
 } from "../plan/host-bridges.ts";
 import { chooseLocalIpv6Subnet, planIpv6, requireSubnet } from "../plan/ipv6.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { localUplinkName } from "../plan/plan.ts";
-
-export interface BridgeSettings {
-  /** The value of `bridge`. If null, the daemon creates the bridge. */
-  readonly device: string | null;
-  /** The settings from `bip` and `fixed-cidr`. If null, the subnet comes from the address pools. */
-  readonly ipv4: {
-    readonly subnet: string;
-    readonly gateway: string;
-    readonly addressRange: string | null;
-  } | null;
-  /**
-   * The IPv6 settings, or null if IPv6 is disabled. If the subnet is null, the daemon chooses one.
-   */
-  readonly ipv6: { readonly subnet: string | null } | null;
-  readonly mtu: number;
-  /** True if `icc` is false. */
-  readonly isolated: boolean;
-  /** The default host address for published ports. Null means all addresses. */
-  readonly portAddress: string | null;
-}
-
-export const defaultBridgeSettings: BridgeSettings = {
-  device: null,
-  ipv4: null,
-  ipv6: null,
-  mtu: 1500,
-  isolated: false,
-  portAddress: null,
-};
 
 export interface AddressPool {
   /** The pool's address range in CIDR notation. */
@@ -88,6 +68,8 @@ export interface BridgeOptions {
   readonly otherSubnets: readonly string[];
   /** The IPv6 subnets of this node's user-defined networks, keyed by network name. */
   readonly otherIpv6Subnets?: ReadonlyMap<string, string>;
+  /** The names of this node's user-defined networks, keyed by the bridge name that they request. */
+  readonly otherBridges?: ReadonlyMap<string, string>;
   readonly settings?: BridgeSettings;
   readonly pools: readonly AddressPool[];
   readonly log: Log;
@@ -96,13 +78,16 @@ export interface BridgeOptions {
 /** The properties of the default bridge network that cannot change while containers are connected. */
 type Layout = Pick<
   LocalNetwork,
-  "subnet" | "gateway" | "addressRange" | "mtu" | "ipv6" | "isolated"
->;
+  "subnet" | "gateway" | "addressRange" | "mtu" | "ipv6" | "isolated" | "routers"
+> & {
+  /** The operator's bridge. Absent if Shoal creates the bridge. */
+  readonly device?: string;
+};
 
 /** The content of local-network.json. Earlier releases wrote only `subnet` and `bootId`. */
 interface SavedBridge extends Partial<Layout> {
   readonly bootId?: string;
-  /** True if the subnet came from `bip` or `fixed-cidr`. */
+  /** True if the subnet came from `bridge`, `bip` or `fixed-cidr`. */
   readonly isConfigured?: boolean;
 }
 
@@ -114,17 +99,20 @@ export interface DefaultBridge extends LocalNetwork {
 /** The number of routes, name servers and networks that an error names. */
 const causesMax = 5;
 const deferredWarning =
-  "The default bridge network keeps its previous settings, because containers are connected to it. To apply the changed settings (bip, fixed-cidr, ipv6, fixed-cidr-v6, mtu, icc), stop these containers and restart the daemon.";
+  "The default bridge network keeps its previous settings, because containers are connected to it. To apply the changed settings (bridge, bip, bip6, fixed-cidr, fixed-cidr-v6, default-gateway, default-gateway-v6, ipv6, mtu, icc), stop these containers and restart the daemon.";
 
-/** Opens the default bridge network. Its layout never changes while containers are connected. */
-export async function openDefaultBridge(options: BridgeOptions): Promise<DefaultBridge> {
+/**
+ * Opens the default bridge network, or returns null if it is disabled. Its layout never changes
+ * while containers are connected.
+ */
+export async function openDefaultBridge(options: BridgeOptions): Promise<DefaultBridge | null> {
   const {
     bootId,
     dataRoot,
     engineId,
     log,
     machine: hostNetwork,
-    settings = defaultBridgeSettings,
+    settings: configured = defaultBridgeSettings,
   } = options;
   const path = join(dataRoot, "local-network.json");
   const saved = ((await readChecked(path)) ?? {}) as SavedBridge;
@@ -132,40 +120,96 @@ export async function openDefaultBridge(options: BridgeOptions): Promise<Default
     throw failure("internal", `reading ${path}: "${saved.subnet}" is not a valid subnet`);
   }
   const id = localNetworkId(engineId, "bridge");
-  const bridgeName = chooseBridgeName(["docker0", "shoal0"], defaultBridgeName(id), hostNetwork);
+  const ownName = chooseBridgeName(["docker0", "shoal0"], defaultBridgeName(id), hostNetwork);
   const isInUse =
-    options.busyBridges?.includes(bridgeName) ||
+    options.busyBridges?.includes(saved.device ?? ownName) ||
     hostNetwork.interfaces.includes(localUplinkName({ number: 0 }));
   const current = isInUse ? savedLayout(saved) : null;
-  const ipv4 = settings.ipv4 ?? defaultIpv4Layout(selectPoolSubnet(options, saved, isInUse));
-  // Do not reject the subnet of a running network because of a route that was added later.
-  if (settings.ipv4 !== null && ipv4.subnet !== current?.subnet)
-    checkNoOverlap(ipv4.subnet, options);
-  const desiredLayout: Layout = {
-    ...ipv4,
-    mtu: settings.mtu,
-    isolated: settings.isolated,
-    ...planIpv6Layout(ipv4, settings, options, saved),
-  };
-  const layout = current ?? desiredLayout;
-  const isDeferred = !isDeepStrictEqual(layout, desiredLayout);
+  const settings =
+    configured.device === noBridge ? null : fitBridgeSettings(configured, hostNetwork);
+  const desiredLayout = settings && planLayout(settings, options, saved, current);
+  const isDeferred =
+    current !== null && (desiredLayout === null || !isSameLayout(current, desiredLayout));
   if (isDeferred) log.warn({ current, wanted: desiredLayout }, deferredWarning);
-  const isConfigured = isDeferred ? saved.isConfigured === true : settings.ipv4 !== null;
+  const layout = isDeferred ? current : desiredLayout;
+  const isConfigured = isDeferred ? saved.isConfigured === true : Boolean(settings?.ipv4);
   const updated: SavedBridge = { ...layout, bootId, isConfigured };
   if (!isDeepStrictEqual(updated, saved)) await writeChecked(path, updated);
-  return {
+  if (layout === null) return null;
+  const { device, ...addressing } = layout;
+  const network: LocalNetwork = {
     id,
     name: "bridge",
     number: 0,
-    bridgeName,
-    ...(overlapsHost(layout.subnet, hostNetwork) && { overlapsHost: true }),
-    ...layout,
+    bridgeName: device ?? ownName,
+    ...(device !== undefined && { external: true }),
+    ...(device === undefined && overlapsHost(layout.subnet, hostNetwork) && { overlapsHost: true }),
+    ...addressing,
     reservedAddresses: [],
     isStatic: false,
     internal: false,
-    portAddress: settings.portAddress,
-    warnings: isDeferred ? [`WARNING: ${deferredWarning}`] : [],
+    portAddress: configured.portAddress,
   };
+  const bridge = findExternalBridge(hostNetwork, device);
+  const warnings = [
+    ...(isDeferred ? [deferredWarning] : []),
+    ...(bridge ? externalBridgeWarnings(network, bridge) : []),
+  ];
+  return {
+    ...reserveKnownAddresses(network, bridge),
+    warnings: warnings.map((text) => `WARNING: ${text}`),
+  };
+}
+
+/** Returns the layout that the settings ask for. `current` is the one that containers use. */
+function planLayout(
+  settings: BridgeSettings,
+  options: BridgeOptions,
+  saved: SavedBridge,
+  current: Layout | null,
+): Layout {
+  const { device, isolated, mtu, routers } = settings;
+  const otherNetwork = options.otherBridges?.get(device ?? "");
+  if (otherNetwork !== undefined) {
+    throw failure(
+      "invalid",
+      `invalid bridge "${device}": the network ${otherNetwork} uses it; start without the setting and remove that network`,
+    );
+  }
+  const ipv4 =
+    settings.ipv4 ?? defaultIpv4Layout(selectPoolSubnet(options, saved, current !== null));
+  // Do not reject the subnet of a running network because of a route that was added later.
+  if (settings.ipv4 !== null && ipv4.subnet !== current?.subnet)
+    checkNoOverlap(ipv4.subnet, device, options);
+  const ipv6Layout = planIpv6Layout(ipv4, settings, options, saved);
+  checkRouter("default-gateway", routers?.ipv4, ipv4.subnet);
+  checkRouter("default-gateway-v6", routers?.ipv6, ipv6Layout.ipv6?.subnet);
+  return {
+    ...ipv4,
+    ...ipv6Layout,
+    mtu,
+    isolated,
+    ...(routers && { routers }),
+    ...(device !== null && { device }),
+  };
+}
+
+function checkRouter(key: string, address: string | undefined, subnet: string | undefined): void {
+  if (address === undefined || subnet === undefined || isWithin(address, subnet)) return;
+  throw failure(
+    "invalid",
+    `invalid ${key} "${address}": it must be within ${subnet}, the subnet of the default bridge network`,
+  );
+}
+
+/** A range that covers the whole subnet is the same as no range. */
+function isSameLayout(first: Layout, second: Layout): boolean {
+  const withRanges = ({ addressRange, ipv6, ...layout }: Layout) => ({
+    ...layout,
+    addressRange: addressRange ?? layout.subnet,
+    ipv6: ipv6 && { range: ipv6.subnet, ...ipv6 },
+  });
+  return isDeepStrictEqual(withRanges(first), withRanges(second));
 }
 
 type Ipv4Layout = NonNullable<BridgeSettings["ipv4"]>;
@@ -176,10 +220,12 @@ function defaultIpv4Layout(subnet: string): Ipv4Layout {
 
 function savedLayout({
   addressRange,
+  device,
   gateway,
   ipv6,
   isolated,
   mtu,
+  routers,
   subnet,
 }: SavedBridge): Layout | null {
   if (subnet === undefined) return null;
@@ -190,6 +236,8 @@ function savedLayout({
     isolated: isolated ?? false,
     mtu: mtu ?? defaultBridgeSettings.mtu,
     ...(ipv6 !== undefined && { ipv6 }),
+    ...(routers !== undefined && { routers }),
+    ...(device !== undefined && { device }),
   };
 }
 
@@ -224,15 +272,17 @@ function selectPoolSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: b
 
 /**
  * Throws if the subnet overlaps a user-defined network or a host route. A wider route, such as a
- * VPN's, is not a conflict because the bridge's route is more specific.
+ * VPN's, is not a conflict because the bridge's route is more specific. The operator's bridge
+ * `device` has its route already.
  */
 function checkNoOverlap(
   subnet: string,
+  device: string | null,
   { machine: hostNetwork, otherSubnets }: BridgeOptions,
 ): void {
   const { prefixLength } = requireSubnet(subnet);
   const network = otherSubnets.find((other) => overlapsAny(subnet, [other]));
-  const route = hostNetwork.routes.find(
+  const route = (device === null ? hostNetwork.routes : []).find(
     (other) => overlapsAny(subnet, [other]) && requireSubnet(other).prefixLength >= prefixLength,
   );
   if (network === undefined && route === undefined) return;
@@ -240,7 +290,8 @@ function checkNoOverlap(
     network === undefined
       ? `the host's route to ${route}; choose another subnet, or remove the route if it belongs to an unused docker0`
       : `the subnet ${network} of a user-defined network; choose another subnet, or start without the setting and remove that network`;
-  throw failure("invalid", `the subnet ${subnet} of bip or fixed-cidr overlaps ${conflict}`);
+  const source = device === null ? "bip or fixed-cidr" : `the bridge ${device}`;
+  throw failure("invalid", `the subnet ${subnet} of ${source} overlaps ${conflict}`);
 }
 
 function planIpv6Layout(
@@ -256,12 +307,13 @@ function planIpv6Layout(
   if (chosen instanceof ShoalError) throw chosen;
   const ipv6 = planIpv6(
     "bridge",
-    { subnet: settings.ipv6.subnet, gateway: null },
+    settings.ipv6,
     { block: requireSubnet(subnet), gateway },
     chosen,
     otherIpv6Subnets,
   );
-  if (ipv6 instanceof ShoalError) throw failure("invalid", `fixed-cidr-v6: ${ipv6.message}`);
+  if (ipv6 instanceof ShoalError)
+    throw failure("invalid", `bip6 or fixed-cidr-v6: ${ipv6.message}`);
   return { ipv6 };
 }
 

@@ -37,6 +37,7 @@ export class LocalAddresses {
    * address back if possible, because clients often cache it.
    */
   readonly #released = new Map<string, Ipv4>();
+  readonly #discardingUsers = new Set<string>();
   #cursor: Ipv4;
 
   constructor(network: LocalNetwork) {
@@ -117,11 +118,17 @@ export class LocalAddresses {
     return formatIpv4(address);
   }
 
+  /** Keeps the user from getting its current address back after it has released it. */
+  discardOnRelease(userId: string): void {
+    if (this.#allocated.has(userId)) this.#discardingUsers.add(userId);
+  }
+
   release(userId: string): void {
     const address = this.#allocated.get(userId);
     if (address !== undefined) {
       this.#released.delete(userId);
-      if (this.#isDynamic(address)) this.#released.set(userId, address);
+      const isDiscarded = this.#discardingUsers.delete(userId);
+      if (!isDiscarded && this.#isDynamic(address)) this.#released.set(userId, address);
       const [oldest = ""] = this.#released.keys();
       if (this.#released.size > releasedMax) this.#released.delete(oldest);
     }

@@ -5,6 +5,8 @@ import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
+import type { NativeExternalBridge } from "../../wire/native.ts";
+import { reserveKnownAddresses } from "../plan/external-bridge.ts";
 import {
   asGatewayNetwork,
   gatewayNetworkName,
@@ -13,6 +15,7 @@ import {
 import {
   chooseBridgeName,
   defaultBridgeName,
+  findExternalBridge,
   type HostNetworkInfo,
   overlapsHost,
 } from "../plan/host-bridges.ts";
@@ -20,6 +23,7 @@ import type { LocalNetwork } from "../plan/local-network.ts";
 import {
   buildLocalNetwork,
   type LocalAllocation,
+  nameOption,
   planLocalNetwork,
   type SubnetPool,
 } from "../plan/plan-local.ts";
@@ -35,12 +39,14 @@ export interface StoredNetwork {
 }
 export interface LocalNetworkStoreOptions {
   readonly dataRoot: string;
-  readonly bridge: LocalNetwork;
+  readonly bridge: LocalNetwork | null;
   readonly pools: readonly SubnetPool[];
   /** The default driver options for new bridge networks. */
   readonly defaultOptions?: LocalNetworkSpec["driverOptions"];
   /** Reads the host's routes and interfaces. `bridges` are the bridges of this daemon, if they are known. */
   readonly machine: (bridges?: readonly string[]) => Promise<HostNetworkInfo>;
+  /** Reads the bridges that Shoal did not create again. This is slower than `machine`. */
+  readonly readExternalBridges?: () => Promise<readonly NativeExternalBridge[]>;
   readonly clock: Clock;
   readonly random: Random;
 }
@@ -98,13 +104,14 @@ export class LocalNetworkStore {
   /** Returns all node-local networks, with `bridge` first. */
   all(): readonly LocalNetwork[] {
     const userDefined = this.#rows.flatMap(({ id }) => this.#resolved.get(id) ?? []);
-    return [this.#options.bridge, ...userDefined];
+    const { bridge } = this.#options;
+    return bridge === null ? userDefined : [bridge, ...userDefined];
   }
 
-  /** Returns the names of the host bridges of all node-local networks. */
+  /** Returns the names of the host bridges that Shoal creates for node-local networks. */
   bridgeNames(): readonly string[] {
-    return this.all().flatMap(({ bridgeName, macvlan }) =>
-      macvlan === undefined ? bridgeName : [],
+    return this.all().flatMap(({ bridgeName, external, macvlan }) =>
+      macvlan === undefined && !external ? bridgeName : [],
     );
   }
 
@@ -133,7 +140,10 @@ export class LocalNetworkStore {
   ): Promise<StoredNetwork> {
     const spec = this.#applyConfigFrom(requested);
     const { clock, pools, random } = this.#options;
-    const hostNetwork = await this.#options.machine(this.bridgeNames());
+    const host = await this.#options.machine(this.bridgeNames());
+    const namesInterface = host.interfaces.includes(spec.driverOptions[nameOption] ?? "");
+    const externalBridges = namesInterface ? await this.#options.readExternalBridges?.() : [];
+    const hostNetwork = { ...host, externalBridges: externalBridges ?? [] };
     if (this.#rows.some((row) => row.spec.name === spec.name)) {
       throw failure("conflict", `network with name ${spec.name} already exists`);
     }
@@ -179,8 +189,14 @@ export class LocalNetworkStore {
   ): void {
     if (allocation === null) return;
     const network = buildLocalNetwork(id, spec, allocation);
+    if (network.external) {
+      const bridge = findExternalBridge(hostNetwork, network.bridgeName);
+      return void this.#resolved.set(id, reserveKnownAddresses(network, bridge));
+    }
     const isOverlapping =
-      network.macvlan === undefined && overlapsHost(network.subnet, hostNetwork);
+      network.macvlan === undefined &&
+      !network.inhibitIpv4 &&
+      overlapsHost(network.subnet, hostNetwork);
     const resolved: LocalNetwork = isOverlapping ? { ...network, overlapsHost: true } : network;
     if (spec.name !== gatewayNetworkName) return void this.#resolved.set(id, resolved);
     // A dockerd on this host may have a bridge of the same name.

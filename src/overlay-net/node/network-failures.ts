@@ -79,6 +79,8 @@ export function classifyFailures(
         break;
       case "endpoint-add":
       case "host-endpoint-add":
+        // The bridge's own error already blocks its containers.
+        if ("bridge" in op && bridges.has(op.bridge)) break;
         if (failure.code === "invalid")
           rejected.set(op.containerId, `configuring interface ${op.name}: ${failure.message}`);
         else (op.macvlan === undefined ? endpoints : macvlans).set(op.containerId, reason);

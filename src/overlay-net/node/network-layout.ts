@@ -4,7 +4,7 @@
  */
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import { isDisjoint } from "../plan/gateway-network.ts";
-import { getDefaultBridge, type LocalNetwork } from "../plan/local-network.ts";
+import { findDefaultBridge, type LocalNetwork } from "../plan/local-network.ts";
 import { localSandboxName, type NetworkState } from "../plan/plan.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 
@@ -18,7 +18,13 @@ export function hostGatewayAddress(
   localNetworks: readonly LocalNetwork[],
   state: NetworkState | null,
 ): string {
-  const bridge = getDefaultBridge(localNetworks);
+  // Without that network, the host's address on any other bridge serves.
+  const bridge =
+    findDefaultBridge(localNetworks) ??
+    localNetworks.find(
+      ({ inhibitIpv4, macvlan, overlapsHost }) => !inhibitIpv4 && !macvlan && !overlapsHost,
+    );
+  if (bridge === undefined) return uplinkHostAddress;
   const isOnHost = !bridge.overlapsHost && !state?.sandboxes.has(localSandboxName(bridge));
   return isOnHost ? bridge.gateway : uplinkHostAddress;
 }

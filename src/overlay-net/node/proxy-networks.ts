@@ -6,7 +6,7 @@ import { failure } from "../../lib/errors.ts";
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
 import { gatewayAttachment } from "../plan/gateway-network.ts";
-import { getDefaultBridge, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
+import { findDefaultBridge, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
 import type { UserAttachment } from "../plan/network-user.ts";
 import { OpenPorts } from "../plan/published-ports.ts";
 import { generatedMac } from "./generated-mac.ts";
@@ -48,7 +48,13 @@ export class ProxyNetworks {
   async connect(id: string, overlay: Attachment, wantsIpv6: boolean): Promise<ProxyConnection> {
     await this.#reconciler.ensureGateway();
     const locals = this.#localNetworks();
-    const network = locals.find(({ isGateway }) => isGateway) ?? getDefaultBridge(locals);
+    const network = locals.find(({ isGateway }) => isGateway) ?? findDefaultBridge(locals);
+    if (network === undefined) {
+      throw failure(
+        "unavailable",
+        "the proxy needs the network docker_gwbridge or bridge, and this node has neither",
+      );
+    }
     const address = this.#users.getAllocator(network).allocate(id);
     const mac = generatedMac(id, network.id);
     const uplink = network.isGateway

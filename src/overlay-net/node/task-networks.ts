@@ -10,7 +10,7 @@ import { taskName } from "../../model/task.ts";
 import type { AssignedTask } from "../../wire/session.ts";
 import { findGatewayRequirement, gatewayAttachment } from "../plan/gateway-network.ts";
 import { deriveIpv6Address } from "../plan/ipv6.ts";
-import { getDefaultBridge, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
+import { findDefaultBridge, type LocalNetwork, localAttachment } from "../plan/local-network.ts";
 import {
   egressGateways,
   findEgress,
@@ -28,7 +28,7 @@ export class TaskNetworks implements Networks {
   readonly #reconciler: NetworkReconciler;
   readonly #users: NetworkUsers;
   /** The default bridge network, for tasks that have no other egress. */
-  readonly #bridge: LocalNetwork;
+  readonly #bridge: LocalNetwork | undefined;
   readonly #localNetworks: () => readonly LocalNetwork[];
   /** The IDs of the tasks whose set of interfaces is final. */
   readonly #connectedTaskIds = new Set<string>();
@@ -48,7 +48,7 @@ export class TaskNetworks implements Networks {
     this.#reconciler = reconciler;
     this.#users = users;
     this.#localNetworks = localNetworks;
-    this.#bridge = getDefaultBridge(localNetworks());
+    this.#bridge = findDefaultBridge(localNetworks());
   }
 
   adopt(task: AssignedTask, container: Networking & { readonly running: boolean }): void {
@@ -160,7 +160,7 @@ export class TaskNetworks implements Networks {
    * bound to its configured host address.
    */
   #requestedHostPorts(task: AssignedTask): AssignedTask["hostPorts"] {
-    const { id, portAddress } = this.#bridge;
+    const { id, portAddress = null } = this.#bridge ?? {};
     if (portAddress === null) return task.hostPorts;
     const attachments = this.#users.get(task.id)?.attachments ?? [];
     const gateways = egressGateways(this.#reconciler.assignment.networks, this.#localNetworks());
@@ -190,7 +190,7 @@ export class TaskNetworks implements Networks {
   #register(task: AssignedTask, baseAttachments: readonly UserAttachment[]): void {
     const { dns, sysctls } = task.spec.container;
     const options = baseAttachments.map(({ networkId }) => {
-      const name = networkId === this.#bridge.id ? this.#bridge.name : networkId;
+      const name = networkId === this.#bridge?.id ? "bridge" : networkId;
       return task.spec.networks.find(({ target }) => target === name)?.driverOptions ?? {};
     });
     const interfaces = planInterfaces(options, sysctls);
@@ -207,10 +207,16 @@ export class TaskNetworks implements Networks {
    */
   #attachments(task: AssignedTask): readonly UserAttachment[] {
     if (usesHostNetwork(task)) return [];
-    const requestsBridge = task.spec.networks.some(({ target }) => target === this.#bridge.name);
+    const requestsBridge = task.spec.networks.some(({ target }) => target === "bridge");
+    if (requestsBridge && this.#bridge === undefined) {
+      throw failure(
+        "invalid",
+        'network bridge not found: this node runs with "bridge": "none"; use an overlay network, or constrain the service to other nodes',
+      );
+    }
     const hasNoNetworks = task.attachments.length === 0 && task.spec.networks.length === 0;
     return requestsBridge || hasNoNetworks
-      ? [...task.attachments, this.#bridgeAttachment(task)]
+      ? [...task.attachments, ...this.#bridgeAttachments(task)]
       : task.attachments;
   }
 
@@ -238,12 +244,15 @@ export class TaskNetworks implements Networks {
       ];
     }
     const hasOnlyIngress = task.spec.networks.length === 0 && task.attachments.length > 0;
-    return hasOnlyIngress ? [...baseAttachments, this.#bridgeAttachment(task)] : baseAttachments;
+    return hasOnlyIngress
+      ? [...baseAttachments, ...this.#bridgeAttachments(task)]
+      : baseAttachments;
   }
 
-  #bridgeAttachment({ id }: AssignedTask): UserAttachment {
+  #bridgeAttachments({ id }: AssignedTask): readonly UserAttachment[] {
+    if (this.#bridge === undefined) return [];
     const address = this.#users.getAllocator(this.#bridge).allocate(id);
-    return localAttachment(this.#bridge, address, generatedMac(id, this.#bridge.id));
+    return [localAttachment(this.#bridge, address, generatedMac(id, this.#bridge.id))];
   }
 
   /**

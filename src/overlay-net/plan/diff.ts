@@ -101,8 +101,9 @@ export function toKernelState(desired: NetworkState): KernelState {
       services: [...item.services].map(([address, backends]) => ({ address, backends })),
       ...(item.ipv6 !== undefined && { ipv6: item.ipv6 }),
     })),
-    bridges: [...desired.bridges.values()].map(({ device, ports, settings }) => ({
+    bridges: [...desired.bridges.values()].map(({ device, external, ports, settings }) => ({
       device,
+      ...(external && { external }),
       settings,
       ports: ports.map(({ port }) => port),
     })),
@@ -152,18 +153,29 @@ function bridgeSteps(
   desired: NetworkState["bridges"],
   lastApplied: NetworkState | null,
 ): readonly NetworkOp[] {
-  const existing = new Map(actual.map((bridge) => [bridge.device, bridge]));
+  const isKept = ({ device, external }: NativeHostBridge) =>
+    desired.has(device) && desired.get(device)?.external === external;
+  const existing = new Map(actual.filter(isKept).map((bridge) => [bridge.device, bridge]));
   const ops: NetworkOp[] = actual
-    .filter(({ device }) => !desired.has(device))
+    .filter((bridge) => !isKept(bridge))
     .map(({ device }) => ({ op: "host-bridge-remove", device }));
   for (const desiredBridge of desired.values()) {
-    const { device, localRoute, settings } = desiredBridge;
+    const { device, external, localRoute, ports, settings } = desiredBridge;
     const current = existing.get(device);
-    if (!hasSettings(current, desiredBridge)) {
-      ops.push({ op: "host-bridge-add", device, ...settings, ...(localRoute && { localRoute }) });
+    const isIntact = hasSettings(current, desiredBridge);
+    if (!isIntact) {
+      ops.push({
+        op: "host-bridge-add",
+        device,
+        ...settings,
+        ...(localRoute && { localRoute }),
+        ...(external && { external }),
+      });
     }
     const previous = lastApplied === null ? null : (lastApplied.bridges.get(device)?.ports ?? []);
-    const { added, removed } = portChanges(desiredBridge.ports, current?.ports, previous, false);
+    const { added: missing, removed } = portChanges(ports, current?.ports, previous, false);
+    // On an external bridge, the filter rules belong to the ports.
+    const added = external && !isIntact ? ports : missing;
     for (const port of removed) ops.push({ op: "host-endpoint-remove", bridge: device, port });
     for (const port of added) ops.push({ op: "host-endpoint-add", bridge: device, ...port });
   }
@@ -174,7 +186,7 @@ function hasSettings(
   actual: NativeHostBridge | undefined,
   { settings }: DesiredHostBridge,
 ): boolean {
-  const keys = ["address", "ipv6", "mtu", "mode", "isolated"] as const;
+  const keys = ["address", "ipv6", "mtu", "mode", "isolated", "inhibitIpv4"] as const;
   return keys.every((key) => actual?.settings?.[key] === settings[key]);
 }
 

@@ -40,7 +40,8 @@ export const gatewayNetworkSpec: LocalNetworkSpec = {
 
 /** Returns the network in its role as the gateway network, or unchanged if it cannot provide egress from the host. */
 export function asGatewayNetwork(network: LocalNetwork): LocalNetwork {
-  if (network.internal || network.macvlan !== undefined || network.overlapsHost) return network;
+  const { inhibitIpv4, internal, macvlan, overlapsHost } = network;
+  if (inhibitIpv4 || internal || macvlan !== undefined || overlapsHost) return network;
   const gateway: LocalNetwork = {
     ...network,
     isGateway: true,

@@ -1,7 +1,7 @@
 /** Plans the bridge networks in the host's network namespace and names their interfaces. */
 import { overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
-import type { NativeBridgeSettings } from "../../wire/native.ts";
+import type { NativeBridgeSettings, NativeExternalBridge } from "../../wire/native.ts";
 import type { DesiredPort } from "./desired-port.ts";
 import type { LocalNetwork } from "./local-network.ts";
 
@@ -17,11 +17,13 @@ export interface HostNetworkInfo {
   readonly nameServers?: readonly string[];
   /** The entries of `interfaces` that are this daemon's bridges. */
   readonly ownBridges?: readonly string[];
+  readonly externalBridges?: readonly NativeExternalBridge[];
 }
 
 export interface DesiredHostBridge {
   readonly device: string;
   readonly networkId: string;
+  readonly external?: true;
   readonly settings: NativeBridgeSettings;
   /** An additional address at which containers reach the host. */
   readonly localRoute?: string;
@@ -35,6 +37,13 @@ const containerIdDigits = 10;
 /** Returns Docker's name for the bridge of a user-defined network. */
 export function defaultBridgeName(networkId: string): string {
   return `br-${networkId.slice(0, networkIdDigits)}`;
+}
+
+export function findExternalBridge(
+  { externalBridges }: HostNetworkInfo,
+  name: string | undefined,
+): NativeExternalBridge | undefined {
+  return externalBridges?.find(({ device }) => device === name);
 }
 
 /**
@@ -84,7 +93,7 @@ export function planHostBridge(
   network: LocalNetwork,
   ports: readonly DesiredPort[],
 ): DesiredHostBridge {
-  const { gateway, internal, ipv6, isolated, mtu, routed, subnet } = network;
+  const { external, gateway, inhibitIpv4, internal, ipv6, isolated, mtu, routed, subnet } = network;
   const hasIpv6 = !network.ipv6OnDemand || ports.some((port) => port.ipv6 !== undefined);
   return {
     device: network.bridgeName,
@@ -96,9 +105,11 @@ export function planHostBridge(
       mtu,
       mode: internal ? "internal" : routed ? "routed" : "nat",
       isolated,
+      ...(inhibitIpv4 && { inhibitIpv4 }),
     },
+    ...(external && { external }),
     // Earlier releases wrote this address into /etc/hosts for `host-gateway`.
-    ...(network.number === 0 && { localRoute: uplinkHostAddress }),
+    ...(network.number === 0 && !external && { localRoute: uplinkHostAddress }),
     ports: ports.map((port) => ({ ...port, port: hostPortName(port.containerId, network) })),
   };
 }

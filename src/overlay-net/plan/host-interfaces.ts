@@ -1,9 +1,17 @@
 /** Identifies Shoal's interfaces in the host's network namespace. */
 
+import type { ExternalEndpoint } from "../../wire/native-firewall.ts";
 import type { NetworkState } from "./plan.ts";
 import type { MeshTunnels } from "./tunnels.ts";
 
-/** Returns the sorted names of the host interfaces through which the packets of containers are forwarded. */
+export function endpointKey({ address, bridge }: ExternalEndpoint): string {
+  return `${bridge} ${address}`;
+}
+
+/**
+ * Returns the sorted names of the host interfaces through which the packets of containers are
+ * forwarded. The operator's bridges are represented by the `endpointKey` of each container.
+ */
 export function listHostInterfaces(
   { bridges, sandboxes }: NetworkState,
   mesh?: MeshTunnels,
@@ -11,7 +19,12 @@ export function listHostInterfaces(
   const uplinks = [...sandboxes.values()].flatMap(({ uplink }) =>
     uplink === null || uplink.bridge !== undefined ? [] : [uplink.device],
   );
-  return [...bridges.keys(), ...uplinks, ...(mesh?.localAddress ? [mesh.device] : [])].sort();
+  const bridged = [...bridges.values()].flatMap(({ device: bridge, external, ports }) =>
+    external
+      ? ports.map(({ address }) => endpointKey({ bridge, address: address.replace(/\/.*/, "") }))
+      : bridge,
+  );
+  return [...bridged, ...uplinks, ...(mesh?.localAddress ? [mesh.device] : [])].sort();
 }
 
 /** Returns true if the host must forward IPv6 packets. */

@@ -1,5 +1,4 @@
 /** Describes node-local networks: the default `bridge` and user-defined networks. */
-import { assert } from "../../lib/assert.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { NativeMacvlan } from "../../wire/native.ts";
 import { deriveIpv6Address, type Ipv6Subnet } from "./ipv6.ts";
@@ -40,6 +39,12 @@ export interface LocalNetwork {
   readonly macvlan?: NativeMacvlan;
   /** The name of its bridge on the host. */
   readonly bridgeName: string;
+  /** If true, the operator created the bridge, and Shoal only adds its containers' ports. */
+  readonly external?: true;
+  /** If true, Shoal does not give the bridge the IPv4 gateway address. */
+  readonly inhibitIpv4?: true;
+  /** The next hops of containers' default routes, where they are not the network's gateways. */
+  readonly routers?: { readonly ipv4?: string; readonly ipv6?: string };
   /**
    * If true, the subnet overlaps one of the host's networks, so the bridge is created in a sandbox.
    */
@@ -59,10 +64,9 @@ export interface LocalNetwork {
   readonly portAddress: string | null;
 }
 
-/** Returns `bridge`, which is the first of a node's networks. */
-export function getDefaultBridge([bridge]: readonly LocalNetwork[]): LocalNetwork {
-  assert(bridge !== undefined, "a node has a default bridge network");
-  return bridge;
+/** Returns the network `bridge`, or undefined if the daemon runs without it. */
+export function findDefaultBridge(networks: readonly LocalNetwork[]): LocalNetwork | undefined {
+  return networks.find(({ name }) => name === "bridge");
 }
 
 /**

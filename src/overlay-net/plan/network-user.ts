@@ -58,17 +58,18 @@ export function egressGateways(
       .map(({ id, gateway }) => [id, gateway] as const),
     ...localNetworks
       .filter(({ internal }) => !internal)
-      .map(({ id, gateway }) => [id, gateway] as const),
+      .map(({ id, gateway, routers }) => [id, routers?.ipv4 ?? gateway] as const),
   ]);
 }
 
 /** Returns the IPv4 and IPv6 gateways that inspect shows. An internal network has none. */
 export function reportedGateways(
-  network: { readonly gateway: string; readonly ipv6?: { readonly gateway: string } } | undefined,
+  network: Pick<LocalNetwork, "gateway" | "ipv6" | "routers"> | undefined,
   isInternal: boolean,
 ): readonly [ipv4: string, ipv6: string] {
   if (network === undefined || isInternal) return ["", ""];
-  return [network.gateway, network.ipv6?.gateway ?? ""];
+  const { gateway, ipv6, routers } = network;
+  return [routers?.ipv4 ?? gateway, routers?.ipv6 ?? ipv6?.gateway ?? ""];
 }
 
 /** Like `egressGateways`, but for IPv6. */
@@ -77,12 +78,20 @@ export function ipv6EgressGateways(
   localNetworks: readonly LocalNetwork[],
 ): ReadonlyMap<string, string> {
   const allNetworks = [
-    ...networks.map(({ id, ipv6, spec: { internal } }) => ({ id, internal, ipv6 })),
-    ...localNetworks,
+    ...networks.map(({ id, ipv6, spec: { internal } }) => ({
+      id,
+      internal,
+      gateway: ipv6?.gateway,
+    })),
+    ...localNetworks.map(({ id, internal, ipv6, routers }) => ({
+      id,
+      internal,
+      gateway: routers?.ipv6 ?? ipv6?.gateway,
+    })),
   ];
   return new Map(
-    allNetworks.flatMap(({ id, internal, ipv6 }) =>
-      internal || ipv6 === undefined ? [] : [[id, ipv6.gateway] as const],
+    allNetworks.flatMap(({ gateway, id, internal }) =>
+      internal || gateway === undefined ? [] : [[id, gateway] as const],
     ),
   );
 }

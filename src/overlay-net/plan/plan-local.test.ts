@@ -75,7 +75,7 @@ test.each([
   [option("bridge.gateway_mode_ipv4", "routed"), /^not-implemented: .*gateway_mode_ipv4=routed/],
   [option("bridge.name", "a bridge"), /^invalid: .*"a bridge" \(expected an interface name/],
   [option("bridge.name", "shoal-local2"), /^invalid: /],
-  [option("bridge.inhibit_ipv4", "true"), /^not-implemented: .*inhibit_ipv4/],
+  [option("bridge.inhibit_ipv4", "maybe"), /^invalid: .*inhibit_ipv4/],
 ])("%j is refused", (over, why) => {
   expect(plan(over)).toMatch(why);
 });
@@ -197,4 +197,28 @@ test("the error for a full pool names a name server in it", () => {
   expect(planLocalNetwork(asked(), [], host, [{ base: "10.0.0.0/8", size: 8 }])).toMatchObject({
     message: expect.stringMatching(/subnetted, apart from the subnet of the name server 10.0.0.2$/),
   });
+});
+
+const inhibit = option("bridge.inhibit_ipv4", "true");
+const refusal = (text: string) => ({ message: expect.stringContaining(text) });
+test.each<[Partial<LocalNetworkSpec>, object]>([
+  [{}, { external: true, subnet: "10.8.0.0/24", gateway: "10.8.0.9" }],
+  [{ subnet: "10.9.0.0/24" }, { gateway: "10.9.0.9" }],
+  [{ subnet: "10.9.0.0/24", gateway: "10.9.0.1" }, refusal("no IPv4 address 10.9.0.1")],
+  [{ subnet: "10.9.0.0/24", gateway: "10.9.0.1", ...inhibit }, { gateway: "10.9.0.1" }],
+  [{ subnet: "10.7.0.0/24" }, refusal("inhibit_ipv4=true")],
+  [
+    { subnet: "10.7.0.0/24", ...inhibit },
+    { external: true, gateway: "10.7.0.1" },
+  ],
+  [{ ipv6: { subnet: null, gateway: null } }, refusal("no IPv6 address")],
+  [option("driver.mtu", "9000"), refusal("larger than the MTU 1500")],
+])("a network with %j on an existing bridge", (over, want) => {
+  const addresses = ["10.8.0.9/24", "10.9.0.9/24"];
+  const externalBridges = [{ device: "br0", mtu: 1500, addresses, hasOtherPorts: true }];
+  const driverOptions = { ...option("bridge.name", "br0").driverOptions, ...over.driverOptions };
+  const host = { routes: [], interfaces: ["br0"], externalBridges };
+  expect(planLocalNetwork(asked({ ...over, driverOptions }), [bridge], host, pools)).toMatchObject(
+    want,
+  );
 });

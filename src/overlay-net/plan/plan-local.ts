@@ -12,7 +12,9 @@ import {
   parseBoolean,
 } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "./addresses.ts";
-import { defaultBridgeName, type HostNetworkInfo } from "./host-bridges.ts";
+import { fitToBridge } from "./external-bridge.ts";
+import { gatewayNetworkName } from "./gateway-network.ts";
+import { defaultBridgeName, findExternalBridge, type HostNetworkInfo } from "./host-bridges.ts";
 import { chooseLocalIpv6Subnet, planIpv6 } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import { parentProblem, readMacvlan } from "./plan-macvlan.ts";
@@ -37,7 +39,8 @@ const gatewayModeOptions = [
   `${bridgeOptionPrefix}.gateway_mode_ipv4`,
   `${bridgeOptionPrefix}.gateway_mode_ipv6`,
 ];
-const nameOption = `${bridgeOptionPrefix}.name`;
+export const nameOption = "com.docker.network.bridge.name";
+const inhibitIpv4Option = `${bridgeOptionPrefix}.inhibit_ipv4`;
 const commonOptions = [mtuOption, enableIpv4Option, enableIpv6Option];
 const supportedOptions: Readonly<Record<LocalNetworkSpec["driver"], readonly string[]>> = {
   bridge: [
@@ -47,6 +50,7 @@ const supportedOptions: Readonly<Record<LocalNetworkSpec["driver"], readonly str
     masqueradeOption,
     portAddressOption,
     nameOption,
+    inhibitIpv4Option,
   ],
   macvlan: [...commonOptions, "parent", "macvlan_mode"],
 };
@@ -54,7 +58,9 @@ const supportedOptions: Readonly<Record<LocalNetworkSpec["driver"], readonly str
  * Matches the interface names that a user may choose. The prefix `shoal` is reserved for generated
  * names.
  */
-const deviceNamePattern = /^(?!shoal|\.{1,2}$)[\w.-]{1,15}$/;
+export const deviceNamePattern: RegExp = /^(?!shoal|\.{1,2}$)[\w.-]{1,15}$/;
+export const deviceNameRule =
+  "an interface name of 1 to 15 letters, digits, dots and dashes that does not start with shoal";
 
 /** An address pool that is divided into subnets with a prefix length of `size`. */
 export interface SubnetPool {
@@ -62,18 +68,27 @@ export interface SubnetPool {
   readonly size: number;
 }
 /** The number and addresses that a node permanently assigns to a network. */
-export type LocalAllocation = Pick<LocalNetwork, "number" | "subnet" | "gateway" | "ipv6">;
+export type LocalAllocation = Pick<
+  LocalNetwork,
+  "number" | "subnet" | "gateway" | "ipv6" | "external"
+>;
 
 /** Allocates the number and subnet of a new network, or returns an error. */
 export function planLocalNetwork(
-  spec: LocalNetworkSpec,
+  requested: LocalNetworkSpec,
   existingNetworks: readonly LocalNetwork[],
-  { interfaces, nameServers = [], routes }: HostNetworkInfo,
+  host: HostNetworkInfo,
   pools: readonly SubnetPool[],
 ): LocalAllocation | ShoalError {
-  const options = readOptions(spec);
+  const { interfaces, nameServers = [], routes } = host;
+  const options = readOptions(requested);
   if (options instanceof ShoalError) return options;
-  const { deviceName, macvlan } = options;
+  const { deviceName, inhibitIpv4, macvlan } = options;
+  // An existing docker_gwbridge belongs to dockerd, so that network gets another bridge.
+  const bridge =
+    requested.name === gatewayNetworkName ? undefined : findExternalBridge(host, deviceName);
+  const spec = bridge ? fitToBridge(requested, bridge, inhibitIpv4 === true) : requested;
+  if (spec instanceof ShoalError) return spec;
   const problem =
     macvlan === undefined ? null : parentProblem(macvlan, existingNetworks, interfaces);
   if (problem !== null) return problem;
@@ -106,7 +121,12 @@ export function planLocalNetwork(
   const usedNumbers = new Set(existingNetworks.map(({ number }) => number));
   let number = 1;
   while (usedNumbers.has(number)) number++;
-  const planned = { number, subnet: formatCidr(subnet), gateway };
+  const planned: LocalAllocation = {
+    number,
+    subnet: formatCidr(subnet),
+    gateway,
+    ...(bridge && { external: true }),
+  };
   if (spec.ipv6 === undefined) return planned;
   const usedIpv6Subnets = new Map(
     existingNetworks.flatMap(({ ipv6, name }) =>
@@ -128,11 +148,13 @@ export function buildLocalNetwork(
 ): LocalNetwork {
   const options = readOptions(spec);
   if (options instanceof ShoalError) throw options;
+  const { DefaultGatewayIPv4: router } = spec.reservedAddresses;
   return {
     id,
     name: spec.name,
     bridgeName: options.deviceName ?? defaultBridgeName(id),
     ...allocation,
+    ...(allocation.external && router !== undefined && { routers: { ipv4: router } }),
     addressRange: spec.addressRange,
     reservedAddresses: Object.values(spec.reservedAddresses),
     isStatic: spec.subnet !== null,
@@ -211,7 +233,7 @@ function findFreeSubnet(
 
 type Options = Pick<
   LocalNetwork,
-  "mtu" | "isolated" | "portAddress" | "macvlan" | "deviceName" | "routed"
+  "mtu" | "isolated" | "portAddress" | "macvlan" | "deviceName" | "routed" | "inhibitIpv4"
 >;
 
 function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
@@ -236,7 +258,7 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
     if (macvlan instanceof ShoalError) return macvlan;
     return { mtu, isolated: false, portAddress: null, macvlan };
   }
-  for (const name of [iccOption, masqueradeOption]) {
+  for (const name of [iccOption, masqueradeOption, inhibitIpv4Option]) {
     const text = options[name];
     if (text !== undefined && parseBoolean(text) === null) {
       return invalidOptionError(name, options, "true or false");
@@ -251,11 +273,7 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
   }
   const deviceName = options[nameOption];
   if (deviceName !== undefined && !deviceNamePattern.test(deviceName)) {
-    return invalidOptionError(
-      nameOption,
-      options,
-      "an interface name of 1 to 15 letters, digits, dots and dashes that does not start with shoal",
-    );
+    return invalidOptionError(nameOption, options, deviceNameRule);
   }
   const unsupportedModeOption = gatewayModeOptions.find(
     (name) => (options[name] ?? "nat") !== "nat",
@@ -275,6 +293,7 @@ function readOptions(spec: LocalNetworkSpec): Options | ShoalError {
     portAddress: address === "0.0.0.0" ? null : address,
     ...(deviceName !== undefined && { deviceName }),
     ...(routed && { routed }),
+    ...(parseBoolean(options[inhibitIpv4Option] ?? "false") && { inhibitIpv4: true }),
   };
 }
 

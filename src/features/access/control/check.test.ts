@@ -202,6 +202,8 @@ test("every spelling of a label has the same rule", () => {
 test.each([
   [{ ingress: true }, "set ingress"],
   [{ driver: "macvlan" as "overlay" }, "the network driver macvlan"],
+  [{ driver: "bridge" as "overlay" }, "the network driver bridge"],
+  [{ driverOptions: { "com.docker.network.bridge.name": "br0" } }, "driver option"],
   [{ subnet: "10.0.0.0/8" }, "larger than /16"],
   [
     { driverOptions: { "com.docker.network.driver.overlay.vxlanid_list": "4097" } },
