@@ -85,6 +85,8 @@ export interface SystemInfo {
   readonly ipv4Forwarding: boolean;
   /** Whether containers run with the default AppArmor profile. */
   readonly appArmor: boolean;
+  /** Whether containers get SELinux labels. */
+  readonly selinux: boolean;
   /** The IDs of `userns-remap`, if it is set. */
   readonly remap?: IdMapping | undefined;
   /** Whether the data root's file system reports the types of directory entries; null if this could not be checked. */

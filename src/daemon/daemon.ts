@@ -452,6 +452,7 @@ async function createBackend(
     ];
     const status = {
       appArmor: nodeEngine.appArmor.isActive,
+      selinux: nodeEngine.usesSelinux,
       cdiDevices: cdi.names,
       copies,
       warnings,

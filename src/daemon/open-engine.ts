@@ -12,6 +12,7 @@ import { createContainerRecords } from "../engine/adapters/containers/records.ts
 import { readSmallFile } from "../engine/adapters/containers/small-file.ts";
 import { createVolumeStore } from "../engine/adapters/containers/volume-store.ts";
 import { createHostFacts, hostFacts } from "../engine/adapters/host/facts.ts";
+import { openSelinux } from "../engine/adapters/selinux/host-selinux.ts";
 import { mergeResolvConf } from "../engine/containers/etc-files.ts";
 import { type DeviceInventory, readDeviceInventory } from "../engine/containers/node-devices.ts";
 import type { ContainerRecords } from "../engine/containers/records.ts";
@@ -89,6 +90,7 @@ export interface NodeEngine {
   readonly plugins: NodePlugins;
   readonly http: NodeProxy;
   readonly appArmor: AppArmor;
+  readonly usesSelinux: boolean;
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
   readonly publish: EventLog["publish"];
@@ -105,6 +107,8 @@ export interface NodeEngine {
 export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const { config, log, clock, random, engineId, swarm } = options;
   const { dataRoot, execRoot } = config;
+  const usesSelinux = config.selinuxEnabled && hostFacts.hasSelinux();
+  const selinux = usesSelinux ? await openSelinux([dataRoot, execRoot]) : undefined;
   const socketPath = join(execRoot, "core.sock");
   const { coreBinary: binary, cgroupParent } = config;
   const supervisor = await spawnCore({ binary, execRoot, socketPath, cgroupParent, log });
@@ -164,6 +168,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     resolvConf,
     gateway: networks.hostGateway,
     appArmorProfile,
+    selinux,
   };
   const plugins = new NodePlugins({
     ...options,
@@ -239,6 +244,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     plugins,
     http,
     appArmor,
+    usesSelinux,
     files,
     commit,
     publish,
@@ -250,6 +256,11 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...listProxyWarnings(http),
       ...appArmor.warnings(),
       ...(bridge?.warnings ?? []),
+      ...(config.selinuxEnabled && !usesSelinux
+        ? [
+            "WARNING: selinux-enabled is set, but SELinux is disabled on this host, so containers get no labels.",
+          ]
+        : []),
       ...networks.warnings(),
       ...(await foreignFiles()),
     ],

@@ -43,6 +43,8 @@ export interface ContainerOptions {
   readonly oom_kill_disable?: true;
   readonly pid?: "host";
   readonly privileged?: true;
+  /** The SELinux option of mounts, keyed by target. */
+  readonly relabel?: Readonly<Record<string, "z" | "Z">>;
   readonly security_opt?: readonly string[];
   readonly shm_size?: number;
   /** Entries of the form `PATH[:OPTIONS]`. */
@@ -136,6 +138,10 @@ const shapes: Readonly<Record<keyof ContainerOptions, Shape>> = {
   oom_kill_disable: oneOf(true),
   pid: oneOf("host"),
   privileged: oneOf(true),
+  relabel: [
+    (value) => isMapping(value) && Object.values(value).every(matches(/^[zZ]$/)),
+    'a mapping of mount targets to "z" or "Z"',
+  ],
   security_opt: [
     isListOf(
       matches(

@@ -5,6 +5,7 @@ import type { ContainerOptions } from "./container-options.ts";
 import type { HostConfig } from "./host-config.ts";
 import type { PublishedPort } from "./port.ts";
 import type { Limits } from "./resources.ts";
+import type { SelinuxLabels } from "./selinux.ts";
 import type { Labels } from "./stored.ts";
 import type { ContainerSpec, HealthConfig, Mount } from "./task.ts";
 import type { TaskDevices } from "./task-devices.ts";
@@ -57,6 +58,8 @@ export interface Container {
   readonly stopTimeoutSeconds: number;
   /** The AppArmor profile of the current or last run. Absent or empty if no profile was applied. */
   readonly appArmorProfile?: string;
+  /** Absent if the container was created or last started without `selinux-enabled`. */
+  readonly selinuxLabels?: SelinuxLabels;
   /** The health check from the service and the image. Null if neither defines one. */
   readonly healthcheck: HealthConfig | null;
   /** Null if the container has no health check or has not started yet. */

@@ -1,10 +1,7 @@
-/**
- * Handles the SELinux labels that a container requests. Shoal applies none, like a dockerd that
- * runs without `--selinux-enabled`.
- */
+/** The SELinux labels that a container requests, and those that it gets. */
 import { failure } from "../lib/errors.ts";
 
-/** The parts of a service's SELinux context. An empty part is unset. */
+/** The parts of an SELinux context. In a service's context, an empty part is unset. */
 export interface SelinuxContext {
   readonly user: string;
   readonly role: string;
@@ -12,12 +9,23 @@ export interface SelinuxContext {
   readonly level: string;
 }
 
-/** Returns the labels in security options, such as `type:spc_t`. `disable` is not a label. */
+export interface SelinuxLabels {
+  /** Empty if the container's processes are not confined. */
+  readonly process: string;
+  /** The label of the root file system, and of the other files that only this container uses. */
+  readonly mount: string;
+}
+
+export interface LabelOptions extends Partial<SelinuxContext> {
+  readonly disable?: true;
+  readonly filetype?: string;
+}
+
+/** Returns the values of the `label` options, such as `type:spc_t` and `disable`. */
 export function optionLabels(securityOptions: readonly string[]): readonly string[] {
   return securityOptions
-    .filter((option) => /^label[=:]/.test(option))
-    .map((option) => option.slice("label=".length))
-    .filter((label) => label !== "disable");
+    .filter((option) => /^label[=:]|^disable$/.test(option))
+    .map((option) => option.replace(/^label./, ""));
 }
 
 /** Returns the labels of a service's context, in the form of security options. */
@@ -27,18 +35,32 @@ export function contextLabels(context: SelinuxContext | undefined): readonly str
   );
 }
 
-/** Throws ShoalError("not-implemented") on a host where the user could rely on the labels. */
-export function checkSelinuxLabels(labels: readonly string[], hasSelinux: () => boolean): void {
-  if (labels.length === 0 || !hasSelinux()) return;
-  throw failure(
-    "not-implemented",
-    `cannot apply the SELinux label ${labels.join(" ")}: this host uses SELinux, but Shoal does not label containers; remove the label`,
-  );
+/** Throws "invalid". Labels become mount options, so they may contain no quotes or spaces. */
+export function parseLabelOptions(labels: readonly string[]): LabelOptions {
+  const entries = labels.map((label) => {
+    if (label === "disable") return [label, true];
+    if (/^((user|role|type|filetype):[\w.-]+|level:[\w.,:-]+)$/.test(label)) {
+      return label.split(/:(.*)/);
+    }
+    throw failure(
+      "invalid",
+      `bad label option ${JSON.stringify(label)}, valid options 'disable' or 'user, role, level, type, filetype' followed by ':' and a value`,
+    );
+  });
+  return Object.fromEntries(entries);
+}
+
+export function parseContext(label: string): SelinuxContext {
+  const [user = "", role = "", type = "", ...level] = label.split(":");
+  return { user, role, type, level: level.join(":") };
+}
+
+export function formatContext({ user, role, type, level }: SelinuxContext): string {
+  return `${user}:${role}:${type}:${level}`;
 }
 
 export function selinuxWarnings(labels: readonly string[]): readonly string[] {
-  if (labels.length === 0) return [];
-  return [
-    `The SELinux label ${labels.join(" ")} has no effect. Shoal does not label containers, and refuses a label on a host that uses SELinux.`,
-  ];
+  const parts = labels.filter((label) => label !== "disable");
+  if (parts.length === 0) return [];
+  return [`The SELinux label ${parts.join(" ")} has no effect on a host without SELinux.`];
 }

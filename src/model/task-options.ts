@@ -55,6 +55,10 @@ export function findOptionConflict(
       "cannot be host if the service has a hostname or a domainname; remove one of them",
     ];
   }
+  const unmounted = Object.keys(options.relabel ?? {}).find((path) => !mountTargets.includes(path));
+  if (unmounted !== undefined) {
+    return ["relabel", `has the path ${unmounted}, which is not the target of a mount; remove it`];
+  }
   const targets = new Set(mountTargets.map(cleanPath));
   for (const { target } of (options.tmpfs ?? []).map(toTmpfsMount)) {
     if (target === "/") return ["tmpfs", "cannot replace the root file system"];
@@ -68,12 +72,16 @@ export function findOptionConflict(
 /** Returns the spec with the options that a standalone container also has in its spec. */
 export function withSpecOptions(spec: ContainerSpec, options: ContainerOptions): ContainerSpec {
   const isUnfiltered = options.privileged && !options.security_opt?.includes("seccomp=builtin");
+  const mounts = spec.mounts.map((mount) => {
+    const relabel = options.relabel?.[mount.target];
+    return relabel === undefined ? mount : { ...mount, relabel };
+  });
   return {
     ...spec,
     // A release step with an image of its own sets the field, to keep that image's entrypoint.
     ...(options.entrypoint !== undefined && { ignoresEntrypoint: spec.ignoresEntrypoint ?? true }),
     seccomp: spec.seccomp ?? (isUnfiltered ? "unconfined" : null),
-    mounts: [...spec.mounts, ...(options.tmpfs ?? []).map(toTmpfsMount)],
+    mounts: [...mounts, ...(options.tmpfs ?? []).map(toTmpfsMount)],
   };
 }
 

@@ -33,6 +33,11 @@ export interface Mount {
   /** Whether a missing bind mount source is created as a directory. */
   readonly createSource: boolean;
   /**
+   * Gives the source an SELinux label for all containers (`z`) or only for this one (`Z`). `own` is
+   * like `z`, for a source that Shoal has created in its own directories.
+   */
+  readonly relabel?: "z" | "Z" | "own";
+  /**
    * How the mount appeared in the create request, for `docker inspect`. Absent for `Binds` and for
    * tasks.
    */
@@ -136,12 +141,9 @@ export interface ContainerSpec {
   }[];
   readonly mounts: readonly Mount[];
   readonly noNewPrivileges: boolean;
-  /**
-   * True if the user disabled SELinux labeling. It has no effect, because Shoal does not label
-   * containers.
-   */
+  /** SELinux does not confine the service's tasks. */
   readonly selinuxDisabled?: true;
-  /** The context that a service requests. It has no effect, and a node that uses SELinux rejects the task. */
+  /** The parts of the tasks' SELinux context that replace the node's defaults. */
   readonly selinuxContext?: SelinuxContext;
   /** The service's tasks run without an AppArmor profile. */
   readonly appArmorDisabled?: true;

@@ -5,6 +5,7 @@
 /** The fields of an OCI process that Shoal sets (runtime-spec config.md, "Process"). */
 export interface OciProcess {
   readonly apparmorProfile?: string;
+  readonly selinuxLabel?: string;
   readonly terminal: boolean;
   readonly user: {
     readonly uid: number;
@@ -120,6 +121,7 @@ export interface OciSpec {
     readonly rootfsPropagation?: string;
     /** The path relative to each hierarchy's mount point, in the form `/PARENT/ID`. */
     readonly cgroupsPath: string;
+    readonly mountLabel?: string;
     readonly maskedPaths: readonly string[];
     readonly readonlyPaths: readonly string[];
     readonly sysctl: Readonly<Record<string, string>>;

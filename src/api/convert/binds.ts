@@ -101,6 +101,7 @@ function readBind(bind: string, volumeDriver: string): Mount {
     readOnly: bindOptions.access === "ro",
     propagation: bindOptions.propagation ?? null,
     createSource: isBind,
+    ...(bindOptions.label && { relabel: bindOptions.label === "Z" ? "Z" : "z" }),
     volume: isBind ? null : volumeOptions(bindOptions, volumeDriver),
   };
   try {

@@ -154,6 +154,7 @@ export function writeInfo(
     SecurityOptions: [
       ...(info.appArmor ? ["name=apparmor"] : []),
       "name=seccomp,profile=builtin",
+      ...(info.selinux ? ["name=selinux"] : []),
       ...(info.remap ? ["name=userns"] : []),
       "name=cgroupns",
     ],

@@ -101,6 +101,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
         cgroups: fullCgroupSupport,
         ipv4Forwarding: true,
         appArmor: false,
+        selinux: false,
         supportsDType: true,
         storageDriver: "overlay2",
         labels: [],

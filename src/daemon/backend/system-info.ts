@@ -18,6 +18,7 @@ export interface SystemInfoSources {
   readonly native: Pick<NativeClient, "identity">;
   readonly startedAtMs: number;
   readonly appArmor: boolean;
+  readonly selinux: boolean;
   readonly cdiDevices: readonly string[];
   /** The directories that hold the swarm state from before a `--force-new-cluster`. */
   readonly copies: readonly string[];
@@ -33,6 +34,7 @@ export function systemInfo({
   native,
   startedAtMs,
   appArmor,
+  selinux,
   cdiDevices,
   copies,
   warnings,
@@ -58,6 +60,7 @@ export function systemInfo({
     cgroups: host.cgroups,
     ipv4Forwarding: forwardsIpv4(),
     appArmor,
+    selinux,
     supportsDType: host.storage.supportsDType,
     storageDriver,
     labels: config.labels,

@@ -12,12 +12,13 @@ import type { HostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
 import { withDefaultLog } from "../../model/log-options.ts";
 import { randomName } from "../../model/random-name.ts";
-import { checkSelinuxLabels, optionLabels, selinuxWarnings } from "../../model/selinux.ts";
+import { optionLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import { isMissingPlugin } from "../../model/volume.ts";
 import { platformProblem } from "../../specs/image/config.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
+import { withSelinuxLabels } from "../selinux/labels.ts";
 import { resolveVolumesFrom } from "../volumes/inherited-mounts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { defaultsFor, withDefaultModes } from "./defaults.ts";
@@ -85,11 +86,9 @@ export class ContainerCreator {
     refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
     await checkWorkingDirectory(context.images, image, spec);
-    const selinuxLabels = optionLabels(hostConfig.securityOptions);
-    checkSelinuxLabels(selinuxLabels, context.host.hasSelinux);
     const securityWarnings = [
       ...(await this.#checkAppArmor(hostConfig)),
-      ...selinuxWarnings(selinuxLabels),
+      ...(context.host.selinux ? [] : selinuxWarnings(optionLabels(hostConfig.securityOptions))),
     ];
     // There is no `await` between these checks and the insert, so the image cannot be removed and
     // the name cannot be taken in between.
@@ -182,9 +181,9 @@ export class ContainerCreator {
 
   async #register(container: Container, image: Image): Promise<void> {
     const { context, table, volumes } = this.#options;
-    const entry = table.add(container);
+    const entry = table.add(withSelinuxLabels(container, context.host, () => table.containers()));
     try {
-      await context.records.save(container, true);
+      await context.records.save(entry.container, true);
       const layers = context.images.layerDirectories(image);
       for (const mount of container.mounts) {
         if (mount.kind !== "volume") continue;

@@ -195,6 +195,7 @@ export class Execs implements ExecBackend {
     if (appArmorProfile) await host.appArmorProfile(appArmorProfile);
     return ociProcess({
       appArmorProfile,
+      selinuxLabel: container.selinuxLabels?.process,
       spec: container.spec,
       user,
       args: request.command,

@@ -28,6 +28,7 @@ import type { JoinedNamespaces } from "../oci/namespaces.ts";
 import { nvidiaDeviceRequest } from "../oci/nvidia-runtime.ts";
 import { ociSpec } from "../oci/spec.ts";
 import type { ContainerUser } from "../oci/user.ts";
+import { labelFiles } from "../selinux/relabel.ts";
 import type { ProjectFiles } from "../volumes/project-files.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
@@ -98,6 +99,8 @@ export async function prepareCreate(
   const envFile = filePaths.find((_path, index) => files[index]?.target === null);
   const layers = images.layerDirectories(image);
   const mounts = await prepareMounts(context, container, { layers, user }, waitFor);
+  const shm = await prepareSharedMemory(records, container);
+  await labelFiles(context, container, { mounts, etc, filePaths, ...shm }, waitFor);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
   return {
     containerId: id,
@@ -115,6 +118,7 @@ export async function prepareCreate(
       initPath: context.initPath,
       openFilesMax: await host.openFilesMax(),
       appArmorProfile: container.appArmorProfile,
+      selinuxLabels: container.selinuxLabels,
       thermalThrottlePaths: await host.thermalThrottlePaths(),
       hostNetwork,
       cgroupParent: context.cgroupParent,
@@ -123,7 +127,7 @@ export async function prepareCreate(
         target === null ? [] : [{ target, path: filePaths[index] ?? "" }],
       ),
       joins,
-      ...(await prepareSharedMemory(records, container)),
+      ...shm,
       ...(hostConfig !== undefined && {
         host: hostConfig,
         resolvedDevices: await resolveHostDevices(hostConfig, mounts, {
@@ -136,6 +140,7 @@ export async function prepareCreate(
       layers: [records.baseLayer, ...layers],
       directory: `${records.containerDirectory(id)}/rootfs`,
       ...(standaloneConfig !== undefined && { keep: true }),
+      ...(container.selinuxLabels && { mountLabel: container.selinuxLabels.mount }),
     },
     log,
     ...(logForward !== null && { logForward }),
@@ -260,7 +265,7 @@ function withEffectivePropagation(mount: MountPoint): Mount {
  */
 async function prepareMounts(
   { host, volumes, projectFiles, images, records }: CreateContext,
-  container: Pick<Container, "id" | "host" | "mounts" | "volumeUse">,
+  container: Pick<Container, "id" | "host" | "mounts" | "volumeUse" | "selinuxLabels">,
   { layers, user }: { readonly layers: readonly string[]; readonly user: ContainerUser },
   waitFor: WaitFor,
 ): Promise<readonly MountPoint[]> {
@@ -285,7 +290,11 @@ async function prepareMounts(
       });
       preparedMounts.push({ ...mount, source });
     } else if (mount.kind === "image") {
-      const source = await records.mountImage(container.id, describeMountedImage(mount, images));
+      const source = await records.mountImage(
+        container.id,
+        describeMountedImage(mount, images),
+        container.selinuxLabels?.mount,
+      );
       preparedMounts.push({ ...mount, source });
     } else {
       preparedMounts.push(mount);

@@ -2,9 +2,11 @@
  * The interfaces for the engine's container records, which are separate from the core's state, and
  * for information about the host. Both are implemented in engine/adapters.
  */
+
 import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import type { Container } from "../../model/container.ts";
 import type { DeviceFile } from "../oci/cdi.ts";
+import type { Selinux } from "../selinux/selinux.ts";
 import type { ResolvConf } from "./etc-files.ts";
 
 /** A secret or config file for a container. It is never written to disk. */
@@ -64,6 +66,7 @@ export interface ContainerRecords {
   mountImage(
     containerId: string,
     image: { readonly name: string; readonly layers: readonly string[]; readonly subpath: string },
+    selinuxLabel?: string,
   ): Promise<string>;
   /** Undoes `mountImage`. Call it only when the core is not creating the container. */
   unmountImages(containerId: string): Promise<void>;
@@ -126,6 +129,8 @@ export interface HostFacts {
   /** Returns the AppArmor profile to apply, or "" for none. Throws "invalid" for a custom profile that is not loaded. */
   appArmorProfile(requested: string): Promise<string>;
   hasSelinux(): boolean;
+  /** Absent unless the host uses SELinux and `selinux-enabled` is set. */
+  readonly selinux?: Selinux | undefined;
   /** Returns the paths at which the kernel reports the thermal throttling counters of each CPU. */
   thermalThrottlePaths(): Promise<readonly string[]>;
   /**

@@ -14,7 +14,6 @@ import { validateImageMounts } from "../../model/image-mounts.ts";
 import { parseLogOptions } from "../../model/log-options.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Limits } from "../../model/resources.ts";
-import { checkSelinuxLabels, contextLabels } from "../../model/selinux.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { TaskDevices } from "../../model/task-devices.ts";
@@ -111,7 +110,6 @@ export async function checkRequest(
   const { spec } = request;
   resolveCommand(image.config, spec);
   parseLogOptions(request.logDriver);
-  checkSelinuxLabels(contextLabels(spec.selinuxContext), host.hasSelinux);
   // Reject an unknown stop signal now, because it would make a graceful stop impossible.
   resolveStopSignal(spec, image);
   validateImageMounts(spec.mounts);

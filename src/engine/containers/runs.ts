@@ -10,6 +10,7 @@ import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
 import { isNativeError, type NativeCore, NativeError } from "../../wire/native-core.ts";
 import { retryOnCoreCrash } from "../retrying-core.ts";
+import { withSelinuxLabels } from "../selinux/labels.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { withLinks } from "./links.ts";
 import { type CreateContext, prepareCreate, releaseImageMounts } from "./native-create.ts";
@@ -50,6 +51,8 @@ export class ContainerRuns {
     const withOwner = resolveNetworkOwner(entry.container, table.containers());
     if (withOwner !== null) table.change(entry, withOwner);
     const joins = resolveJoinedNamespaces(entry.container, table.containers());
+    // The daemon's setting may have changed since the container was created.
+    entry.container = withSelinuxLabels(entry.container, context.host, () => table.containers());
     const { image, user } = await this.#resolveImageAndUser(entry.container);
     const requestedProfile = requestedAppArmorProfile(entry.container);
     const appArmorProfile = await context.host.appArmorProfile(requestedProfile);

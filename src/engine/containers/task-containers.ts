@@ -14,6 +14,7 @@ import type { TaskSpec } from "../../model/task.ts";
 import { withCgroupDefault } from "../../model/task-options.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
+import { withSelinuxLabels } from "../selinux/labels.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";
@@ -114,7 +115,7 @@ export class TaskContainers {
       throw failure("not-found", `No such image: ${request.spec.image}`);
     }
     if (container.reservedDevices) requireFreeDevices(container, table.containers());
-    const entry = table.add(container);
+    const entry = table.add(withSelinuxLabels(container, context.host, () => table.containers()));
     entry.operationsInFlight++;
     try {
       await records.save(entry.container, true);

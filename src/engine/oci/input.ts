@@ -1,7 +1,9 @@
 /** The input from which a container's OCI configuration is generated. */
+
 import type { HostConfig } from "../../model/host-config.ts";
 import type { ImageConfig } from "../../model/image.ts";
 import type { Limits } from "../../model/resources.ts";
+import type { SelinuxLabels } from "../../model/selinux.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import type { ResolvedDevices } from "./host-resources.ts";
 import type { JoinedNamespaces } from "./namespaces.ts";
@@ -18,6 +20,7 @@ export interface OciInput {
   readonly openFilesMax: number;
   /** The AppArmor profile to apply. If absent or empty, none is applied. */
   readonly appArmorProfile?: string | undefined;
+  readonly selinuxLabels?: SelinuxLabels | undefined;
   /**
    * The thermal throttling counters to mask, because they are a side channel that reveals the
    * activity of other processes on the host (GHSA-6fw5-f8r9-fgfm).

@@ -22,6 +22,7 @@ export interface ProcessInput {
   readonly openFilesMax: number;
   /** The AppArmor profile to apply. If absent or empty, none is applied. */
   readonly appArmorProfile?: string | undefined;
+  readonly selinuxLabel?: string | undefined;
 }
 
 export function ociProcess(input: ProcessInput): OciProcess {
@@ -55,6 +56,7 @@ export function ociProcess(input: ProcessInput): OciProcess {
     noNewPrivileges: spec.noNewPrivileges,
     oomScoreAdj: spec.oomScoreAdj,
     ...(input.appArmorProfile ? { apparmorProfile: input.appArmorProfile } : {}),
+    ...(input.selinuxLabel ? { selinuxLabel: input.selinuxLabel } : {}),
   };
 }
 

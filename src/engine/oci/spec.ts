@@ -81,6 +81,7 @@ export function ociSpec(input: OciInput): OciSpec {
       capabilities: containerCapabilities(spec, hostConfig),
       openFilesMax: input.openFilesMax,
       appArmorProfile: input.appArmorProfile,
+      selinuxLabel: input.selinuxLabels?.process,
     }),
     root: { path: "rootfs", readonly: spec.readOnly },
     // A container in the host's UTS namespace must not change the hostname.
@@ -105,6 +106,7 @@ export function ociSpec(input: OciInput): OciSpec {
       sysctl: buildSysctls(input, spec.sysctls),
       ...(devices === null || devices.nodes.length === 0 ? {} : { devices: devices.nodes }),
       ...(propagation === null ? {} : { rootfsPropagation: propagation }),
+      ...(input.selinuxLabels && { mountLabel: input.selinuxLabels.mount }),
     },
   };
 }

@@ -40,13 +40,22 @@ function inheritedMounts(
     if (!["", "ro", "rw", "z", "Z"].includes(mode)) {
       throw failure("invalid", `invalid mode: ${mode}`);
     }
-    for (const { isAnonymous, hostPath, ...mount } of findByReference(containers, reference)
-      .mounts) {
+    for (const { isAnonymous, hostPath, relabel, ...mount } of findByReference(
+      containers,
+      reference,
+    ).mounts) {
       if (ownTargets.has(mount.target) || mount.kind === "tmpfs") continue;
       const readOnly = mount.readOnly || mode === "ro";
       // The volume was already populated for its first container.
       const volume = { subpath: "", labels: {}, driver: null, ...mount.volume, noCopy: true };
-      mountsByTarget.set(mount.target, { ...mount, readOnly, volume });
+      // A private SELinux label would lock the first container out, so it is not inherited.
+      const label = mode === "z" || mode === "Z" ? mode : relabel && "z";
+      mountsByTarget.set(mount.target, {
+        ...mount,
+        readOnly,
+        volume,
+        ...(label && { relabel: label }),
+      });
     }
   }
   return [...mountsByTarget.values()];

@@ -25,7 +25,11 @@ export interface MountedImage {
 const emptyLayers = ["empty0", "empty1"];
 
 /** Mounts the image in a new subdirectory of `directory`, and returns the path of its subpath. */
-export async function mountImage(directory: string, image: MountedImage): Promise<string> {
+export async function mountImage(
+  directory: string,
+  image: MountedImage,
+  selinuxLabel?: string,
+): Promise<string> {
   await makeDirectories(directory, 0o700);
   const base = join(directory, String((await readdir(directory)).length));
   for (const name of ["", "root"]) await mkdir(join(base, name));
@@ -39,6 +43,7 @@ export async function mountImage(directory: string, image: MountedImage): Promis
   const lower = [...layers.keys()].join(":");
   const target = join(base, "root");
   const options = [`lowerdir=${lower}`, "ro", "private"];
+  if (selinuxLabel !== undefined) options.push(`context="${selinuxLabel}"`);
   await mountFileSystem({ type: "overlay", source: "overlay", target, options }, base);
   return await volumeSubpath(target, image.subpath).catch((error: unknown) => {
     if (!(error instanceof ShoalError)) throw error;

@@ -120,7 +120,8 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       return sharedMemory.getPath(containerId);
     },
     closeSharedMemory: (containerId) => sharedMemory.close(containerId),
-    mountImage: (id, image) => runSerially(id, () => mountImage(imageMounts(id), image)),
+    mountImage: (id, image, label) =>
+      runSerially(id, () => mountImage(imageMounts(id), image, label)),
     unmountImages: (id) => runSerially(id, () => unmountImages(imageMounts(id))),
     containerDirectory,
     async freeBytes() {

@@ -71,7 +71,8 @@ export async function withMountedLayers<T>(
  * can be a file of the host. GNU's sets modes as ACLs, which fails on FUSE file systems such as rclone.
  */
 async function copyTree(source: string, target: string, keepsHoles: boolean): Promise<void> {
-  const tar = "tar --numeric-owner --xattrs --xattrs-include='*' -f -";
+  const tar =
+    "tar --numeric-owner --xattrs --xattrs-include='*' --xattrs-exclude=security.selinux -f -";
   const script = `${tar} -c ${keepsHoles ? "--sparse" : ""} -C "$1" . | ${tar} -xp -C "$2"`;
   const args = ["--norc", "-o", "pipefail", "-c", script, "bash", source, target];
   const { problem } = await execute("bash", args, { timeoutMs: copyTimeoutMs });

@@ -63,6 +63,8 @@ const optionRules: FieldRules<ContainerOptions> = {
   oom_kill_disable: needs("priority", "disable the OOM killer"),
   pid: (_mode, context) => requireAdmin(context, "use the node's PID namespace"),
   privileged: (_value, context) => requireAdmin(context, "run a privileged container"),
+  // New labels can lock the node's programs out of a path, even if it is mounted read-only.
+  relabel: needs("unconfined", "change SELinux labels with the mount option z or Z"),
   security_opt: (options, context) => {
     for (const option of options) {
       const attempt = `use the security option ${option}`;

@@ -77,6 +77,7 @@ const mountRules: FieldRules<Mount> = {
   mode: "free",
   tmpfsOptions: checkTmpfsOptions,
   createSource: "free",
+  relabel: "admin",
   written: "free",
   nonRecursive: "free",
   writableBelow: "free",
@@ -113,7 +114,7 @@ export const containerRules: FieldRules<ContainerSpec> = {
     for (const mount of mounts) checkMount(mount, context);
   },
   noNewPrivileges: "free",
-  selinuxDisabled: "free",
+  selinuxDisabled: (_value, context) => requireGrant(context, "unconfined", "disable SELinux"),
   selinuxContext: (_value, context) =>
     requireGrant(context, "unconfined", "set an SELinux context"),
   appArmorDisabled: (_value, context) => requireGrant(context, "unconfined", "disable AppArmor"),

@@ -187,7 +187,7 @@ impl Mounter<'_> {
         }
         let tree = fs_context.mount(options.set)?;
         let is_writable = options.set & libc::MOUNT_ATTR_RDONLY == 0;
-        // A joined IPC namespace keeps the label that its owner gave it.
+        // The host's message queues keep their label.
         if kind == "mqueue"
             && is_writable
             && !self.label.is_empty()

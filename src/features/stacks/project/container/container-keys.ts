@@ -14,7 +14,7 @@ import type { ProjectNote } from "../note.ts";
 import { listContainerNotes } from "./notes.ts";
 import { optionReaders } from "./option-readers.ts";
 import { readResources } from "./resources.ts";
-import { readSecurityOptions } from "./security-options.ts";
+import { readRelabeledMounts, readSecurityOptions } from "./security-options.ts";
 import { readTmpfs } from "./tmpfs.ts";
 
 export { containerKeys } from "./schema.ts";
@@ -50,6 +50,7 @@ export function applyContainerKeys(
   );
   const options = readOptions(service, report, {
     mem_reservation: softLimitBytes,
+    relabel: readRelabeledMounts(service),
     security_opt: security?.options,
     tmpfs: tmpfs?.entries,
   });
@@ -120,7 +121,7 @@ function withLabel(
     return { ...spec, Labels: { ...spec.Labels, [key]: formatContainerOptions(options) } };
   }
   // An exported stack has the label, and a memory reservation that implies one of its options.
-  if (keys.every((name) => !service.child(name).isSet)) return spec;
+  if (keys.every((name) => name !== "relabel" && !service.child(name).isSet)) return spec;
   throw service
     .child("deploy")
     .child("labels")

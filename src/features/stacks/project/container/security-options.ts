@@ -45,6 +45,16 @@ export function readSecurityOptions(
   return { privileges, options: options.sort() };
 }
 
+/** Returns the option `z` or `Z` of the translated bind mounts, keyed by target. */
+export function readRelabeledMounts(service: YamlNode): Readonly<Record<string, "z" | "Z">> {
+  const entries = service
+    .child("volumes")
+    .list()
+    .filter((mount) => typeof mount.value === "object")
+    .map((mount) => [mount.child("target").text(), mount.child("bind").child("selinux").text()]);
+  return Object.fromEntries(entries.filter(([, option]) => option !== ""));
+}
+
 /** Returns the kind of an option and its value. A flag has the value `true` or `false`. */
 function readOption(item: YamlNode): readonly [string, string] {
   const text = item.text();

@@ -5,6 +5,7 @@ import type { Dict } from "../../files/yaml-node.ts";
 import { type DeclaredMount, getWrittenSource, restate } from "./declared-mounts.ts";
 import { pathBelow } from "./paths.ts";
 import {
+  getSelinuxOption,
   getServiceLabels,
   staysWithHostPaths,
   type TranslatedMount,
@@ -34,8 +35,10 @@ export function translateHostPath(mount: DeclaredMount, translation: Translation
   const isPortable = timeZonePaths.test(path);
   const create = node.child("bind").child("create_host_path");
   const isCreated = !isPortable && !systemPaths.test(path) && (!create.isSet || create.boolean());
-  const { selinux: _selinux, ...options } = (node.child("bind").value ?? {}) as Dict;
-  const value = restate(mount, { source: path, bind: { ...options, create_host_path: isCreated } });
+  const options = (node.child("bind").value ?? {}) as Dict;
+  const selinux = getSelinuxOption(mount);
+  const bind = { ...options, ...(selinux && { selinux }), create_host_path: isCreated };
+  const value = restate(mount, { source: path, bind });
   const isFree = isPortable || !staysWithHostPaths(translation, service);
   const isHome = getWrittenSource(node).startsWith("~");
   const message = [

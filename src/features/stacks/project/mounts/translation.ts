@@ -51,14 +51,22 @@ export function isGlobal(project: MountedProject, service: string): boolean {
   return getService(project, service).child("deploy").child("mode").text().startsWith("global");
 }
 
+/** Returns the mount's option `z` or `Z`, or "". */
+export function getSelinuxOption({ node }: DeclaredMount): string {
+  const short = getShortOptions(node).find((option) => /^z$/i.test(option));
+  return short ?? node.child("bind").child("selinux").text();
+}
+
 /** Returns the end of a note that names the mount's options without an effect, or "". */
-export function describeUnusedOptions({ node, kind }: DeclaredMount): string {
+export function describeUnusedOptions(mount: DeclaredMount): string {
+  const { node, kind } = mount;
   const bind = node.child("bind");
-  const relabels =
-    bind.child("selinux").isSet || getShortOptions(node).some((option) => /^z$/i.test(option));
+  const relabels = kind !== "host" && getSelinuxOption(mount) !== "";
   const followsMounts = bind.child("propagation").isSet || bind.child("recursive").isSet;
   return [
-    relabels ? "; it needs no SELinux label, because Shoal applies none" : "",
+    relabels
+      ? "; it needs no SELinux label, because Shoal labels it for all tasks that mount it"
+      : "",
     followsMounts && kind === "project" ? "; propagation and recursion do not apply to it" : "",
   ].join("");
 }
