@@ -5,6 +5,7 @@ build_deb() {
   mkdir -p "$tree"/{DEBIAN,lib/systemd/system}
   install -m 644 package/shoal{.service,.socket,-containers.service} "$tree/lib/systemd/system"
   install -m 755 package/debian/{postinst,prerm,postrm} "$tree/DEBIAN"
+  install -D -m 644 package/shoal.cil "$tree/usr/share/selinux/packages/shoal.cil"
   install -D package/shoal.init "$tree/etc/init.d/shoal"
   install -D -m 644 package/needrestart.conf "$tree/etc/needrestart/conf.d/shoal.conf"
   printf '%s\n' /etc/init.d/shoal /etc/needrestart/conf.d/shoal.conf > "$tree/DEBIAN/conffiles"

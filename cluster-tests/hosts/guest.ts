@@ -16,7 +16,7 @@ export const testerAddress = "10.78.0.254";
 export const stepMs = 600_000;
 
 const subnet = "10.78.0.0/24";
-const system = process.env["HOSTS_OS"] ?? "debian-12";
+const defaultSystem = process.env["HOSTS_OS"] ?? "debian-12";
 /** If true, existing guests are reused and left running. */
 const keepsGuests = process.env["HOSTS_KEEP"] === "1";
 /** The retry interval is long, because each attempt uses the guest's CPU. */
@@ -33,6 +33,10 @@ export class Guest {
 
   /** Boots a guest without Shoal. `flags` are added to `shoal machine create`. */
   static async boot(name: string, ...flags: readonly string[]): Promise<Guest> {
+    return await Guest.bootSystem(defaultSystem, name, ...flags);
+  }
+
+  static async bootSystem(system: string, name: string, ...flags: readonly string[]): Promise<Guest> {
     await mkdir(storage, { recursive: true });
     if (!(await guestNames()).includes(name)) {
       const stock = ["--driver", "qemu", "--os", system, "--no-provision", "--memory", "1536m"];

@@ -14,7 +14,7 @@ export const hasFlask: boolean = ["flask", "redis", "gunicorn", "pip"].every((na
 export const exampleUrl = "https://releases.example.com/shoal";
 
 export interface TutorialSetting {
-  /** The addresses of the three servers. The first two have the user root, and the third `ubuntu`. */
+  /** The addresses of the three servers. The first two have the user root, and the third `ubuntu`. They may all be the same. */
   readonly addresses: readonly string[];
   readonly releaseUrl: string;
   /** A folder that the operator can read, for the replacements of the images. */
@@ -40,7 +40,8 @@ export async function readPage(
 }
 
 export async function runTutorial(setting: TutorialSetting): Promise<void> {
-  const steps = parseSteps(await readPage("docs/start/tutorial.md", setting));
+  const page = await readPage("docs/start/tutorial.md", setting);
+  const steps = parseSteps(new Set(setting.addresses).size === 1 ? forOneServer(page) : page);
   expect(steps.length).toBeGreaterThan(15);
   const images = {
     "redis:7": join(setting.imageFolder, "redis.tar"),
@@ -65,6 +66,10 @@ export async function runTutorial(setting: TutorialSetting): Promise<void> {
       expect(await shell(`shoal import ${file} ${name}`)).toMatchObject({ code: 0 });
     }
   }
+}
+
+function forOneServer(page: string): string {
+  return page.replace(/ root@\S+ ubuntu@\S+/, "").replace(/(Ready Active\n)+/, "$1");
 }
 
 function parseSteps(page: string): readonly Step[] {
