@@ -22,6 +22,7 @@ import type { ContainerRecords, HostFacts } from "../containers/records.ts";
 import { createEngine, type Engine } from "../engine.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
 import { FakeCore } from "./fake-core.ts";
+import type { Selinux } from "../selinux/selinux.ts";
 import { noNetworks } from "./no-networks.ts";
 
 export class EngineFixture {
@@ -31,6 +32,8 @@ export class EngineFixture {
   /** If true, saving a container record fails. */
   diskFull = false;
   hasSelinux = false;
+  /** Applies from the next start of the daemon. */
+  selinux: Selinux | undefined;
   readonly volumes: Map<string, Volume> = new Map();
   /** If set, connecting a container to its networks fails with this error. */
   networkProblem: Error | null = null;
@@ -56,7 +59,7 @@ export class EngineFixture {
       images: fakeImageStore(),
       records: this.#recordStore(),
       volumes: this.#volumeStore(),
-      host: { ...fakeHostFacts(), hasSelinux: () => this.hasSelinux },
+      host: { ...fakeHostFacts(), hasSelinux: () => this.hasSelinux, selinux: this.selinux },
       networks: this.#networks(),
       readFile: async () => null,
       logs: { read: async function* () {} },
