@@ -36,7 +36,11 @@ export class Guest {
     return await Guest.bootSystem(defaultSystem, name, ...flags);
   }
 
-  static async bootSystem(system: string, name: string, ...flags: readonly string[]): Promise<Guest> {
+  static async bootSystem(
+    system: string,
+    name: string,
+    ...flags: readonly string[]
+  ): Promise<Guest> {
     await mkdir(storage, { recursive: true });
     if (!(await guestNames()).includes(name)) {
       const stock = ["--driver", "qemu", "--os", system, "--no-provision", "--memory", "1536m"];

@@ -27,7 +27,8 @@ sed -i s/^SELINUX=.*/SELINUX=enforcing/ /etc/selinux/config`);
 const sh = async (script: string) => await (await enforcingGuest()).sh(script);
 const run = (args: string) => sh(`docker run --rm ${args}`);
 /** Returns the denials since the last call. */
-const takeDenials = () => sh(`grep -aE 'avc: +denied|SELINUX_ERR' ${auditLog} || true; : > ${auditLog}`);
+const takeDenials = () =>
+  sh(`grep -aE 'avc: +denied|SELINUX_ERR' ${auditLog} || true; : > ${auditLog}`);
 
 beforeAll(removeGuests);
 afterEach(async () => expect(await takeDenials()).toBe(""));
@@ -89,7 +90,9 @@ test("selinux: a container cannot read the :Z files of another, and can read its
 });
 
 test("selinux: system directories and unknown labels are refused", async () => {
-  await sh("ln -sfn /etc /srv/link; docker volume create -o type=none -o o=bind -o device=/etc etc");
+  await sh(
+    "ln -sfn /etc /srv/link; docker volume create -o type=none -o o=bind -o device=/etc etc",
+  );
   for (const source of ["/usr", "/srv/link", "/var/lib/shoal", "etc"]) {
     await expect(run(`-v ${source}:/x:Z box true`)).rejects.toThrow("is not allowed");
   }

@@ -285,7 +285,7 @@ const ownRuntime: readonly Intended[] = [
   {
     difference:
       "`SecurityOpt` does not gain `label=disable` with `--privileged` or `--pid host`, and `AppArmorProfile` is empty on a host without AppArmor.",
-    reason: "Shoal sets no SELinux labels, and reports only a profile that it applied.",
+    reason: "Shoal reports only the options that were given, and a profile that it applied.",
     rules: [
       { key: "AppArmorProfile", shoal: '""', dockerd: '"unconfined"' },
       {

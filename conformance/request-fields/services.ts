@@ -66,10 +66,8 @@ const containerSpec: readonly Group[] = [
       { "Seccomp.Mode": "custom", "Seccomp.Profile": base64("{}") },
     ),
     refused("CredentialSpec", under("CredentialSpec.", { Config: "a", File: "a", Registry: "a" })),
-    withoutEffect(
+    carriedOut(
       under("SELinuxContext.", { Disable: true, User: "a", Role: "a", Type: "a", Level: "a" }),
-      {},
-      "SELinuxContext",
     ),
     carriedOut({ "AppArmor.Mode": "disabled" }),
   ]),

@@ -56,8 +56,8 @@ export function withSelinuxLabels(
 }
 
 function listRequestedLabels({ host, spec }: Container): readonly string[] {
-  if (host !== undefined) return optionLabels(host.securityOptions);
-  return spec.selinuxDisabled ? ["disable"] : contextLabels(spec.selinuxContext);
+  if (spec.selinuxDisabled) return ["disable"];
+  return [...contextLabels(spec.selinuxContext), ...optionLabels(host?.securityOptions ?? [])];
 }
 
 /** Processes that share a PID or IPC namespace can use it only if they have the same label. */

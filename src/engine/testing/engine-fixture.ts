@@ -20,9 +20,9 @@ import { FakeClock, settle } from "../../worker/testing/fake-clock.ts";
 import type { ContainerNetworks } from "../containers/networks.ts";
 import type { ContainerRecords, HostFacts } from "../containers/records.ts";
 import { createEngine, type Engine } from "../engine.ts";
+import type { Selinux } from "../selinux/selinux.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
 import { FakeCore } from "./fake-core.ts";
-import type { Selinux } from "../selinux/selinux.ts";
 import { noNetworks } from "./no-networks.ts";
 
 export class EngineFixture {

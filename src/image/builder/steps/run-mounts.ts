@@ -158,6 +158,7 @@ export const mountDefaults: Omit<Mount, "kind" | "target" | "readOnly"> = {
   sizeBytes: null,
   mode: null,
   createSource: false,
+  relabel: "own",
   nonRecursive: false,
   volume: null,
 };

@@ -35,6 +35,11 @@ function translate(keys: Dict) {
   return { base, spec, task: stored.task, options: label && JSON.parse(label), problems, notes };
 }
 
+test("the SELinux option of a bind mount goes into the label", () => {
+  const volumes = [{ type: "bind", source: "/srv/a", target: "/a", bind: { selinux: "Z" } }];
+  expect(translate({ volumes }).options).toEqual({ relabel: { "/a": "Z" } });
+});
+
 test.each<Dict>([
   {},
   { privileged: false, oom_kill_disable: false, pid: null, uts: "", ipc: "shareable" },
