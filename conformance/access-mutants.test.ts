@@ -43,6 +43,16 @@ const mutants: readonly (readonly [string, string, Change])[] = [
   ["the host network", "spec-rules.ts", skip('requireGrant(context, "host-network"')],
   ["a capability", "spec-rules.ts", free("capabilityAdd", "checkCapabilities")],
   ["disabled seccomp", "spec-rules.ts", free("seccomp", "(_value")],
+  [
+    "the host's IDs against the default",
+    "user-namespace-rules.ts",
+    { find: "policy !== null || ", replace: "" },
+  ],
+  [
+    "the host's IDs against the default",
+    "label-rules.ts",
+    free("userNamespace", "checkUserNamespaceLabel"),
+  ],
   ["devices", "label-rules.ts", free("devices", "(_text")],
   [
     "an unknown label",

@@ -377,5 +377,6 @@ function describeNode(host: string, issuerKey: string): NodeDescription {
     routes: [],
     certificate: { trustRoot: "", issuerKey, key: host },
     featureLevel: currentLevel,
+    userNamespaces: { problem: null, mapsTmpfs: true },
   };
 }

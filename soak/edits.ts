@@ -120,7 +120,7 @@ export function drawDatabase({ random, themes, release, hasSteps = true }: EditC
       "shoal.ready": "tcp://:80",
       "shoal.ready.interval": "300ms",
       ...(exclusive !== null && { "shoal.exclusive": exclusive }),
-      ...drawSome(random, [{ "shoal.data-wait": "20s" }]),
+      ...drawSome(random, [{ "shoal.data-wait": "20s" }, { "shoal.userns": "on" }]),
     },
     volumeLabels: {
       "shoal.volume": random.pick(["follow", "follow", "pinned"]),

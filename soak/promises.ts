@@ -44,6 +44,9 @@ export const promises = {
   paths: "When a path of the mesh fails, traffic resumes within 5 seconds, and no task restarts.",
   sleep: "An idle service that can sleep does so, and its next client is served.",
   isolation: "A user sees and changes nothing of another stack.",
+  "host-ids":
+    "No process of a task in a user namespace has ID 0 on the host, and two stacks share no ID on a node.",
+  owners: "The files of a volume keep their owners when a user namespace is switched on or off.",
   logins:
     "A login admits only a token that matches a rule, once, and ends with its rule or issuer.",
   quotas: "A user stays within the stack's quota.",

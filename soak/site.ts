@@ -67,6 +67,17 @@ export interface LoginProviders {
   readonly addresses: ReadonlyMap<string, string>;
 }
 
+export interface HostIds {
+  /** The processes of containers, with their user and group IDs and those that they could take. */
+  readonly processes: readonly {
+    readonly containerId: string;
+    readonly ids: readonly number[];
+    readonly ranges: readonly { readonly first: number; readonly size: number }[];
+  }[];
+  /** The files in volumes whose owner or group is not root. */
+  readonly nonRootFiles: readonly string[];
+}
+
 export interface Site {
   /** Simulated nodes have no containers, images or certificates. */
   readonly isSimulated: boolean;
@@ -117,6 +128,8 @@ export interface Site {
   readVolume(node: string, volume: string, file: DataFile): Promise<Outcome>;
   /** Deletes a volume's directory behind the daemon's back. */
   destroyVolume(node: string, volume: string): Promise<void>;
+  /** Simulated nodes have no processes or owners. */
+  readHostIds?(node: string): Promise<HostIds>;
   killTask(task: PlacedTask): Promise<void>;
   killProxy(node: string): Promise<void>;
   restartDaemon(node: string): Promise<void>;

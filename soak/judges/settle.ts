@@ -2,6 +2,7 @@
  * Ends all faults, and brings the swarm back to its specs in the way that an operator would: by
  * waiting, by following the advice of `shoal service explain`, and by correcting its own mistakes.
  */
+
 import type { StackBook } from "../book.ts";
 import { releaseAll, repairStackFile } from "../edits.ts";
 import { commandName, generalize, isReading, type Operator } from "../operator.ts";
@@ -23,6 +24,7 @@ import { findOpenRollout } from "./atomic.ts";
 import { checkEntryNodes } from "./entry-nodes.ts";
 import { checkOut, checkProject, newVersion } from "./project-session.ts";
 import { checkWriters } from "./rows.ts";
+import { checkUserNamespaces } from "./user-namespaces.ts";
 
 /** An automatic rebalance pauses between two rounds of moves, and the API does not show that. */
 const rebalancePauseMs = 1_500;
@@ -76,6 +78,7 @@ export async function settle(operator: Operator): Promise<SwarmState> {
   const state = await awaitRest(operator);
   await checkServing(operator, state.services);
   await checkEntryNodes(operator);
+  await checkUserNamespaces(operator);
   for (const book of operator.books) await checkData(operator, book, state);
   for (const project of operator.startedProjects) {
     await checkProject(operator, project);

@@ -25,6 +25,7 @@ import type {
   Call,
   DataFile,
   Fault,
+  HostIds,
   LoginProviders,
   Outcome,
   Page,
@@ -36,6 +37,7 @@ import type {
 import { images } from "../stack-file.ts";
 import { Browser } from "./browser.ts";
 import { listHoldings } from "./holdings.ts";
+import { readHostIds } from "./host-ids.ts";
 
 const requestMsMax = 5_000;
 const userPort = 2378;
@@ -384,6 +386,11 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
     const directory = `${this.#dataRoots.get(node)}/volumes/${volume}/_data`;
     // The database may create a file while the directory is being emptied.
     await this.swarm.machine("ssh", node, `rm -r ${directory} || rm -r ${directory}`);
+  }
+
+  async readHostIds(node: string): Promise<HostIds> {
+    const { DockerRootDir } = await this.get<{ DockerRootDir: string }>(node, "/info");
+    return await readHostIds(this.swarm, node, DockerRootDir);
   }
 
   async killTask({ node, containerId }: PlacedTask): Promise<void> {

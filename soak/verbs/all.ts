@@ -30,6 +30,7 @@ import { swarmVerbs } from "./swarm.ts";
 import { swarmBackupVerbs } from "./swarm-backups.ts";
 import { teamVerbs } from "./teams.ts";
 import { updatePlanVerbs } from "./update-plans.ts";
+import { userNamespaceVerbs } from "./user-namespaces.ts";
 import { userVerbs } from "./users.ts";
 import type { Verb } from "./verb.ts";
 import { volumeVerbs } from "./volumes.ts";
@@ -52,6 +53,7 @@ export const verbs: readonly Verb[] = [
   ...updatePlanVerbs,
   ...scratchVolumeVerbs,
   ...userVerbs,
+  ...userNamespaceVerbs,
   ...loginVerbs,
   ...imageVerbs,
   ...swarmVerbs,

@@ -24,7 +24,8 @@ function sample(definition: LabelDefinition): Labels {
   const key = firstName(definition);
   const examples = [...values.matchAll(/`(.*?)`/g)].map(([, text = ""]) => text);
   const value = examples.find(
-    (text) => parser.parse(text) !== fallback && taskPart?.(parser.parse(text)) !== null,
+    (text) =>
+      parser.parse(text) !== fallback && taskPart?.(parser.parse(text), { [key]: text }) !== null,
   );
   expect(value, `a value for ${key}`).toBeDefined();
   return { [key]: value ?? "" };

@@ -30,6 +30,7 @@ import { raftDiskWarnings } from "../manager/raft-disk/messages.ts";
 import { raftTickWarnings } from "../manager/raft-tick-warnings.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { sizeWarnings } from "../manager/swarm-size.ts";
+import { uncoveredServiceWarnings } from "../manager/user-namespace-warnings.ts";
 import { thisHost } from "./advertised-addresses.ts";
 import { createClusterHandlers } from "./cluster-handlers.ts";
 import {
@@ -410,6 +411,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...massOutageWarnings(view),
           ...rotationWarnings(view, clock.now()),
           ...swarmLabelWarnings(view),
+          ...uncoveredServiceWarnings(view),
           ...encryptionWarnings(view),
           ...mtuWarnings(view),
           ...sizeWarnings(view, getHeapStatistics().heap_size_limit),

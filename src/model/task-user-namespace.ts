@@ -2,10 +2,13 @@
  * Derives the user namespace of a task from the labels of its service. The managers record a default
  * or a requirement in a label when they write the spec, so it is part of the service's version.
  */
+
 import { getStack } from "../features/access/model/user.ts";
 import { boolean } from "./label-parsers.ts";
+import type { Node } from "./node.ts";
 import type { Labels } from "./stored.ts";
 import type { Task } from "./task.ts";
+import { isBefore } from "./task-state.ts";
 import {
   stackOwner,
   type UserNamespaceRequest,
@@ -14,6 +17,8 @@ import {
 
 export const userNamespaceKey = "shoal.userns";
 export const userNamespaceSourceKey = "shoal.userns.source";
+/** The start of the lines in `docker info` that `shoal swarm update` repeats. */
+export const userNamespaceWarningPrefix = "WARNING: shoal.userns: ";
 
 /** Why a service without the label `shoal.userns` has a user namespace. */
 export const userNamespaceSources = ["required", "default", "expiry"] as const;
@@ -35,6 +40,20 @@ export function readUserNamespaceMode(labels: Labels): UserNamespaceMode {
   const source = readUserNamespaceSource(labels);
   if (source === null) return "unset";
   return source === "expiry" ? "preferred" : "on";
+}
+
+export function hasUserNamespace(labels: Labels): boolean {
+  return ["on", "preferred"].includes(readUserNamespaceMode(labels));
+}
+
+/** Completes the sentence "it has a user namespace, because ...". */
+export function describeUserNamespaceSource(source: UserNamespaceSource | null): string {
+  return {
+    label: "the service has the label shoal.userns=on",
+    required: "an admin has required it in this stack",
+    default: "an admin has made that the swarm's default",
+    expiry: "its stack was created with an end date",
+  }[source ?? "label"];
 }
 
 export function getMappingNeed({ container }: Task["spec"]): MappingNeed {
@@ -69,4 +88,28 @@ export function userNamespaceOfTask(
   if (mode === "unset" || fallsBack) return undefined;
   const stack = getStack(serviceLabels);
   return { kind: "private", owner: stack ? stackOwner(stack) : `service:${serviceName}` };
+}
+
+/** Returns null unless the task must have a user namespace. */
+export function findMandatoryNeed(labels: Labels, spec: Task["spec"]): MappingNeed | null {
+  return readUserNamespaceMode(labels) === "on" ? getMappingNeed(spec) : null;
+}
+
+/** Returns why a node cannot give a task the user namespace that it must have, or null. */
+export function findNodeProblem(need: MappingNeed | null, { description }: Node): string | null {
+  return need && findMappingProblem(need, description?.userNamespaces);
+}
+
+/** Returns true if the task has not started, and must not start on a release that ignores its labels. */
+export function awaitsUserNamespace({ serviceLabels, status }: Task): boolean {
+  return isBefore(status.state, "running") && readUserNamespaceMode(serviceLabels) === "on";
+}
+
+export function withUserNamespaceSource<T extends { readonly labels: Labels }>(
+  spec: T,
+  source: UserNamespaceSource | null,
+): T {
+  const { [userNamespaceSourceKey]: current = null, ...labels } = spec.labels;
+  if (current === source) return spec;
+  return { ...spec, labels: { ...labels, ...(source && { [userNamespaceSourceKey]: source }) } };
 }

@@ -380,6 +380,8 @@ export interface Task extends Stored {
   readonly lastNodeId?: string;
   /** The nodes from which the preceding tasks of the slot were withdrawn before they started. */
   readonly withdrawnFrom?: readonly string[];
+  /** Why the node could not create the user namespace that the task prefers, when it was placed. */
+  readonly hostIdsReason?: string;
   /** When the task was placed, if it had waited for a blocked node. That wait fails no update. */
   readonly unblockedAt?: InstantMs;
   readonly status: TaskStatus;

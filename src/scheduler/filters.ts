@@ -19,6 +19,7 @@ import { firstUnmet, nodeValue } from "./constraint.ts";
 import { deviceFilter } from "./device-filter.ts";
 import { runtimeFilter } from "./runtime-filter.ts";
 import type { Platform, TaskRequirements } from "./task-requirements.ts";
+import { userNamespaceFilter } from "./user-namespace-filter.ts";
 import { volumeDriverFilter } from "./volume-driver-filter.ts";
 
 export interface NodeFilter {
@@ -175,6 +176,7 @@ export const filters: readonly NodeFilter[] = [
   volumeDriverFilter,
   release,
   runtimeFilter,
+  userNamespaceFilter,
   deviceFilter,
   hostPort,
   maxReplicas,

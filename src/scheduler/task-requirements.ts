@@ -7,6 +7,7 @@ import { readLabel, shoalLabels } from "../model/labels.ts";
 import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
+import { findMandatoryNeed, type MappingNeed } from "../model/task-user-namespace.ts";
 import { listRequiredDrivers } from "../model/volume-driver.ts";
 import { groupKey, hostPortKeys, incrementCount } from "./node-view.ts";
 import { findRequiredFeature, type RequiredFeature } from "./required-feature.ts";
@@ -45,6 +46,8 @@ export interface TaskRequirements {
   readonly volumeDrivers: readonly string[];
   /** The OCI runtime that the task names, or null. */
   readonly runtime: string | null;
+  /** Null unless the task must have a user namespace. */
+  readonly mappingNeed: MappingNeed | null;
   /** The feature that the node's release must support, or null. */
   readonly feature: RequiredFeature | null;
   /** The number of recent failures of the task's slot, by node ID. */
@@ -91,6 +94,7 @@ export function taskRequirements(
     feature: findRequiredFeature(task),
     volumeDrivers: listRequiredDrivers(task.spec.container.mounts),
     runtime: readLabel(shoalLabels.runtime, task.serviceLabels),
+    mappingNeed: findMandatoryNeed(task.serviceLabels, task.spec),
     failuresByNode,
   };
 }
@@ -104,7 +108,7 @@ export function requirementsKey(requirements: TaskRequirements): string {
   const { genericReservations, constraints, platforms, spreadOver, hostPorts } = requirements;
   const level = requirements.feature === null ? "" : ` level ${requirements.feature.level}`;
   const flags = `${requirements.isEncrypted ? " encrypted" : ""}${requirements.skipsAvoidedNodes ? " healthy" : ""}`;
-  const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${flags}`;
+  const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${flags}${requirements.mappingNeed ?? ""}`;
   const lists = [
     requirements.volumeDrivers,
     requirements.devices,

@@ -49,6 +49,11 @@ import { ca } from "./swarm-ca.ts";
 import { create } from "./swarm-create.ts";
 import { backup, recover, restore } from "./swarm-recovery.ts";
 import { tokenCommands } from "./swarm-tokens.ts";
+import {
+  reportUncoveredServices,
+  userNamespaceFlags,
+  withUserNamespaceSettings,
+} from "./swarm-user-namespaces.ts";
 
 const advertiseFlag: FlagSpec = {
   name: "advertise-addr",
@@ -314,6 +319,7 @@ const updateFlags: readonly FlagSpec[] = [
   ...logSettingFlags,
   ...backupSettingFlags,
   ...buildConstraintFlags,
+  ...userNamespaceFlags,
   meshUpdateFlag,
 ];
 
@@ -338,6 +344,7 @@ const update: CommandSpec = {
       if (http !== null) await updateHttpSettings(cli, http);
       if (mesh !== null) await waitForMesh(cli, mesh);
       printLine(cli, "Swarm updated.");
+      await reportUncoveredServices(cli, flags);
       // A mistake in the secret shows now, and not in an alert.
       if (flags.text("backup")) await backUpToRepository(cli);
     } finally {
@@ -358,7 +365,7 @@ async function updateSpec(cli: Cli, flags: Flags): Promise<boolean> {
     if (ns !== null) spec.Labels = { ...spec.Labels, [label]: formatGoDuration(ns) };
   }
   spec.Labels = withBackupSettings(withLogSettings(spec.Labels ?? {}, flags), flags);
-  spec.Labels = withBuildConstraints(spec.Labels, flags);
+  spec.Labels = withUserNamespaceSettings(withBuildConstraints(spec.Labels, flags), flags);
   const mesh = readMeshFlag(flags);
   if (mesh !== null) spec.Labels = withMeshLabel(spec.Labels, mesh);
   if (flags.has("autolock"))

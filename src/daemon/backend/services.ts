@@ -30,6 +30,7 @@ import { assessServices } from "../../manager/health/service-health.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
 import { specWarnings } from "../../manager/spec-warnings.ts";
+import { userNamespaceWarnings } from "../../manager/user-namespace-warnings.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
@@ -181,11 +182,15 @@ function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanati
   };
 }
 
-/** The written spec is used, because it refers to its networks by ID. */
-function trafficWarnings(view: View, [action]: ActionGroup): string[] {
+/** The written spec is used, because it refers to its networks by ID and has the swarm's defaults. */
+function writtenSpecWarnings(view: View, [action]: ActionGroup): string[] {
   if (action?.table !== "services" || action.kind !== "put") return [];
-  const { spec } = action.row;
-  return [...policyWarnings(spec, view), ...connectionPoolWarnings(view, spec)];
+  const { id, spec } = action.row;
+  return [
+    ...policyWarnings(spec, view),
+    ...connectionPoolWarnings(view, spec),
+    ...userNamespaceWarnings(view, spec, view.table("services").get(id)?.spec),
+  ];
 }
 
 function collectWarnings(view: View, spec: ServiceSpec, group: ActionGroup): string[] {
@@ -194,6 +199,6 @@ function collectWarnings(view: View, spec: ServiceSpec, group: ActionGroup): str
     ...writerWarnings(spec, view),
     ...labelChangeWarnings(spec, view),
     ...missingSecretWarnings(spec, view),
-    ...trafficWarnings(view, group),
+    ...writtenSpecWarnings(view, group),
   ];
 }

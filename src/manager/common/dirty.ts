@@ -9,6 +9,7 @@ import { replacingValues } from "../../model/label-effects.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Mount, Placement, Task, TaskSpec } from "../../model/task.ts";
+import { readUserNamespaceMode } from "../../model/task-user-namespace.ts";
 import { isManagedLabel } from "../../model/volume-declarations.ts";
 import { hashValue } from "../../store/digest.ts";
 import type { View } from "../../store/types.ts";
@@ -28,7 +29,8 @@ export function isDirty(task: Task, service: Service, view: View): boolean {
     return true;
   }
   const desiredSpec = service.spec.task;
-  if (!matchesPorts(task, service.spec, view)) return true;
+  if (!matchesPorts(task, service.spec, view) || switchesRemap(task, service.spec, view))
+    return true;
   switch (cachedDifference(task.spec, desiredSpec)) {
     case "none":
       return false;
@@ -63,6 +65,13 @@ function matchesPorts(task: Task, spec: ServiceSpec, view: View): boolean {
   const ingress = ingressNetwork(view);
   const isOnIngress = task.attachments.some(({ networkId }) => networkId === ingress?.id);
   return isOnIngress === publishesIngress(spec);
+}
+
+/** Adding or removing `shoal.userns=off` changes nothing on a node without `userns-remap`. */
+function switchesRemap({ serviceLabels, nodeId }: Task, spec: ServiceSpec, view: View): boolean {
+  if (readUserNamespaceMode(serviceLabels) === readUserNamespaceMode(spec.labels)) return false;
+  const node = view.table("nodes").get(nodeId ?? "");
+  return node === undefined || node.description?.userNamespaces?.isRemapped === true;
 }
 
 function canStayOn(node: Node, desiredSpec: TaskSpec): boolean {

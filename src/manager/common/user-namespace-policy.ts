@@ -1,10 +1,13 @@
 /** Finds out whether the swarm requires a user namespace in a stack, or gives it one by default. */
 
 import { coversStack } from "../../features/access/model/quota.ts";
-import { ownsStack } from "../../features/access/model/user.ts";
+import { getStack, ownsStack } from "../../features/access/model/user.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Labels } from "../../model/stored.ts";
-import type { UserNamespaceSource } from "../../model/task-user-namespace.ts";
+import {
+  readUserNamespaceMode,
+  type UserNamespaceSource,
+} from "../../model/task-user-namespace.ts";
 import type { View } from "../../store/types.ts";
 import { stackExpires } from "./expiring-stacks.ts";
 
@@ -31,13 +34,40 @@ export function findUserNamespacePolicy(
   return stackExpires(view, stack) ? "expiry" : null;
 }
 
-export function readRequirements(swarmLabels: Labels): {
+interface Requirements {
   readonly stacks: readonly string[];
   readonly userNames: readonly string[];
-} {
+}
+/** Labels are immutable, and `docker info` reads the requirements once for each service. */
+const requirementsCache = new WeakMap<Labels, Requirements>();
+
+export function readRequirements(swarmLabels: Labels): Requirements {
+  const requirements = requirementsCache.get(swarmLabels) ?? parseRequirements(swarmLabels);
+  requirementsCache.set(swarmLabels, requirements);
+  return requirements;
+}
+
+function parseRequirements(swarmLabels: Labels): Requirements {
   const entries = readLabel(shoalLabels.userNamespaceRequired, swarmLabels) ?? [];
   return {
     stacks: entries.filter((entry) => !entry.startsWith("user:")),
     userNames: entries.flatMap((entry) => /^user:(.+)/.exec(entry)?.[1] ?? []),
   };
+}
+
+/** Returns the policy of a stack if the service with these labels was last written without it. */
+export function findUnappliedPolicy(view: View, labels: Labels): UserNamespaceSource | null {
+  const mode = readUserNamespaceMode(labels);
+  const policy = mode === "on" ? null : findUserNamespacePolicy(view, getStack(labels));
+  if (mode === "off") return policy === "required" ? policy : null;
+  return mode === "preferred" && policy === "expiry" ? null : policy;
+}
+
+export function lacksRequiredUserNamespace(view: View, labels: Labels): boolean {
+  return findUnappliedPolicy(view, labels) === "required";
+}
+
+export function adviseOnUnappliedPolicy(policy: UserNamespaceSource, serviceName: string): string {
+  const setting = policy === "required" ? "requirement" : "default";
+  return `the ${setting} of a user namespace does not cover service ${serviceName} yet; deploy it again, or run "docker service update --force ${serviceName}"`;
 }

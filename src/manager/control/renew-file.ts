@@ -2,6 +2,7 @@
  * Replaces the content of a secret or config under the same name. The old row keeps its ID and is
  * renamed, so that a rollback can use it.
  */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Secret, SecretSpec } from "../../model/secret.ts";
@@ -10,6 +11,7 @@ import type { FileReference, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
+import { tryRequirement } from "../common/user-namespace-refusal.ts";
 import { hasNeverStarted, selectRollbackSpec } from "./rollback-target.ts";
 
 /** The two tables, whose rows have the same shape. */
@@ -80,7 +82,7 @@ function updateServiceFiles(
   toRetiredReference: (reference: FileReference) => FileReference,
   now: InstantMs,
 ): Action {
-  const { spec } = service;
+  const spec = tryRequirement(view, service);
   const nextSpec = { ...spec, task: mapFileReferences(spec.task, table, toNewReference) };
   const previous = selectRollbackSpec(view, service, nextSpec);
   return updateRow("services", service, {

@@ -60,7 +60,7 @@ export function isOnTrial({ canary, updateStatus }: Service): boolean {
 }
 
 /** Returns whether an update has not replaced all tasks yet. */
-function isUpdating(view: View, service: Service): boolean {
+export function isUpdating(view: View, service: Service): boolean {
   const state = service.updateStatus?.state ?? "updating";
   return state === "updating" && service.job === undefined && hasOutdatedTasks(view, service);
 }

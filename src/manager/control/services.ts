@@ -44,6 +44,7 @@ import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
 import { checkDependencies, requireSameMode, resolveNetworks } from "./service-references.ts";
+import { decideUserNamespace, restoreUserNamespace } from "./user-namespaces.ts";
 
 /**
  * A service update within this time after a secret or config renewal counts as part of the same
@@ -80,7 +81,8 @@ export function createService(
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
-  const resolved = { ...spec, task: { ...spec.task, networks } };
+  const decide = isRestored ? restoreUserNamespace : decideUserNamespace;
+  const resolved = decide(view, { ...spec, task: { ...spec.task, networks } }, null);
   const row = {
     id,
     spec: resolved,
@@ -128,7 +130,8 @@ export function updateService(
   checkJobLabels(view, spec, service.spec);
   checkReleaseSteps(spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
-  const resolved = { ...spec, task: { ...spec.task, networks } };
+  const attached = { ...spec, task: { ...spec.task, networks } };
+  const resolved = decideUserNamespace(view, attached, service, isDeployment);
   requireRoomForTasks(view, resolved, service);
   const changes = {
     spec: resolved,
@@ -242,16 +245,20 @@ export function rollBackService(
   return { service, group: restoreOnRequest(view, service, service.previousSpec, now, details) };
 }
 
-/** Returns the actions that roll a service back to the spec of a revision, which has no credentials. */
+/**
+ * Returns the actions that roll a service back to the spec of a revision, which has no credentials.
+ * `isAutomatic` is true if the leader undoes a failed deployment.
+ */
 export function restoreRevision(
   view: View,
   service: Service,
   archived: ServiceSpec,
   now: InstantMs,
+  isAutomatic = false,
 ): ActionGroup {
   const spec = withRegistryAuth(archived, service, "spec");
   const details = { message: "rollback to a revision", restoresRevision: true } as const;
-  return restoreOnRequest(view, service, spec, now, details);
+  return restoreOnRequest(view, service, spec, now, details, isAutomatic);
 }
 
 function restoreOnRequest(
@@ -260,10 +267,12 @@ function restoreOnRequest(
   spec: ServiceSpec,
   now: InstantMs,
   details: Pick<UpdateStatus, "message" | "restoresRevision">,
+  isAutomatic = false,
 ): ActionGroup {
   const { changes, checks } = restoreSpec(view, service, spec, now, "user");
   const rollback = beginRollback(view, service, now, details);
-  return [updateRow("services", service, { ...changes, ...rollback }), ...checks];
+  const restored = isAutomatic ? changes.spec : restoreUserNamespace(view, changes.spec, service);
+  return [updateRow("services", service, { ...changes, spec: restored, ...rollback }), ...checks];
 }
 
 /** A spec that has failed or was never promoted is dropped, so that a second rollback cannot release it. */

@@ -19,6 +19,7 @@ import { createUnlockKey } from "../ca/unlock-key.ts";
 import { requireCluster } from "../common/lookup.ts";
 import { hooksOf } from "../hooks.ts";
 import { rpcError } from "./commit.ts";
+import { checkUserNamespaceSettings } from "./user-namespaces.ts";
 
 export interface NewCluster {
   readonly id: string;
@@ -150,6 +151,7 @@ export function updateCluster(
   validateClusterSpec(spec);
   if (spec.name !== cluster.spec.name)
     throw rpcError("invalid", "renaming clusters is not supported");
+  checkUserNamespaceSettings(view, cluster.spec.labels, spec.labels);
   for (const hooks of hooksOf(view, "admission")) hooks.checkSwarm?.(view, spec);
   const { worker, manager } = cluster.joinTokens;
   const { digest } = cluster.rootCa;

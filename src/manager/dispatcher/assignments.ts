@@ -42,7 +42,7 @@ export function emptyStale(): StaleParts {
 }
 
 /** Returns true if the request to start or stop the task must not be sent to its node yet. */
-export type IsHeld = (taskId: string) => boolean;
+export type IsHeld = (task: Task) => boolean;
 
 /**
  * Returns the full assignments of a node: its tasks and their dependencies, and all endpoints and
@@ -103,7 +103,7 @@ function tasksAndDependencies(
     if (isBefore(task.status.state, "assigned")) continue;
     const hasEnded = isTerminal(task.status.state);
     const assigned = withPolicy(task, view, sent);
-    set.tasks.set(task.id, !hasEnded && isHeld(task.id) ? asHeld(task, assigned) : assigned);
+    set.tasks.set(task.id, !hasEnded && isHeld(task) ? asHeld(task, assigned) : assigned);
     if (hasEnded) continue;
     for (const { networkId } of task.attachments) {
       const network = view.table("networks").get(networkId);

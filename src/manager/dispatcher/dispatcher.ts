@@ -12,6 +12,7 @@ import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { awaitsUserNamespace } from "../../model/task-user-namespace.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import type { FirstAssignments } from "../../wire/session.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
@@ -112,7 +113,6 @@ class LeaderDispatcher implements Dispatcher {
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
   readonly #leavingTasks = new LeavingTasks();
-  readonly #isHeld = (taskId: string): boolean => this.#leavingTasks.isHeld(taskId);
   /** The ID of the ingress network, while every node needs it. */
   #ingressNetworkId: string | null = null;
   #membershipStale = false;
@@ -275,12 +275,17 @@ class LeaderDispatcher implements Dispatcher {
     if (this.#networks.peers.isStale) this.#flush();
     this.#holdNodeTasks(node.id, view);
     this.#holdTaskStarts([...view.table("tasks").by("node", node.id)].filter(isArriving), view);
-    const { sent, set } = assignmentsFor(view, node.id, this.#isHeld, this.#networks.peers);
+    // The node may have returned with an earlier release, which its row does not show yet.
+    const ignoresNamespaces = hello.description.userNamespaces === undefined;
+    const isHeld = (task: Task) =>
+      this.#leavingTasks.isHeld(task.id) || (ignoresNamespaces && awaitsUserNamespace(task));
+    const { sent, set } = assignmentsFor(view, node.id, isHeld, this.#networks.peers);
     const session: Session = {
       id: random.id(),
       nodeId: node.id,
       channel,
       peer,
+      isHeld,
       listenAddress: hello.clusterAddress,
       instance: hello.instance,
       attempt: hello.attempt ?? 0,
@@ -472,7 +477,7 @@ class LeaderDispatcher implements Dispatcher {
     const deadline = after(this.#options.clock.now(), leavingMsMax);
     for (const { id, status, desired, attachments } of view.table("tasks").by("node", nodeId)) {
       const isLeaving = status.state === "running" && isTerminal(desired);
-      if (!isLeaving || attachments.length === 0 || this.#isHeld(id)) continue;
+      if (!isLeaving || attachments.length === 0 || this.#leavingTasks.isHeld(id)) continue;
       this.#holdTask(id, this.#routingNodes(attachments).add(nodeId), deadline);
       this.#scheduleFlush();
     }
@@ -546,7 +551,7 @@ class LeaderDispatcher implements Dispatcher {
     const { sent, stale, nodeId } = session;
     if (this.#sessions.get(nodeId) !== session) return;
     session.stale = emptyStale();
-    const diff = diffAssignments(sent, view, nodeId, stale, this.#isHeld, this.#networks.peers);
+    const diff = diffAssignments(sent, view, nodeId, stale, session.isHeld, this.#networks.peers);
     if (diff === null) return;
     for (const { id } of diff.put.networks) this.#networks.join(session, id);
     for (const id of diff.remove.networks) session.leftNetworks.set(id, session.revision + 1);

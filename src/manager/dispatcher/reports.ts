@@ -136,6 +136,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     isNumber(value["reservedMemoryBytes"] ?? 0) &&
     (value["boot"] === undefined || isBootStatus(value["boot"])) &&
     (value["roundTrip"] === undefined || isRoundTrip(value["roundTrip"])) &&
+    (value["userNamespaces"] === undefined || isUserNamespaceSupport(value["userNamespaces"])) &&
     (value["mesh"] === undefined || isMeshStatus(value["mesh"])) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );
@@ -145,6 +146,10 @@ function isOtherAddresses(value: unknown): boolean {
   const isAddress = (text: unknown) =>
     typeof text === "string" && (parseIpv4(text) ?? parseIpv6(text)) !== null;
   return Array.isArray(value) && value.length <= otherAddressesMax && value.every(isAddress);
+}
+
+function isUserNamespaceSupport(value: unknown): boolean {
+  return isRecord(value) && (value["problem"] === null || typeof value["problem"] === "string");
 }
 
 function isBootStatus(value: unknown): boolean {

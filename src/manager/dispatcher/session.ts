@@ -11,7 +11,7 @@ import type { Channel } from "../../wire/channel.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
 import { findCluster } from "../common/lookup.ts";
 import { summarizeRights } from "../node-rights.ts";
-import type { MutableAssignments, StaleParts } from "./assignments.ts";
+import type { IsHeld, MutableAssignments, StaleParts } from "./assignments.ts";
 import {
   heartbeatJitter,
   heartbeatMsMax,
@@ -50,6 +50,7 @@ export interface Session {
   readonly nodeId: string;
   readonly channel: AgentChannel;
   readonly peer: SessionPeer;
+  readonly isHeld: IsHeld;
   /** The address on which the node reports that it listens for managers. */
   readonly listenAddress: string;
   /** The instance ID of the agent process. */

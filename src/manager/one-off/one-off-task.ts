@@ -13,6 +13,7 @@ import { insertRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { dataLocation } from "../common/data-location.ts";
 import { buildTask } from "../common/rows.ts";
+import { tryRequirement } from "../common/user-namespace-refusal.ts";
 
 /** The other labels concern routes, checks or the relation between replicas. */
 const inheritedLabels: ReadonlySet<LabelDefinition | undefined> = new Set([
@@ -28,6 +29,8 @@ const inheritedLabels: ReadonlySet<LabelDefinition | undefined> = new Set([
   shoalLabels.runtime,
   shoalLabels.secretEnv,
   shoalLabels.storageSize,
+  shoalLabels.userNamespace,
+  shoalLabels.userNamespaceSource,
 ]);
 
 const noHealthCheck: ContainerSpec["health"] = {
@@ -59,7 +62,7 @@ export function createOneOffTask(
 ): { readonly id: string; readonly action: Action } {
   const task = toOneOffSpec(service.spec.task, container);
   const isPull = oneOff.kind === "pull";
-  const labels = Object.entries(service.spec.labels).filter(
+  const labels = Object.entries(tryRequirement(view, service).labels).filter(
     ([key]) => !key.startsWith("shoal.") || (!isPull && inheritedLabels.has(findLabel(key))),
   );
   const spec = {

@@ -10,6 +10,7 @@ import type { Node } from "../../model/node.ts";
 import { noResources, type Resources } from "../../model/resources.ts";
 import { compareAge, isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { awaitsUserNamespace } from "../../model/task-user-namespace.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { meetsConstraints } from "../common/constraints.ts";
@@ -32,8 +33,7 @@ export const enforcerController: Controller = {
   },
   reconcile(key, view, now): Decision {
     const node = view.table("nodes").get(key);
-    const isActive = node?.state !== "down" && node?.spec.availability === "active";
-    return node !== undefined && isActive ? enforce(node, view, now) : noChange;
+    return node !== undefined && node.state !== "down" ? enforce(node, view, now) : noChange;
   },
 };
 
@@ -49,6 +49,11 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
   for (const task of tasks) {
     const mayContinue = isLive(task) || isSuspended(task);
     if (!isOnNode(task) || !mayContinue || task.attached !== undefined || task.isEvicted) continue;
+    if (node.description?.userNamespaces === undefined && awaitsUserNamespace(task)) {
+      groups.push(reject(task, "assigned node no longer supports user namespaces", view, now));
+      continue;
+    }
+    if (node.spec.availability !== "active") continue;
     const reserved = task.spec.reservations ?? noResources;
     // A task keeps a device that its node no longer reports. A CDI specification is missing for a
     // moment whenever a tool rewrites it, and a container does not need it once it runs.
@@ -61,22 +66,25 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
       freeGeneric = subtractResources(freeGeneric, generic);
       continue;
     }
-    // A rejected task counts as stopped immediately, although its container may still be writing.
-    if (needsFencing(task, view) || taskVolumes(task, view).length > 0) {
-      groups.push([updateRow("tasks", task, { isEvicted: true })]);
-      continue;
-    }
-    const status: TaskStatus = {
-      ...task.status,
-      state: "rejected",
-      message: "task rejected by constraint enforcer",
-      error: "assigned node no longer meets constraints",
-      at: now,
-      appliedAt: now,
-    };
-    groups.push([updateRow("tasks", task, { status })]);
+    groups.push(reject(task, "assigned node no longer meets constraints", view, now));
   }
   return groups.length === 0 ? noChange : { groups, requeueAt: null };
+}
+
+function reject(task: Task, error: string, view: View, now: InstantMs): ActionGroup {
+  // A rejected task counts as stopped immediately, although its container may still be writing.
+  if (needsFencing(task, view) || taskVolumes(task, view).length > 0) {
+    return [updateRow("tasks", task, { isEvicted: true })];
+  }
+  const status: TaskStatus = {
+    ...task.status,
+    state: "rejected",
+    message: "task rejected by constraint enforcer",
+    error,
+    at: now,
+    appliedAt: now,
+  };
+  return [updateRow("tasks", task, { status })];
 }
 
 /**

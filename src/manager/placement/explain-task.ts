@@ -15,6 +15,7 @@ import { taskVolumes } from "../common/task-volumes.ts";
 import { hooksOf } from "../hooks.ts";
 import { isFinished } from "../orchestrator/restart.ts";
 import { toScheduledTask } from "./scheduled-task.ts";
+import { explainUserNamespace } from "./task-user-namespace.ts";
 
 export interface TaskReasons {
   /** The explanation, as one sentence. */
@@ -42,6 +43,7 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
     describeChoice(task, volumes, nodes),
     taskNotice(task) ?? [],
     notices.filter((part) => !state.includes(part)),
+    explainUserNamespace(view, task),
     explainNotReplaced(view, task),
   ]
     .flat()

@@ -8,6 +8,7 @@ import { describeBlocked, isBlocked } from "../../model/node-conditions.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { displaySlot, isSuspended, type Task } from "../../model/task.ts";
 import { nodeBlockedError, type TaskError, taskError } from "../../model/task-reason.ts";
+import { findMandatoryNeed, findNodeProblem } from "../../model/task-user-namespace.ts";
 import { describeVolumes } from "../../model/task-volumes.ts";
 import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
@@ -122,6 +123,12 @@ function holdForData(
       : "";
     const text = `${describeBlocked(node)}, and it has ${volumes}; the task starts when the node recovers${advice}`;
     return { kind: "wait", cause: nodeBlockedError(text) };
+  }
+  const problem = findNodeProblem(findMandatoryNeed(task.serviceLabels, task.spec), node);
+  if (problem !== null) {
+    return waitHold(
+      `waiting for node ${name}, which has ${volumes}, but cannot create a user namespace (${problem}); upgrade the node, or give the service the label shoal.userns=off`,
+    );
   }
   const predecessorOnNode = predecessors.find(({ nodeId }) => nodeId === node.id);
   if (predecessorOnNode === undefined) return null;

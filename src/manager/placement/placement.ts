@@ -34,6 +34,7 @@ import {
   stopVictims,
 } from "./priorities.ts";
 import { toScheduledTask } from "./scheduled-task.ts";
+import { findFallbackReason } from "./task-user-namespace.ts";
 
 /**
  * The controller has a single key, because tasks compete for the same nodes and must be placed
@@ -156,7 +157,7 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     prioritySchedule ?? (yield* scheduleInSteps(placeable, yield* nodeViewsInSteps(view, now)));
   yield* eachInSteps(placements, (placement) => {
     const task = tasks.get(placement.taskId);
-    const group = task && assignTask(task, placement, passes, now);
+    const group = task && assignTask(task, placement, passes, view, now);
     if (group != null) groups.push(group);
   });
   yield* eachInSteps(unplaced, ({ taskId, ...rejection }) => {
@@ -216,9 +217,11 @@ function assignTask(
   task: Task,
   { nodeId, genericResources }: Placement,
   passes: readonly PlacementPass[],
+  view: View,
   now: InstantMs,
 ): ActionGroup | null {
-  const fields: Partial<Task> = {};
+  const hostIdsReason = findFallbackReason(view, task, nodeId);
+  const fields: Partial<Task> = hostIdsReason === null ? {} : { hostIdsReason };
   const actions: Action[] = [];
   for (const pass of passes) {
     const addition = pass.assign?.(task, nodeId);

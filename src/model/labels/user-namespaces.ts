@@ -5,6 +5,7 @@ import { type LabelDefinition, label } from "../label-definition.ts";
 import * as parse from "../label-parsers.ts";
 import type { Labels } from "../stored.ts";
 import {
+  hasUserNamespace,
   readUserNamespaceMode,
   type UserNamespaceSource,
   userNamespaceKey,
@@ -30,7 +31,9 @@ const common = {
   level: featureLevels.userNamespaces,
   withOlderManager: "refused",
 } as const;
-const taskPart = (_value: unknown, labels: Labels) => readUserNamespaceMode(labels);
+/** `off` differs from an absent label only on a node with `userns-remap`, which `isDirty` checks. */
+const taskPart = (_value: unknown, labels: Labels) =>
+  hasUserNamespace(labels) && readUserNamespaceMode(labels);
 
 export const userNamespace: LabelDefinition<boolean | null> = label({
   ...common,
@@ -43,6 +46,7 @@ export const userNamespace: LabelDefinition<boolean | null> = label({
   neutralValue: "off",
   access: "checked",
   flag: "userns",
+  soakValue: "on",
   values: "`on`, `off`",
   effect:
     "Runs the tasks in a [user namespace](../operate/user-namespaces.md), with IDs that no other stack has.",
@@ -56,7 +60,7 @@ export const userNamespaceRequired: LabelDefinition<readonly string[] | null> = 
   change: "live",
   nodeLevel: null,
   access: "admin",
-  flag: "userns-required",
+  flag: "userns-required-add",
   values: "a list of STACK, PREFIX* or user:NAME, such as `pr-*,user:ci`",
   effect:
     "[Requires a user namespace](../operate/users.md#require-user-namespaces) in these stacks, and in all stacks of these users.",

@@ -16,6 +16,7 @@ import type { SecretSpec } from "../../../model/secret.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { Task } from "../../../model/task.ts";
+import { withUserNamespaceSource } from "../../../model/task-user-namespace.ts";
 import type { VolumeSpec } from "../../../model/volume.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
@@ -49,6 +50,7 @@ import {
 import { requireOwnName, restrictMounts } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
+import { checkTaskUserNamespace } from "./user-namespace-rules.ts";
 import { restrictView } from "./visibility.ts";
 import { checkBackupAction } from "./volume-backups.ts";
 import { checkBackupSecret, omitUnsharedBackups } from "./volume-labels.ts";
@@ -173,7 +175,9 @@ export function checkService(
 
 function isPreviousSpec(view: View, { previousSpec }: Service, spec: ServiceSpec): boolean {
   if (previousSpec === null) return false;
-  return isDeepEqual(withCurrentFileNames(view, spec), withCurrentFileNames(view, previousSpec));
+  const normalize = (one: ServiceSpec) =>
+    withCurrentFileNames(view, withUserNamespaceSource(one, null));
+  return isDeepEqual(normalize(spec), normalize(previousSpec));
 }
 
 /**
@@ -268,6 +272,7 @@ export function checkTaskAccess(user: UserSpec, view: View, task: Task): void {
   const spec = { labels: omitRouting(task.serviceLabels), task: { ...task.spec, networks } };
   checkFields<typeof spec>(serviceRules, spec, context);
   checkTaskNode(task.nodeId, context);
+  checkTaskUserNamespace(task, context);
 }
 
 /** A deployer may stop any run of its stacks, but start one only with settings that it could deploy. */
@@ -344,11 +349,11 @@ function checkOwnership(
   return context;
 }
 
-/** Returns true if only the scale or the counter of forced updates differs. */
+/** Returns true if only the scale or the counter of forced updates differs, besides what the managers set. */
 export function isOperationalChange(before: ServiceSpec, after: ServiceSpec): boolean {
   // Earlier releases stored no endpoint mode unless the client named one.
   const normalize = (spec: ServiceSpec) => ({
-    ...withSortedMounts(spec),
+    ...withSortedMounts(withUserNamespaceSource(spec, null)),
     endpointMode: spec.endpointMode ?? "vip",
   });
   const paths = findChangedPaths(normalize(before), normalize(after));

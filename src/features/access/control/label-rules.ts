@@ -21,6 +21,7 @@ import { checkContainerOptions } from "./container-option-rules.ts";
 import { checkPasswordSecret, checkRedirects, checkRoutes, checkTlsChoice } from "./http-rules.ts";
 import { isOwnVolumeName } from "./names.ts";
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
+import { checkUserNamespaceLabel } from "./user-namespace-rules.ts";
 
 /** The rules of the labels that are declared as `checked`. */
 const labelRules: { readonly [N in keyof typeof shoalLabels]?: Rule<string> } = {
@@ -44,6 +45,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]?: Rule<string> } = 
   // The runtime decides how a container is isolated, and the nvidia runtime adds GPUs.
   runtime: (name, context) =>
     requireGrant(context, name === nvidiaRuntime ? "devices" : "unconfined", "select a runtime"),
+  userNamespace: checkUserNamespaceLabel,
   volumeFrom: checkCopySource,
 };
 

@@ -9,8 +9,9 @@ import { volumeController } from "../../volumes/control/controller.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { ExpiryFixture, hourMs } from "./testing/expiry-fixture.ts";
 
+/** A user namespace would refuse a volume of the type nfs before these rules apply. */
 const mounting = (mount: string, definition = "{}") =>
-  `{ services: { db: { image: db, volumes: ["${mount}"] } }, volumes: { data: ${definition} } }`;
+  `{ services: { db: { image: db, userns_mode: host, volumes: ["${mount}"] } }, volumes: { data: ${definition} } }`;
 const nfs = '{ driver_opts: { type: nfs, o: "addr=nas", device: ":/shop" } }';
 
 test.each([

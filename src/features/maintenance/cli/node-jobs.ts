@@ -1,9 +1,11 @@
 /** The one-off jobs that check a node or install the package on it. */
+
 import type { Cli } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import { readFrames } from "../../../cli/output/stdcopy.ts";
 import { ignoreStatus, limitRequest } from "../../../cli/polling.ts";
 import { abbreviate } from "../../../lib/abbreviate.ts";
+import { userNamespaceKey } from "../../../model/task-user-namespace.ts";
 import type { NodeJson, ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 import { upgradeJobLabel } from "../model/upgrade.ts";
 import { upgradeCommandLabel } from "./job-scripts.ts";
@@ -32,7 +34,8 @@ export async function startJob(cli: Cli, job: NodeJob): Promise<void> {
   const command = node.Description?.Engine?.Labels?.[upgradeCommandLabel] ?? "";
   const body = {
     Name: getJobName(job),
-    Labels: { [upgradeJobLabel]: mode },
+    // The job installs a package as the host's root.
+    Labels: { [upgradeJobLabel]: mode, [userNamespaceKey]: "off" },
     Mode: { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } },
     TaskTemplate: {
       ContainerSpec: {
@@ -86,7 +89,8 @@ export async function removeJobs(cli: Cli, mode?: NodeJob["mode"]): Promise<void
 }
 
 function isUpgradeJob({ Spec }: ServiceJson): boolean {
-  return Spec.Name?.startsWith(namePrefix) === true && Object.keys(Spec.Labels ?? {}).length === 1;
+  const keys = Object.keys(Spec.Labels ?? {}).filter((key) => key !== userNamespaceKey);
+  return Spec.Name?.startsWith(namePrefix) === true && keys.length === 1;
 }
 
 async function readOutput(cli: Cli, { ID }: TaskJson): Promise<string> {

@@ -82,6 +82,8 @@ export interface StepContext {
   readonly now: InstantMs;
   /** Set for the rehearsal of a user's deployment. */
   readonly lifetime?: LifetimePlan | undefined;
+  /** True if the leader undoes a failed deployment. */
+  readonly isAutomatic?: true;
   /** Throws if a spec uses a network that exists only on this node. */
   readonly checkNetworks: (view: View, spec: ServiceSpec) => void;
 }
@@ -247,7 +249,7 @@ export function listFileChanges(before: SecretSpec, after: SecretSpec): ("Labels
 function decideService(
   view: View,
   step: Extract<DeploymentStep, { kind: "service" }>,
-  { stack, user, random, now, checkNetworks }: StepContext,
+  { stack, user, random, now, checkNetworks, isAutomatic }: StepContext,
 ): StepDecision {
   const { spec: requested, origin } = step;
   const before = findStackService(view, stack, requested.name) ?? null;
@@ -274,8 +276,13 @@ function decideService(
   const { id, meta, updateStatus } = before;
   const group =
     origin === "revision"
-      ? restoreRevision(view, before, spec, now)
+      ? restoreRevision(view, before, spec, now, isAutomatic)
       : updateService(view, id, meta.version, spec, now, "spec", origin === "file").group;
+  // The stored labels also say whether the service has a user namespace.
+  const [write] = group;
+  if (write?.kind === "put" && write.table === "services") {
+    spec = { ...spec, labels: write.row.spec.labels };
+  }
   if (!isEquivalentSpec(withNetworkIds(view, spec), before.spec)) {
     return { id, action: "update", group };
   }

@@ -5,6 +5,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { describeEvictions, describeMoves } from "../../../manager/rehearsal/outcomes.ts";
 import { specWarnings } from "../../../manager/spec-warnings.ts";
+import { userNamespaceWarnings } from "../../../manager/user-namespace-warnings.ts";
 import { labelWarnings } from "../../../model/label-warnings.ts";
 import { isJob, type Service, type ServiceSpec } from "../../../model/service.ts";
 import { isEquivalentSpec, normalizeSpec } from "../../../model/spec-comparison.ts";
@@ -143,6 +144,8 @@ export function* collectWarnings(
       if (current !== undefined) add(ignoredCountWarnings(step.spec, current));
       add(findTrafficWarnings(view, written, id));
       const before = view.table("services").get(id);
+      const stored = written.table("services").get(id);
+      if (stored !== undefined) add(userNamespaceWarnings(written, stored.spec, before?.spec));
       if (before !== undefined) {
         if (step.origin === "file") refuseEmptyStart(view, before, step.spec);
         add([...findHiddenData(view, before, step.spec), ...findUnmountedData(before, step.spec)]);

@@ -251,7 +251,12 @@ function describeUpdateConfig(config: UpdateConfig): Dict {
 }
 
 function withoutStackLabels(labels: Labels): Labels {
-  const added = [stackLabel, imageLabel, shoalLabels.volumeStacks.key];
+  const added = [
+    stackLabel,
+    imageLabel,
+    shoalLabels.volumeStacks.key,
+    shoalLabels.userNamespaceSource.key,
+  ];
   return Object.fromEntries(Object.entries(labels).filter(([key]) => !added.includes(key)));
 }
 

@@ -1,4 +1,4 @@
-/** Converts `runtime`, `storage_opt`, `gpus` and `deploy.resources.reservations.devices` to service labels. */
+/** Converts `runtime`, `storage_opt`, `userns_mode`, `gpus` and `deploy.resources.reservations.devices` to service labels. */
 import {
   allDevices,
   anyGpu,
@@ -23,6 +23,10 @@ export function runtimeLabels(service: YamlNode): Record<string, string> {
   return {
     ...toLabel(shoalLabels.runtime, service.child("runtime").text()),
     ...toLabel(shoalLabels.storageSize, service.child("storage_opt").child("size").text()),
+    ...toLabel(
+      shoalLabels.userNamespace,
+      service.child("userns_mode").text() === "host" ? "off" : "",
+    ),
     ...toLabel(shoalLabels.reserveDevices, listReservations(service).join(",")),
   };
 }

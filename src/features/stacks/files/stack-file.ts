@@ -123,8 +123,10 @@ function checkDefinition(kind: string, name: string, definition: YamlNode): void
 
 /** Converts values that have several syntaxes to the long syntax, so that files can be merged. */
 export function normalizeService(service: YamlNode, context: LoadContext): Dict {
-  for (const [key] of service.entries())
-    if (Object.hasOwn(unsupportedKeys, key)) context.ignore(key);
+  for (const [key, { value }] of service.entries()) {
+    const isApplied = key === "userns_mode" && value === "host";
+    if (Object.hasOwn(unsupportedKeys, key) && !isApplied) context.ignore(key);
+  }
   const { report } = context;
   const listToMapping = (node: YamlNode) =>
     Array.isArray(node.value)

@@ -3,6 +3,7 @@ import type { ContainerOptions } from "../../../../model/container-options.ts";
 import type { ServiceSpec } from "../../../../model/service.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../../../model/task.ts";
 import {
+  aCluster,
   aMount,
   aNetwork,
   aNode,
@@ -148,6 +149,7 @@ export const forbiddenSpecs: Readonly<Record<string, ForbiddenSpec>> = {
   "a disabled OOM killer": granted(withOptions({ oom_kill_disable: true }), "priority"),
   "reserved devices": granted(withLabel("shoal.reserve-devices", "gpu:1"), "devices"),
   "the nvidia runtime": granted(withLabel("shoal.runtime", "nvidia"), "devices"),
+  "the host's IDs against the default": granted(withLabel("shoal.userns", "false"), "unconfined"),
   "another runtime": granted(withLabel("shoal.runtime", "crun"), "unconfined"),
   "a GPU": granted(withTask({ genericReservations: [{ kind: "gpu", value: 1 }] }), "devices"),
   "a host-wide sysctl": adminOnly(withContainer({ sysctls: { "kernel.core_pattern": "|/x" } })),
@@ -194,7 +196,10 @@ export function createSwarmView(...rows: readonly Action[]): View {
     spec: { name, labels, data: "", templating: null },
   });
   const service = (spec: ServiceSpec) => insertRow("services", aService(spec.name, { spec }));
+  const cluster = aCluster();
+  const swarmLabels = { "shoal.userns": "on" };
   const group = [
+    insertRow("clusters", { ...cluster, spec: { ...cluster.spec, labels: swarmLabels } }),
     insertRow("nodes", aNode("m1", { role: "manager" })),
     insertRow("nodes", aNode("w1")),
     network("proxy", 1),

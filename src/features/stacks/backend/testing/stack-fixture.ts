@@ -83,7 +83,11 @@ export class StackFixture {
     for (const id of ["n1", "n2", "n3"]) {
       cluster.addNodes(id);
       cluster.setNode(id, {
-        description: testDescription({ hostname: id, featureLevel: currentLevel }),
+        description: testDescription({
+          hostname: id,
+          featureLevel: currentLevel,
+          userNamespaces: { problem: null, mapsTmpfs: true },
+        }),
       });
     }
     const ingress = aNetwork("ingress");

@@ -121,5 +121,5 @@ function toStepContext({
 }: RolloutContext): StepContext {
   const user = findAuthorRights(view, rollout.userName, stack);
   // The restored specs have been accepted before, and so name no network of a single node.
-  return { stack, user, random, now, checkNetworks: () => {} };
+  return { stack, user, random, now, isAutomatic: true, checkNetworks: () => {} };
 }
