@@ -12,6 +12,7 @@ const auditLog = "/var/log/audit/audit.log";
 const confined = /^system_u:system_r:container_t:s0:c\d+,c\d+$/;
 const unconfined = "system_u:system_r:shoal_t:s0";
 const printLabel = `sh -c 'tr -d "\\0" < /proc/$$/attr/current'`;
+const connect = `python3 -c 'from socket import *; socket(AF_UNIX).connect("/var/run/docker.sock")'`;
 
 const enforcingGuest = once(async () => {
   const guest = await Guest.bootSystem("debian-13-selinux", "hosts-selinux");
@@ -122,10 +123,10 @@ test("selinux: all processes of a container have its label, also after a daemon 
   await run("--no-healthcheck --mount type=image,src=copy,dst=/i copy cat /a /b /i/a");
 });
 
-test("selinux: a project's build mounts, files, :Z mount and context work", async () => {
+test("selinux: a project's build mounts, files, :Z mount, context and socket work", async () => {
   await sh(`mkdir -p project/files; cd project; echo text | tee secret > files/a
 cat > Dockerfile <<'END'
-FROM box
+FROM python:3.13-slim
 RUN --mount=type=cache,target=/c --mount=target=/b --mount=from=box,target=/f --mount=type=secret,id=s cat /b/files/a /f/etc/passwd /run/secrets/s > /c/a
 END
 cat > compose.yaml <<'END'
@@ -136,11 +137,17 @@ services:
     security_opt: ["label=level:s0:c1,c2"]
     volumes: ["./files:/files", "/srv/app:/app:Z"]
     configs: [c]
+    deploy: { labels: { shoal.api: discover } }
 secrets: { s: { file: secret } }
 configs: { c: { file: secret } }
 END
 shoal stack deploy`);
   await sh("docker exec $(docker ps -qf name=project_app) sh -c 'cat /files/a /c > /app/a'");
   expect(await sh("stat -c %C /srv/app/a")).toBe("system_u:object_r:container_file_t:s0:c1,c2");
+  expect(await sh(`docker exec $(docker ps -qf name=project_app) ${connect}`)).toBe("");
+  expect(await takeDenials()).toBe("");
+  const withSocket = `-v /run/shoal/shoal.sock:/var/run/docker.sock python:3.13-slim ${connect}`;
+  await expect(run(withSocket)).rejects.toThrow("Permission denied");
+  expect(await takeDenials()).toContain('name="shoal.sock"');
   await sh("shoal stack rm project");
 });

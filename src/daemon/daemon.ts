@@ -278,7 +278,7 @@ async function openNode(
     swarm: () => swarm,
   });
   const { execRoot } = config;
-  const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
+  const taskSockets = new TaskSockets({ ...nodeEngine, execRoot, swarm: () => swarm, log });
   const conditions = await openConditions({
     config,
     engine,
@@ -452,7 +452,7 @@ async function createBackend(
     ];
     const status = {
       appArmor: nodeEngine.appArmor.isActive,
-      selinux: nodeEngine.usesSelinux,
+      selinux: nodeEngine.selinux !== undefined,
       cdiDevices: cdi.names,
       copies,
       warnings,

@@ -19,6 +19,7 @@ import type { ContainerRecords } from "../engine/containers/records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
 import type { EventLog } from "../engine/event-log.ts";
 import { retryingCore } from "../engine/retrying-core.ts";
+import type { Selinux } from "../engine/selinux/selinux.ts";
 import { Repositories } from "../image/registry-server/repositories.ts";
 import { openImageStore } from "../image/store/store.ts";
 import { inspectDataPath } from "../io/host/data-path.ts";
@@ -90,7 +91,7 @@ export interface NodeEngine {
   readonly plugins: NodePlugins;
   readonly http: NodeProxy;
   readonly appArmor: AppArmor;
-  readonly usesSelinux: boolean;
+  readonly selinux: Selinux | undefined;
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
   readonly publish: EventLog["publish"];
@@ -244,7 +245,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     plugins,
     http,
     appArmor,
-    usesSelinux,
+    selinux,
     files,
     commit,
     publish,

@@ -74,7 +74,9 @@ export function readSockets(
     );
     return findListener(row?.[9]);
   };
-  const resolvePath = (path: string) => tryRead(() => realpathSync(path)) ?? path;
+  // Another process's address in /proc/self would resolve to a file of this one, which SELinux may deny.
+  const resolvePath = (path: string) =>
+    path.startsWith("/proc/self/") ? path : (tryRead(() => realpathSync(path)) ?? path);
   const findPathListener = (path: string) => {
     const row = readTable("/proc/net/unix").findLast(
       ([, , , flags, , , , boundPath = ""]) =>

@@ -6,6 +6,7 @@ import type { ApiServer } from "../../../api/api-server.ts";
 import { openListener } from "../../../api/listen.ts";
 import { taskContainerId } from "../../../engine/containers/task-container-id.ts";
 import type { Engine } from "../../../engine/engine.ts";
+import type { Selinux } from "../../../engine/selinux/selinux.ts";
 import { openTaskApiConnection } from "../../../io/cluster/client.ts";
 import { ConnectionLimit } from "../../../io/connections/connection-limit.ts";
 import { present } from "../../../lib/assert.ts";
@@ -32,6 +33,7 @@ export interface TaskSocketsOptions {
   readonly execRoot: string;
   readonly engine: Pick<Engine, "list">;
   readonly swarm: () => Pick<SwarmNode, "askManagers" | "identity">;
+  readonly selinux?: Selinux | undefined;
   readonly log: Log;
 }
 
@@ -45,7 +47,7 @@ export class TaskSockets implements TaskSocketProvider {
 
   constructor(options: TaskSocketsOptions) {
     this.#options = options;
-    this.#directory = new SocketDirectory(join(options.execRoot, "task-sockets"));
+    this.#directory = new SocketDirectory(join(options.execRoot, "task-sockets"), options.selinux);
   }
 
   /** Restores the sockets of the containers that outlived the previous daemon, and removes the others. */

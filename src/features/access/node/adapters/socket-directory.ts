@@ -7,6 +7,7 @@
  */
 import { type FileHandle, lstat, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import type { Selinux } from "../../../../engine/selinux/selinux.ts";
 import { makeDirectories } from "../../../../io/files/make-directories.ts";
 import {
   mountAt,
@@ -26,10 +27,12 @@ type Listen = (path: string) => Promise<void>;
 
 export class SocketDirectory {
   readonly #directory: string;
+  readonly #selinux: Selinux | undefined;
   #handle: Promise<FileHandle> | null = null;
 
   /** The tmpfs is mounted on first use. It stays mounted when the daemon exits. */
-  constructor(directory: string) {
+  constructor(directory: string, selinux?: Selinux) {
+    this.#selinux = selinux;
     this.#directory = directory;
   }
 
@@ -94,6 +97,8 @@ export class SocketDirectory {
       await mountFileSystem({ type: "tmpfs", source: "tmpfs", target, options });
     }
     await runProgram("mount", ["--make-shared", "--", target], mountTimeoutMs);
+    // New sockets inherit the label.
+    await this.#selinux?.relabel([target], this.#selinux.sharedLabel);
     return await open(target, "r");
   }
 }
