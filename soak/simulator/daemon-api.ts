@@ -1,4 +1,5 @@
 /** The production API server and backend of a simulated manager, reached without sockets. */
+
 import { Agent, type ClientRequest, createServer, type Server } from "node:http";
 import type { Socket } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
@@ -21,6 +22,7 @@ import { createUser } from "../../src/features/access/control/users.ts";
 import { acceptWebSocket } from "../../src/io/connections/web-socket.ts";
 import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
+import { uncoveredServiceWarnings } from "../../src/manager/user-namespace-warnings.ts";
 import type { SwarmNode } from "../../src/membership/swarm-node.ts";
 import { createMembership } from "./membership.ts";
 import type { SimNode } from "./node.ts";
@@ -70,7 +72,7 @@ function describeSwarm({ machine: { nodeId, manager } }: SimNode): LocalSwarm {
     managers: [],
     nodeCount: 0,
     managerCount: 0,
-    warnings: [],
+    warnings: manager === null ? [] : uncoveredServiceWarnings(manager.store.view()),
   };
   return { ...others, state: "active", nodeId, controlAvailable: manager !== null, cluster: null };
 }
