@@ -42,7 +42,10 @@ export interface FirewallOptions {
   readonly native: NativeCore;
   readonly clock: Clock;
   readonly log: Log;
-  /** Called when Shoal's own nftables table may differ from what the core wrote, or `restrictsPorts` changes. */
+  /**
+   * Called when Shoal's own nftables table may differ from what the core wrote, `restrictsPorts`
+   * changes, or an external bridge with containers may have been deleted or created again.
+   */
   readonly onTableChanged: () => void;
 }
 
@@ -178,6 +181,8 @@ export class ManagedFirewall implements HostFirewall {
     const state = await this.#options.native.call("firewall-state", {});
     if (!this.#rulesStale && JSON.stringify(state) === JSON.stringify(this.#state)) return;
     this.#rulesStale = false;
+    const bridgesChanged = state.foreignBridges.join() !== this.#state.foreignBridges.join();
+    if (bridgesChanged && state.externalEndpoints) this.#options.onTableChanged();
     this.#state = state;
     const families = (["IPv4", "IPv6"] as const).filter((family) => isForwarding(family) !== null);
     const results = await Promise.allSettled(
