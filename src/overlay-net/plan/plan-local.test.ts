@@ -212,12 +212,13 @@ test.each<[Partial<LocalNetworkSpec>, object]>([
     { external: true, gateway: "10.7.0.1" },
   ],
   [{ ipv6: { subnet: null, gateway: null } }, refusal("no IPv6 address")],
+  [option("bridge.name", "eth0"), refusal("not a bridge")],
   [option("driver.mtu", "9000"), refusal("larger than the MTU 1500")],
 ])("a network with %j on an existing bridge", (over, want) => {
   const addresses = ["10.8.0.9/24", "10.9.0.9/24"];
   const externalBridges = [{ device: "br0", mtu: 1500, addresses, hasOtherPorts: true }];
   const driverOptions = { ...option("bridge.name", "br0").driverOptions, ...over.driverOptions };
-  const host = { routes: [], interfaces: ["br0"], externalBridges };
+  const host = { routes: [], interfaces: ["br0", "eth0"], externalBridges };
   expect(planLocalNetwork(asked({ ...over, driverOptions }), [bridge], host, pools)).toMatchObject(
     want,
   );

@@ -85,8 +85,9 @@ export function planLocalNetwork(
   if (options instanceof ShoalError) return options;
   const { deviceName, inhibitIpv4, macvlan } = options;
   // An existing docker_gwbridge belongs to dockerd, so that network gets another bridge.
-  const bridge =
-    requested.name === gatewayNetworkName ? undefined : findExternalBridge(host, deviceName);
+  const isNameTaken =
+    requested.name !== gatewayNetworkName && interfaces.includes(deviceName ?? "");
+  const bridge = isNameTaken ? findExternalBridge(host, deviceName) : undefined;
   const spec = bridge ? fitToBridge(requested, bridge, inhibitIpv4 === true) : requested;
   if (spec instanceof ShoalError) return spec;
   const problem =
@@ -99,6 +100,12 @@ export function planLocalNetwork(
     return failure(
       "forbidden",
       `cannot create network ${spec.name}: conflicts with network ${sameBridgeNetwork.name}: networks have same bridge name`,
+    );
+  }
+  if (isNameTaken && bridge === undefined) {
+    return failure(
+      "forbidden",
+      `cannot create network ${spec.name}: the host has another interface named ${deviceName}, which is not a bridge or belongs to another daemon; choose another name`,
     );
   }
   if (existingNetworks.length > localNetworksMax) {

@@ -147,7 +147,15 @@ pub fn adopt<A: Address>(filter: &mut Filter) -> Result<(), NetlinkError> {
     })
 }
 
-pub fn define_table_for_family<A: Address>(transaction: &mut Transaction) {
+/// Creates the table unless it is present.
+pub fn ensure_table<A: Address>(filter: &mut Filter) -> Result<(), NetlinkError> {
+    if is_present::<A>(filter)? {
+        return Ok(());
+    }
+    filter.commit(A::FAMILY, define_table_for_family::<A>)
+}
+
+fn define_table_for_family<A: Address>(transaction: &mut Transaction) {
     if A::IS_IPV6 {
         define_ipv6_table(transaction)
     } else {

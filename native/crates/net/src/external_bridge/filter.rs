@@ -98,11 +98,8 @@ pub fn put<A: Address>(
     let key = record.key(cidr.address);
     let mut replaced = records::<A>(filter)?;
     replaced.retain(|(address, other)| other.port == record.port || other.key(*address) == key);
-    let has_table = host_filter::is_present::<A>(filter)?;
+    host_filter::ensure_table::<A>(filter)?;
     filter.commit(A::FAMILY, |transaction| {
-        if !has_table {
-            host_filter::define_table_for_family::<A>(transaction);
-        }
         remove(transaction, &replaced);
         define_base_chains::<A>(transaction);
         define_forward_chain::<A>(transaction, &record.chain(FORWARD), network);

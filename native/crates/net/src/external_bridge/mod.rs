@@ -7,7 +7,7 @@ pub mod snapshot;
 
 use crate::error::SandboxError;
 use crate::host_bridge::name_in_use;
-use crate::host_filter::GROUP;
+use crate::host_filter::{self, GROUP};
 use crate::link::{self, Link, require};
 use crate::netlink::constants as nl;
 use crate::operations::{BridgeMode, HostBridgeAdd};
@@ -31,6 +31,11 @@ pub fn add(host: &mut Host, desired: &HostBridgeAdd) -> Result<(), SandboxError>
     let device = &desired.device;
     host.external_bridges
         .insert(device.clone(), desired.clone());
+    // Ports are published before their container is connected.
+    host_filter::ensure_table::<Ipv4Addr>(&mut host.filter)?;
+    if desired.ipv6.is_some() {
+        host_filter::ensure_table::<Ipv6Addr>(&mut host.filter)?;
+    }
     require_bridge(host, device).map(drop)
 }
 

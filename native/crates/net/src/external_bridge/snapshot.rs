@@ -3,6 +3,7 @@
 use super::{bridge_of_port, clean_up, filter, has_other_ports, is_external};
 use crate::error::SandboxError;
 use crate::host_bridge::{HostBridgeSettings, HostBridgeSnapshot};
+use crate::host_filter;
 use crate::link::{self, Link};
 use crate::types::{Address, Cidr};
 use crate::uplink::Host;
@@ -64,8 +65,13 @@ pub fn in_use(host: &mut Host) -> Result<Vec<HostBridgeSnapshot>, SandboxError> 
     clean_up(host)?;
     let filtered = filter::filtered_ports::<Ipv4Addr>(&mut host.filter)?;
     let filtered_ipv6 = filter::filtered_ports::<Ipv6Addr>(&mut host.filter)?;
+    let has_table = host_filter::is_present::<Ipv4Addr>(&mut host.filter)?;
+    let has_ipv6_table = host_filter::is_present::<Ipv6Addr>(&mut host.filter)?;
     let read_settings = |device: &str, ports: &[&Link]| {
         let network = host.external_bridges.get(device)?;
+        if !has_table || (network.ipv6.is_some() && !has_ipv6_table) {
+            return None;
+        }
         let bridge = links
             .iter()
             .find(|link| link.name == device && link.up && is_external(link))?;
