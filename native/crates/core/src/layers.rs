@@ -32,10 +32,11 @@ const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
 static ACTIVE_STREAMS: AtomicUsize = AtomicUsize::new(0);
 
 /// A permit for one active archive stream, released on drop.
-struct StreamPermit;
+pub struct StreamPermit;
 
 impl StreamPermit {
-    fn take() -> Result<Self, Failure> {
+    /// Fails if all permits are in use.
+    pub fn take() -> Result<Self, Failure> {
         if ACTIVE_STREAMS.fetch_add(1, Ordering::Relaxed) < STREAMS_MAX {
             return Ok(Self);
         }

@@ -12,6 +12,7 @@ mod external;
 mod init_command;
 mod layers;
 mod logs;
+mod mapped_archive;
 mod monitor;
 mod probe;
 mod process_limit;
@@ -42,6 +43,7 @@ const USAGE: &str = "usage:
   shoal-core hold-lookups [NETNS...]
   shoal-core check-paths resolve|nofollow PATH...
   shoal-core check-storage DIR
+  shoal-core check-userns DIR...
   shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
   shoal-core read-queue PID HOST PORT PATH
   shoal-core connect PID PORT ADDRESS...
@@ -66,6 +68,8 @@ enum Mode {
     HoldLookups(Vec<PathBuf>),
     CheckPaths(check_paths::Options),
     CheckStorage(PathBuf),
+    CheckUserns(Vec<String>),
+    MappedArchive(String),
     Probe(probe::Options),
     ReadQueue(read_queue::Options),
     Connect(connect::Options),
@@ -89,6 +93,8 @@ fn main() -> ExitCode {
             "hold-lookups",
             "check-paths",
             "check-storage",
+            "check-userns",
+            "mapped-archive",
             "probe",
             "read-queue",
             "connect",
@@ -117,6 +123,8 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Mode::CheckStorage(directory)) => exit_code(check_storage(&directory)),
+        Ok(Mode::CheckUserns(directories)) => check_userns(&directories),
+        Ok(Mode::MappedArchive(request)) => exit_code(mapped_archive::run(&request)),
         Ok(Mode::Probe(options)) => print_reason(probe::run(&options)),
         Ok(Mode::ReadQueue(options)) => print_reason(read_queue::run(&options)),
         Ok(Mode::Connect(options)) => print_reason(connect::run(&options)),
@@ -140,6 +148,16 @@ fn check_storage(directory: &std::path::Path) -> Result<(), Failure> {
     let report = serde_json::json!({"supportsDType": d_type, "overlayProblem": problem});
     println!("{report}");
     Ok(())
+}
+
+/// Prints as JSON whether containers with a user namespace can have their files in `directories`.
+fn check_userns(directories: &[String]) -> ExitCode {
+    let report = match shoal_runtime::host_check::try_user_namespace(directories) {
+        Ok(maps_tmpfs) => serde_json::json!({"problem": null, "mapsTmpfs": maps_tmpfs}),
+        Err(failure) => serde_json::json!({"problem": failure.to_string(), "mapsTmpfs": false}),
+    };
+    println!("{report}");
+    ExitCode::SUCCESS
 }
 
 /// Serves the channel that the core passes as standard input.
@@ -191,6 +209,9 @@ fn parse(args: &[String]) -> Result<Mode, String> {
             [directory] => Ok(Mode::CheckStorage(directory.into())),
             _ => Err("check-storage needs exactly one directory".into()),
         },
+        "check-userns" if rest.is_empty() => Err("check-userns needs a directory".into()),
+        "check-userns" => Ok(Mode::CheckUserns(rest.to_vec())),
+        "mapped-archive" => Ok(Mode::MappedArchive(rest.concat())),
         "probe" => probe::parse(rest)
             .map(Mode::Probe)
             .ok_or("invalid arguments for probe".into()),

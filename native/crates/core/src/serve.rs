@@ -352,7 +352,9 @@ impl Server {
             |name: &str| parse::<ContainerRef>(name, body).map(|reference| reference.container_id);
         match call {
             CallName::Hello | CallName::Shutdown => Ok(json!({})),
-            CallName::Features => Ok(json!({"runtimes": true, "hooks": true})),
+            CallName::Features => {
+                Ok(json!({"runtimes": true, "hooks": true, "userNamespaces": true}))
+            }
             CallName::Create => containers.create(body).map(|state| match state.sandboxed {
                 true => json!({"pid": state.pid, "sandboxed": true}),
                 false => json!({"pid": state.pid}),

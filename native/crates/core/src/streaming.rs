@@ -3,7 +3,7 @@
 
 use crate::containers::Containers;
 use crate::event_bus::FrameWriter;
-use crate::layers;
+use crate::{layers, mapped_archive};
 use shoal_protocol::Failure;
 use shoal_protocol::calls::{Attach, CallName, Exec, RequestHeader, parse};
 use std::os::fd::AsFd;
@@ -35,6 +35,9 @@ pub fn begin(
             containers
                 .exec(&exec, Some((header.id, stream.as_fd())))
                 .map(drop)
+        }
+        CallName::Unpack | CallName::Export if mapped_archive::is_requested(body) => {
+            mapped_archive::delegate(body, stream)
         }
         CallName::Unpack => layers::unpack(writer, header.id, &parse("unpack", body)?, stream),
         CallName::Diff => layers::send(writer, header.id, stream, |ready, out| {

@@ -164,7 +164,8 @@ pub struct Healthcheck {
 }
 
 /// An overlay root: unpacked layers, lowest first, and the directory that holds `upper` and `work`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Rootfs {
     pub layers: Vec<String>,
     pub directory: String,
@@ -172,6 +173,20 @@ pub struct Rootfs {
     /// and its contents survive a host crash.
     #[serde(default)]
     pub keep: bool,
+    /// The SELinux label of all files in the overlay.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub mount_label: String,
+    /// The overlays that contain sources of idmapped mounts. They are mounted again with idmapped
+    /// layers, because few kernels can map an overlay itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub image_mounts: Vec<ImageMount>,
+}
+
+/// A read-only overlay that is mounted on `directory`, and its layers, lowest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageMount {
+    pub directory: String,
+    pub layers: Vec<String>,
 }
 
 /// The settings of a json-file log. `max_files` includes the current file.

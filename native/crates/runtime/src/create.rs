@@ -56,8 +56,8 @@ pub struct Options<'a> {
     /// Called with init's PID while init sets up its mounts, so that the caller can work in
     /// parallel. An error fails the creation.
     pub on_init_mounting: &'a dyn Fn(i32) -> Result<(), Failure>,
-    /// The container's root filesystem, if it is already mounted (`root::detached`). Requires a new
-    /// mount namespace and no user namespace.
+    /// The container's root filesystem, if it is already mounted (`root::detached` or
+    /// `mapped_overlay::root`). Requires a new mount namespace.
     pub root: Option<OwnedFd>,
     /// A socket that delivers a new network namespace with the loopback interface up. If it closes
     /// without one, init creates the namespace. It is unused if the container shares a network
@@ -188,6 +188,7 @@ fn try_create(
         group: plan.cgroup.clone(),
         nodev: !driver.limits_devices(),
     };
+    options.stdio.give_to_mapped_root(&plan.spec.linux)?;
     let sources = plan.files.sources(&Kernel)?;
     let labels = read_labels(&plan.spec.process)?;
     let joins = open_joins(plan)?;

@@ -68,6 +68,8 @@ pub fn minimal_spec(spec: &oci::Spec) -> oci::Spec {
         },
         linux: oci::Linux {
             namespaces: linux.namespaces.clone(),
+            uid_mappings: linux.uid_mappings.clone(),
+            gid_mappings: linux.gid_mappings.clone(),
             personality: linux.personality.clone(),
             memory_policy: linux.memory_policy.clone(),
             ..oci::Linux::default()
@@ -143,6 +145,7 @@ fn enter(options: &ExecOptions<'_>, children: &mut Vec<i32>) -> Result<ExecProce
     let namespace_flags = namespaces_to_enter(options)?;
     let root = (namespace_flags & libc::CLONE_NEWNS == 0).then(|| open_root(options.pid));
     let root = root.transpose()?;
+    options.stdio.give_to_mapped_root(&options.spec.linux)?;
     let null = options.stdio.null()?;
     // Only cgroup v2 supports cloning into a cgroup.
     let cgroup = match options.sub_cgroups {
@@ -299,6 +302,11 @@ fn enter_namespaces(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
             .and_then(|()| process::change_root_to_working_directory())
             .context("entering the container's root")?;
     }
+    if args.namespace_flags & libc::CLONE_NEWUSER != 0 {
+        // Give up the host's IDs before the container can see a process.
+        userns::become_root(&args.options.process.user)?;
+        process::set_undumpable().context("making the process non-dumpable")?;
+    }
     channel::join_cgroups(args.channel.as_fd())?;
     if let Some(affinity) = affinity {
         scheduling::apply_affinity("final", &affinity.last)?;
@@ -342,8 +350,6 @@ fn set_up_process(args: &ExecArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     process::set_parent_death_signal(libc::SIGKILL).context("setting the parent-death signal")?;
     if args.parent_sets_rlimits() {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
-        userns::become_root(&options.process.user)?;
-        process::set_undumpable().context("making the process non-dumpable")?;
     }
     rustix::process::setsid().context("creating a session")?;
     if let Stdio::Terminal { console_socket } = options.stdio {

@@ -1,9 +1,12 @@
 //! Startup checks of what containers need from the host's kernel and file system.
 
 use crate::root::{self, RootSource};
-use crate::sys::{Kernel, MountAttr, Syscall, c_string, file, has_errno};
+use crate::sys::{FsContext, Kernel, MountAttr, Syscall, c_string, file, has_errno};
+use crate::{mapped_overlay, mount_helper, sysctl, userns};
 use rustix::fs::{Dir, FileType};
-use shoal_protocol::{Failure, WithContext, calls::Rootfs};
+use shoal_protocol::calls::{ImageMount, Rootfs};
+use shoal_protocol::oci::IdMapping;
+use shoal_protocol::{Failure, WithContext};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::{fs, io};
@@ -47,9 +50,8 @@ pub fn try_overlay(directory: &Path) -> Result<(), Failure> {
     // This fails if the name exists, so only a directory that was created here is removed below.
     fs::create_dir(&scratch).context(format_args!("creating {}", scratch.display()))?;
     let rootfs = Rootfs {
-        layers: Vec::new(),
         directory: scratch.to_string_lossy().into_owned(),
-        keep: false,
+        ..Rootfs::default()
     };
     let mounted = root::prepare(&rootfs)
         .and_then(|()| root::mount(&Kernel, &RootSource::Overlay(rootfs.clone()), 0, false))
@@ -59,4 +61,52 @@ pub fn try_overlay(directory: &Path) -> Result<(), Failure> {
     let removed =
         fs::remove_dir_all(&scratch).context(format_args!("removing {}", scratch.display()));
     mounted.and(removed)
+}
+
+/// Tries what a container with a user namespace needs, with each directory as an idmapped layer of
+/// a read-only overlay. It writes no file. Returns whether a tmpfs can be mapped too.
+pub fn try_user_namespace(directories: &[String]) -> Result<bool, Failure> {
+    let with_advice = |mut failure: Failure, advice: &str| {
+        failure.message = format!("{advice} ({})", failure.message);
+        failure
+    };
+    let ids = [IdMapping {
+        container_id: 0,
+        host_id: 0x7000_0000,
+        size: 0x1_0000,
+    }];
+    let id_mapping = userns::namespace(&ids, &ids).map_err(|failure| {
+        with_advice(
+            failure,
+            "the host does not allow it; check the sysctl user.max_user_namespaces",
+        )
+    })?;
+    let namespaces = libc::CLONE_NEWUSER | libc::CLONE_NEWNS | libc::CLONE_NEWPID;
+    mount_helper::run("creating a user namespace", namespaces, || {
+        sysctl::private_proc(&Kernel)
+    })
+    .map_err(|failure| {
+        with_advice(
+            failure,
+            "a user namespace needs a /proc of which no part is hidden",
+        )
+    })?;
+    for directory in directories {
+        let image = ImageMount {
+            // Any directory works as the mount point, which only the helper process sees.
+            directory: "/sys".into(),
+            layers: vec![directory.clone()],
+        };
+        mapped_overlay::image(&image, &image.directory, id_mapping.as_fd()).map_err(|failure| {
+            match failure.errno {
+                Some(libc::EINVAL) => {
+                    with_advice(failure, "idmapped layers need Linux 5.19 or later")
+                }
+                _ => failure,
+            }
+        })?;
+    }
+    let tmpfs = FsContext::new(&Kernel, "tmpfs").and_then(|context| context.mount(0));
+    let change = MountAttr::mapped(id_mapping.as_fd());
+    Ok(tmpfs.is_ok_and(|tree| Kernel.mount_setattr(tree.as_fd(), &change, false).is_ok()))
 }

@@ -4,15 +4,13 @@
 //! There are two cases: an ID-mapped source that an earlier mount provides in the container's
 //! namespace, and a source of the form `/proc/PID/root/PATH` in the namespace of a running process.
 
-use crate::channel::{CREATE_TIMEOUT_MS, ParentMessage};
+use crate::mount_helper;
 use crate::mounts::{self, PlannedMount};
-use crate::sys::{Kernel, Syscall, file, process, socket};
+use crate::sys::{Kernel, Syscall, file, process};
 use shoal_protocol::Failure;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 
-/// The maximum size of a failure message from the helper process.
-const FAILURE_BYTES_MAX: usize = 16 * 1024;
 const OPERATION: &str = "opening a bind's source in another mount namespace";
 
 /// Creates the detached, ID-mapped tree for the mount at `index`, resolving its source in the mount
@@ -68,45 +66,10 @@ fn open_in_namespace(
 ) -> Result<OwnedFd, Failure> {
     let namespace_fd =
         file::open(format!("/proc/{pid}/ns/mnt"), libc::O_RDONLY).map_err(to_failure)?;
-    let (parent_end, child_end) = socket::pair().map_err(to_failure)?;
-    let pid = match process::clone(&process::Clone::default()).map_err(to_failure)? {
-        process::Side::Parent(pid) => pid,
-        process::Side::Child => {
-            drop(parent_end);
-            let opened = process::join_namespace(namespace_fd.as_fd(), libc::CLONE_NEWNS)
-                .map_err(to_failure)
-                .and_then(|()| open_tree());
-            let result = match opened {
-                Ok(tree) => ParentMessage::Source.send_with(child_end.as_fd(), &[tree.as_fd()]),
-                Err(failure) => {
-                    let text = serde_json::to_vec(&failure).unwrap_or_default();
-                    socket::send(child_end.as_fd(), &text)
-                }
-            };
-            process::exit_now(i32::from(result.is_err()))
-        }
-    };
-    drop(child_end);
-    let result = receive(parent_end.as_fd());
-    // The helper has exited, or is blocked on an unresponsive filesystem.
-    process::kill_and_reap(pid);
-    result
-}
-
-fn receive(socket: BorrowedFd<'_>) -> Result<OwnedFd, Failure> {
-    if !process::readable(&socket, CREATE_TIMEOUT_MS).map_err(to_failure)? {
-        return Err(to_failure(io::ErrorKind::TimedOut.into()));
-    }
-    let mut buffer = vec![0u8; FAILURE_BYTES_MAX];
-    let (length, mut trees) = socket::receive_with_fds(socket, &mut buffer).map_err(to_failure)?;
-    match trees.pop() {
-        Some(tree) => Ok(tree),
-        None => Err(
-            serde_json::from_slice(&buffer[..length]).unwrap_or_else(|_| {
-                Failure::system(OPERATION, "the helper process exited without a reply")
-            }),
-        ),
-    }
+    mount_helper::run(OPERATION, 0, || {
+        process::join_namespace(namespace_fd.as_fd(), libc::CLONE_NEWNS).map_err(to_failure)?;
+        open_tree()
+    })
 }
 
 #[cfg(test)]

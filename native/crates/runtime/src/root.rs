@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// The maximum number of layers that overlayfs supports.
 pub const LAYERS_MAX: usize = 500;
 /// mount(2) silently truncates its options to one page, including the final NUL byte. The smallest page has 4 KiB.
-const MOUNT_OPTIONS_BYTES_MAX: usize = 4095;
+pub(crate) const MOUNT_OPTIONS_BYTES_MAX: usize = 4095;
 /// The overlayfs option that disables syncing (Linux 5.10). This is safe because such a root is not
 /// reused after a host crash. Without it, a container's exit syncs the entire backing filesystem,
 /// and the next start has to wait for that.
@@ -58,6 +58,12 @@ pub fn validate(root: &RootSource) -> Result<(), Failure> {
             return check("root.path", text);
         }
     };
+    if rootfs.mount_label.contains(['"', '\0']) {
+        return Err(Failure::invalid(
+            "reading rootfs.mountLabel",
+            format!("{:?} contains a quote or a NUL byte", rootfs.mount_label),
+        ));
+    }
     if rootfs.layers.len() > LAYERS_MAX {
         return Err(Failure::invalid(
             "reading rootfs.layers",
@@ -134,13 +140,13 @@ pub fn detached(calls: &dyn Syscall, rootfs: &Rootfs, attributes: u64) -> io::Re
     overlay(calls, &lower_dirs(rootfs, &empty), rootfs, attributes).map_err(|(error, _)| error)
 }
 
-/// Attaches a detached root at the mount point that `mount` would use.
+/// Attaches a detached root at `mount_point`.
 pub fn attach(
     calls: &dyn Syscall,
-    source: &RootSource,
+    mount_point: &Path,
     tree: BorrowedFd<'_>,
 ) -> Result<(), Failure> {
-    let path = mount_point(source).to_string_lossy();
+    let path = mount_point.to_string_lossy();
     let attempt = || -> io::Result<()> {
         let target = calls.open(&path, libc::O_PATH | libc::O_DIRECTORY)?;
         calls.move_mount(tree, target.as_fd())
@@ -310,6 +316,9 @@ fn overlay(
         } else {
             context.flag(VOLATILE)?;
         }
+        if !rootfs.mount_label.is_empty() {
+            context.set("context", &rootfs.mount_label)?;
+        }
         for layer in layers {
             context.set("lowerdir+", layer)?;
         }
@@ -371,7 +380,11 @@ fn options_text(layers: impl Iterator<Item = String>, rootfs: &Rootfs) -> String
     } else {
         VOLATILE.to_owned()
     };
-    format!("lowerdir={lower_dirs},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}")
+    let label = match rootfs.mount_label.as_str() {
+        "" => String::new(),
+        label => format!(",context=\"{label}\""),
+    };
+    format!("lowerdir={lower_dirs},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}{label}")
 }
 
 fn escape_path(path: &str) -> String {

@@ -1,10 +1,11 @@
 //! Sets up the standard streams of a container process and controls which other descriptors it
 //! inherits.
 
-use crate::devices;
 use crate::sys::{file, process};
+use crate::{devices, userns};
 use rustix::fs::{Gid, Uid, fchown};
 use rustix::io::Errno;
+use shoal_protocol::oci::Linux;
 use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -40,6 +41,21 @@ impl Stdio {
         let needs_null = matches!(self, Self::Fds(Streams { stdin: None, .. }));
         let null = needs_null.then(|| devices::null(libc::O_RDONLY));
         null.transpose().context("opening /dev/null for stdin")
+    }
+
+    /// Gives the pipes to root of the container's user namespace, if it has one. Otherwise the
+    /// process could neither reopen /dev/stdout nor pass the pipes on to its user.
+    pub(crate) fn give_to_mapped_root(&self, linux: &Linux) -> Result<(), Failure> {
+        let (Self::Fds(streams), Some((uid, gid))) = (self, userns::root_on_host(linux)) else {
+            return Ok(());
+        };
+        let mut pipes = streams
+            .stdin
+            .iter()
+            .chain([&streams.stdout, &streams.stderr]);
+        pipes
+            .try_for_each(|pipe| set_stream_owner(pipe.as_fd(), uid, gid, false))
+            .context("changing the owner of the standard streams")
     }
 
     /// Returns the descriptors that the new process must keep open.

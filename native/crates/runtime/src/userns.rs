@@ -4,7 +4,7 @@
 use crate::namespaces::Namespaces;
 use crate::streams;
 use crate::sys::{file, process, socket};
-use shoal_protocol::oci::{IdMapping, TimeOffset, User};
+use shoal_protocol::oci::{IdMapping, Linux, TimeOffset, User};
 use shoal_protocol::{Failure, FailureCode, WithContext, describe};
 use std::collections::BTreeMap;
 use std::fs;
@@ -52,6 +52,15 @@ pub fn validate(field: &str, mappings: &[IdMapping]) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Returns the host's UID and GID of the container's root, if both are mapped.
+pub(crate) fn root_on_host(linux: &Linux) -> Option<(u32, u32)> {
+    let find = |mappings: &[IdMapping]| {
+        let first = mappings.iter().find(|range| range.container_id == 0);
+        first.map(|range| range.host_id)
+    };
+    find(&linux.uid_mappings).zip(find(&linux.gid_mappings))
 }
 
 /// Formats mappings for uid_map or gid_map.

@@ -251,8 +251,8 @@ impl Containers {
         let create = &validated.create;
         let operation = format!("creating container {}", create.container_id);
         let namespaces = &validated.namespaces;
-        // A user namespace must own the network namespace and the root file system, so in that case
-        // init creates both.
+        // A user namespace must own the network namespace, so in that case init creates it. The
+        // monitor then mounts the root, with idmapped layers.
         let no_user_namespace = !namespaces.has(libc::CLONE_NEWUSER);
         let (control, monitor_end) = socket::pair().context(&operation)?;
         self.zygote.monitor(

@@ -19,7 +19,7 @@ use shoal_runtime::channel::ParentMessage;
 use shoal_runtime::create::{self, CreatedInit, Options, StartGate};
 use shoal_runtime::plan::Plan;
 use shoal_runtime::sys::{file, process, socket};
-use shoal_runtime::{Filter, exec, proc, root};
+use shoal_runtime::{Filter, exec, mapped_overlay, proc, root};
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::io;
@@ -207,8 +207,10 @@ fn create_built_in(
     exec: Option<OwnedFd>,
     network: Option<OwnedFd>,
 ) -> Result<Created, Failure> {
-    let root = request.root.take();
     let Request { create, plan, .. } = request;
+    let nodev = !request.driver.limits_devices();
+    let mapped_root = mapped_overlay::root(&create.rootfs, &plan.spec.linux, nodev)?;
+    let root = mapped_root.or(request.root.take());
     let seccomp = seccomp::filter(create, plan)?;
     let stdio_result = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
     let (stdio, host_stdio) = stdio_result.context("creating the standard streams")?;

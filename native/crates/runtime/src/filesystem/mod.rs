@@ -86,7 +86,13 @@ impl<'a> Filesystem<'a> {
         let is_slave = matches!(plan.propagation, Some((libc::MS_SLAVE, _)));
         let root = match prepared_root {
             Some(prepared_root) => {
-                root::attach(calls, &plan.source, prepared_root.as_fd())?;
+                // Root of a user namespace may not search the directories above the usual place.
+                let mount_point = if plan.has_namespace(libc::CLONE_NEWUSER) {
+                    std::path::Path::new("/")
+                } else {
+                    root::mount_point(&plan.source)
+                };
+                root::attach(calls, mount_point, prepared_root.as_fd())?;
                 prepared_root
             }
             None => root::mount(calls, &plan.source, nodev, is_slave)?,

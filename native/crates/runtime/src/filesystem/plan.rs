@@ -4,11 +4,11 @@
 use crate::mounts::{self, MountContext, MountIdMapping, PlannedMount};
 use crate::root::{self, RootSource};
 use crate::sys::Syscall;
-use crate::{devices, masks, mount_options, other_mount_ns, rootfs_path, sysctl};
+use crate::{devices, mapped_overlay, masks, mount_options, other_mount_ns, rootfs_path, sysctl};
 use shoal_protocol::oci::Spec;
 use shoal_protocol::{Failure, WithContext};
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 /// The validated filesystem configuration of a container.
@@ -110,6 +110,8 @@ impl FilesystemPlan {
     pub fn sources(&self, calls: &dyn Syscall) -> Result<MountSources, Failure> {
         let has_user_namespace = self.has_namespace(libc::CLONE_NEWUSER);
         let mut trees = Vec::new();
+        // Creating a user namespace takes a fork, and most mounts have the same mapping.
+        let mut last_mapping: Option<(&MountIdMapping, OwnedFd)> = None;
         for planned in &self.mounts {
             let is_bind = planned.options.bind && !planned.options.remount;
             // A source under the container's root may depend on earlier mounts, which exist only in
@@ -119,12 +121,15 @@ impl FilesystemPlan {
             let needs_parent = (has_user_namespace && !planned.options.copy_symlink)
                 || planned.id_mapping.is_some();
             let tree = if is_bind && needs_parent && !is_inside_root {
-                let id_mapping = planned
-                    .id_mapping
-                    .as_ref()
-                    .map(MountIdMapping::namespace)
-                    .transpose()?;
-                mounts::source_tree(calls, planned, id_mapping.as_ref().map(AsFd::as_fd))?
+                if let Some(mapping) = &planned.id_mapping
+                    && last_mapping
+                        .as_ref()
+                        .is_none_or(|(last, _)| *last != mapping)
+                {
+                    last_mapping = Some((mapping, mapping.namespace()?));
+                }
+                let id_mapping = planned.id_mapping.as_ref().and(last_mapping.as_ref());
+                self.source_tree(calls, planned, id_mapping.map(|(_, fd)| fd.as_fd()))?
             } else if is_bind {
                 other_mount_ns::process_source_tree(planned)?
             } else {
@@ -133,6 +138,24 @@ impl FilesystemPlan {
             trees.push(tree);
         }
         Ok(MountSources(trees))
+    }
+
+    fn source_tree(
+        &self,
+        calls: &dyn Syscall,
+        planned: &PlannedMount,
+        id_mapping: Option<BorrowedFd<'_>>,
+    ) -> Result<Option<OwnedFd>, Failure> {
+        let source = &planned.mount.source;
+        if let (RootSource::Overlay(rootfs), Some(id_mapping)) = (&self.source, id_mapping) {
+            let mut images = rootfs.image_mounts.iter();
+            if let Some(image) =
+                images.find(|image| Path::new(source).starts_with(&image.directory))
+            {
+                return mapped_overlay::image(image, source, id_mapping).map(Some);
+            }
+        }
+        mounts::source_tree(calls, planned, id_mapping)
     }
 
     /// Returns whether the mount at `index` is a cgroup mount that no later mount overlaps, so that

@@ -168,9 +168,7 @@ pub fn source_tree(
                 let mut failure =
                     mount_failure(format!("{}, applying the ID mapping", operation()), &error);
                 if sys::has_errno(&error, libc::EINVAL) {
-                    failure.message =
-                        "its file system does not support idmapped mounts; remove the idmap option"
-                            .into();
+                    failure.message = "its file system does not support idmapped mounts".into();
                 }
                 failure
             })?;

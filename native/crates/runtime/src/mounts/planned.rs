@@ -23,7 +23,7 @@ pub struct PlannedMount {
 }
 
 /// The source of a mount's ID mapping.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum MountIdMapping {
     /// Explicit UID and GID mappings, from the mount or from the container.
     Maps(Vec<IdMapping>, Vec<IdMapping>),

@@ -20,11 +20,19 @@ pub struct MountAttr<'a> {
     pub id_mapping: Option<BorrowedFd<'a>>,
 }
 
-impl MountAttr<'_> {
+impl<'a> MountAttr<'a> {
     pub const READ_ONLY: Self = Self {
         set: libc::MOUNT_ATTR_RDONLY,
         ..Self::propagation(0)
     };
+
+    /// Creates a change that only applies the ID mapping of a user namespace.
+    pub const fn mapped(id_mapping: BorrowedFd<'a>) -> Self {
+        Self {
+            id_mapping: Some(id_mapping),
+            ..Self::propagation(0)
+        }
+    }
 
     /// Creates a change that sets only the propagation type.
     pub const fn propagation(propagation: u64) -> Self {
