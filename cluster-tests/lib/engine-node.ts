@@ -1,4 +1,5 @@
 /** A test fixture that runs one engine with the real native core in its own directory. */
+
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
@@ -11,6 +12,7 @@ import { createContainerRecords } from "../../src/engine/adapters/containers/rec
 import { readSmallFile } from "../../src/engine/adapters/containers/small-file.ts";
 import { createVolumeStore } from "../../src/engine/adapters/containers/volume-store.ts";
 import { hostFacts } from "../../src/engine/adapters/host/facts.ts";
+import { createUserNamespaceHost } from "../../src/engine/adapters/host/user-namespaces.ts";
 import { createEngine, type Engine } from "../../src/engine/engine.ts";
 import { noNetworks } from "../../src/engine/testing/no-networks.ts";
 import { openImageStore } from "../../src/image/store/store.ts";
@@ -96,6 +98,7 @@ export async function open(root: string): Promise<EngineNode> {
     volumes: createVolumeStore(dataRoot),
     logs: jsonFileLogs,
     host: { ...hostFacts, appArmorProfile: async () => "" },
+    userNamespaceHost: createUserNamespaceHost(binary, dataRoot),
     networks: noNetworks,
     readFile: (id, path) => readSmallFile(files, id, path),
     clock: systemClock,

@@ -1,10 +1,12 @@
 /** The backend interface for this node's containers. It is implemented in src/engine. */
+
 import type { Duplex, Readable, Writable } from "node:stream";
 import type { Container } from "../model/container.ts";
 import type { ContainerRestart, EndpointConfig, HostConfig } from "../model/host-config.ts";
 import type { ImageConfig } from "../model/image.ts";
 import type { Limits } from "../model/resources.ts";
 import type { ContainerSpec, TaskSpec } from "../model/task.ts";
+import type { UserNamespaceRequest } from "../model/user-namespace.ts";
 import type { LogsQuery, TaskLogLine } from "./logs.ts";
 
 /** A terminal size, in character cells. */
@@ -82,6 +84,8 @@ export interface CreateRequest {
    * network is resolved.
    */
   readonly host: HostConfig;
+  /** Overrides `host.usernsMode`. The API has no such field. */
+  readonly userNamespace?: UserNamespaceRequest;
 }
 export interface NetworkName {
   readonly id: string;

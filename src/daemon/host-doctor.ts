@@ -25,6 +25,7 @@ import {
 import { awaitsImport } from "../doctor/docker-swarm.ts";
 import type { HostFacts, Settings } from "../doctor/types.ts";
 import { readChecked } from "../io/files/checked-json.ts";
+import { checkUserNamespaces } from "../io/native/user-namespace-check.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { getHost } from "../lib/host-port.ts";
 import { type SwarmState, swarmFiles } from "../membership/swarm-state.ts";
@@ -96,6 +97,10 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     kernel,
     cgroups: readCgroups(),
     storage: await readStorage(dataRoot),
+    userNamespaces:
+      isRoot && config
+        ? await checkUserNamespaces(config.coreBinary, dataRoot)
+        : { unavailable: "The check requires root and valid settings." },
     firewall: await readFirewall(kernel, isRoot),
     sockets: readSockets(settings, api ?? [defaultSocket], daemonPid),
     clock: await readClock(),

@@ -12,6 +12,7 @@ import { createContainerRecords } from "../engine/adapters/containers/records.ts
 import { readSmallFile } from "../engine/adapters/containers/small-file.ts";
 import { createVolumeStore } from "../engine/adapters/containers/volume-store.ts";
 import { createHostFacts, hostFacts } from "../engine/adapters/host/facts.ts";
+import { createUserNamespaceHost } from "../engine/adapters/host/user-namespaces.ts";
 import { openSelinux } from "../engine/adapters/selinux/host-selinux.ts";
 import { mergeResolvConf } from "../engine/containers/etc-files.ts";
 import { type DeviceInventory, readDeviceInventory } from "../engine/containers/node-devices.ts";
@@ -186,6 +187,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     volumes: createVolumeStore(dataRoot),
     logs: jsonFileLogs,
+    userNamespaceHost: createUserNamespaceHost(binary, dataRoot),
     host,
     volumePlugins: { drivers: plugins.drivers, store: plugins.volumeStore },
     isUnlisted: (containerId) =>
@@ -308,7 +310,8 @@ export async function describeNode(
     plugins,
     http,
     devices: readDevices,
-  }: Pick<NodeEngine, "ownNetworks" | "plugins" | "http" | "devices">,
+    engine,
+  }: Pick<NodeEngine, "engine" | "ownNetworks" | "plugins" | "http" | "devices">,
 ): Promise<NodeDescription> {
   const { isExternal, mtu } = await inspectDataPath(dataPathAddress, peers);
   // ESP in transport mode does not survive address translation. A single node sends no ESP.
@@ -336,6 +339,7 @@ export async function describeNode(
     nameServers: readNameServers([]),
     encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
+    userNamespaces: await engine.userNamespaces.support(),
     ...(volumeDrivers.length > 0 && { volumeDrivers }),
     ...(devices.length > 0 && { devices }),
     ...(runtimes.length > 0 && { runtimes }),

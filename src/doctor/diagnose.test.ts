@@ -108,6 +108,7 @@ const healthy: HostFacts = {
     iptables: "iptables v1.8.9",
     mount: "util-linux 2.38",
   },
+  userNamespaces: { problem: null, mapsTmpfs: true },
   osRelease: "ID=debian\nVERSION_ID=12",
   ...kernel({}),
   ...storage({}),

@@ -1,4 +1,5 @@
 /** Derives all findings of `shoal doctor` from the facts about a host. */
+
 import { addressFindings } from "./addresses.ts";
 import { distributionFinding } from "./distribution.ts";
 import { dockerSwarmFindings } from "./docker-swarm.ts";
@@ -9,6 +10,7 @@ import { meshFindings } from "./mesh.ts";
 import { programFindings } from "./programs.ts";
 import { socketFindings } from "./sockets.ts";
 import { type Finding, type HostFacts, type StorageFacts, skipped } from "./types.ts";
+import { userNamespaceFinding } from "./user-namespaces.ts";
 
 const gibibyte = 1024 ** 3;
 const freeBytesMin = gibibyte;
@@ -26,6 +28,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
     ...("unavailable" in storage
       ? [skipped("data root", storage)]
       : [fileSystemFinding(storage), spaceFinding(storage)]),
+    userNamespaceFinding(facts.userNamespaces),
     ...firewallFindings(facts),
     ...meshFindings(facts),
     ...dockerSwarmFindings(facts),

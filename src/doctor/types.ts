@@ -1,5 +1,7 @@
 /** The facts that `shoal doctor` gathers about a host, and the findings that it derives from them. */
+
 import type { CgroupSupport } from "../model/cgroup-support.ts";
+import type { UserNamespaceSupport } from "../model/user-namespace.ts";
 import type { Ruleset } from "../overlay-net/firewall/ruleset.ts";
 
 export interface Finding {
@@ -141,6 +143,7 @@ export interface HostFacts {
   readonly kernel: KernelFacts;
   readonly cgroups: CgroupSupport | Unavailable;
   readonly storage: StorageFacts | Unavailable;
+  readonly userNamespaces: UserNamespaceSupport | Unavailable;
   readonly firewall: readonly (Ruleset | Unavailable)[];
   readonly sockets: SocketFacts | Unavailable;
   readonly clock: { readonly synchronized: boolean } | Unavailable;

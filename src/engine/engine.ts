@@ -38,6 +38,7 @@ import { createEventLog, type EventLog } from "./event-log.ts";
 import { KeyedQueue } from "./keyed-queue.ts";
 import { type ReadContainerFile, resolveExecUser } from "./oci/exec-user.ts";
 import { retryingCore } from "./retrying-core.ts";
+import { type UserNamespaceHost, UserNamespaces } from "./user-namespaces/user-namespaces.ts";
 import { VolumeFreezer } from "./volumes/freeze.ts";
 import { withCurrentPaths } from "./volumes/mount-points.ts";
 import { ProjectFiles } from "./volumes/project-files.ts";
@@ -54,6 +55,7 @@ export interface EngineOptions {
   readonly isUnlisted?: (containerId: string) => boolean;
   readonly logs: ContainerLogs;
   readonly host: HostFacts;
+  readonly userNamespaceHost: UserNamespaceHost;
   readonly readFile: ReadContainerFile;
   /** Connects standalone containers to networks. */
   readonly networks: ContainerNetworks;
@@ -104,6 +106,7 @@ export interface Engine {
   readonly events: EventLog;
   readonly volumes: Volumes;
   readonly projectFiles: ProjectFiles;
+  readonly userNamespaces: UserNamespaces;
   readonly freezer: Pick<VolumeFreezer, "freeze">;
   readonly execs: ExecBackend;
   /** Returns true if an exec runs in the container. */
@@ -180,6 +183,7 @@ class NativeEngine implements Engine {
   readonly events: EventLog;
   readonly volumes: Volumes;
   readonly projectFiles: ProjectFiles;
+  readonly userNamespaces: UserNamespaces;
   readonly freezer: VolumeFreezer;
   readonly execs: Execs;
   readonly hasActiveExec = (id: string): boolean => this.execs.hasRunning(id);
@@ -220,6 +224,11 @@ class NativeEngine implements Engine {
       volumes: this.volumes,
       containers: () => this.#table.containers(),
     });
+    this.userNamespaces = new UserNamespaces({
+      host: options.userNamespaceHost,
+      remap: options.defaults?.remap,
+      containers: () => this.#table.containers(),
+    });
     const native = retryingCore(options.native, options.clock);
     this.deadlines = new ContainerDeadlines(options.native, this.#table);
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
@@ -239,6 +248,7 @@ class NativeEngine implements Engine {
         ...options,
         volumes: this.volumes,
         projectFiles: this.projectFiles,
+        userNamespaces: this.userNamespaces,
         logReceivers: new LogReceivers(),
       },
       attachments: new PendingAttachments(),
@@ -263,6 +273,7 @@ class NativeEngine implements Engine {
       creator: new ContainerCreator({
         ...sharedOptions,
         context: options,
+        userNamespaces: this.userNamespaces,
         logDriver: options.logDriver ?? null,
       }),
     });
@@ -349,7 +360,8 @@ class NativeEngine implements Engine {
       .map(
         ([id, pid]) =>
           `WARNING: container ${id} is running (process ${pid}), but the data root has no record of it.\n         Check that --data-root is correct and mounted, or stop the process.`,
-      );
+      )
+      .concat(this.userNamespaces.warnings());
   }
 
   async check(request: ContainerRequest): Promise<void> {

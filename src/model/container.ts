@@ -9,6 +9,7 @@ import type { SelinuxLabels } from "./selinux.ts";
 import type { Labels } from "./stored.ts";
 import type { ContainerSpec, HealthConfig, Mount } from "./task.ts";
 import type { TaskDevices } from "./task-devices.ts";
+import type { IdMapping, UserNamespaceRequest } from "./user-namespace.ts";
 
 export interface ContainerHealth {
   readonly status: "starting" | "healthy" | "unhealthy";
@@ -138,6 +139,10 @@ export interface Container {
   readonly volumeUse?: TaskVolumeUse;
   /** The name of the OCI runtime. If absent, the container uses the built-in one. */
   readonly runtime?: string;
+  /** If absent, the container followed `userns-remap` when it was created. */
+  readonly userNamespace?: UserNamespaceRequest;
+  /** The IDs of the container's user namespace. If absent, it has the host's IDs. */
+  readonly idMapping?: IdMapping;
   /** True if `pid` is a sandbox such as gVisor, which hides the container's files from the host. */
   readonly sandboxed?: boolean;
   /** The CDI devices that no other task may use while this container runs. */

@@ -15,10 +15,18 @@ function classifyStorage({ kind, source, volume }: Mount): "local" | "external" 
   if (kind !== "volume" || source === null || /\.Task\.(ID|Name)\b/.test(source)) return "none";
   const { name = "", options = {} } = volume?.driver ?? {};
   if (!["", "local", "default"].includes(name)) return "external";
-  const { type = "", o: mountOptions = "" } = options;
+  const { type = "" } = options;
   if (type === "tmpfs") return "none";
-  const isBind = mountOptions.split(",").some((option) => option === "bind" || option === "rbind");
-  return isBind || remoteTypes.test(type) ? "external" : "local";
+  return bindsHostPath(options) || isRemoteFileSystem(type) ? "external" : "local";
+}
+
+/** Returns true if the options of a local volume make it a bind mount. */
+export function bindsHostPath({ o = "" }: Readonly<Record<string, string>>): boolean {
+  return o.split(",").some((option) => option === "bind" || option === "rbind");
+}
+
+export function isRemoteFileSystem(type: string): boolean {
+  return remoteTypes.test(type);
 }
 
 /** Returns the names of the volumes whose data exists only on the task's node. Templates are not expanded. */

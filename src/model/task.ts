@@ -53,6 +53,11 @@ export interface Mount {
   readonly nonRecursive: boolean;
   /** If true, `readOnly` does not apply to the submounts of a bind mount. */
   readonly writableBelow?: boolean;
+  /**
+   * In a user namespace, the source's files keep the owners that they have on disk. Only Shoal sets
+   * this, for sources that it made. The API has no such field.
+   */
+  readonly mapIds?: true;
   /** The path within the image to mount. If absent, the whole image is mounted. */
   readonly imageSubpath?: string;
   /** The options of a volume mount. Null means the defaults. */

@@ -41,6 +41,13 @@ export interface NativeRootfs {
    * survive a host crash.
    */
   readonly keep?: boolean;
+  /** The SELinux label of all files in the overlay. */
+  readonly mountLabel?: string;
+  /** The overlays that hold sources of idmapped mounts, each with its layers, lowest first. */
+  readonly imageMounts?: readonly {
+    readonly directory: string;
+    readonly layers: readonly string[];
+  }[];
 }
 export interface NativeLog {
   /**
@@ -406,6 +413,8 @@ export type NativeRequest = {
       readonly devices: "refuse" | "skip" | "make";
       /** An existing directory under `destination`, into which the entries are merged. */
       readonly into?: string;
+      /** Unpacks into the root of the process with this PID, as root of its user namespace. */
+      readonly asRootOf?: number;
       /** Applies only together with `into`. */
       readonly merge?: {
         /** Replaces the owners in the archive. */
@@ -433,6 +442,8 @@ export type NativeRequest = {
    */
   | {
       readonly call: "export";
+      /** Reads the root of the process with this PID, as root of its user namespace. */
+      readonly asRootOf?: number;
       readonly layers: readonly string[];
       readonly upper: string | null;
       readonly compression: NativeCompression;
@@ -484,7 +495,11 @@ export interface NativeResults
   readonly pause: Record<string, never>;
   readonly resume: Record<string, never>;
   readonly lease: Record<string, never>;
-  readonly features: { readonly runtimes: true; readonly hooks: true };
+  readonly features: {
+    readonly runtimes: true;
+    readonly hooks: true;
+    readonly userNamespaces?: true;
+  };
   readonly "boot-time": { readonly nowMs: number };
   readonly update: Record<string, never>;
   readonly stats: NativeStats;

@@ -81,6 +81,9 @@ export interface OciSpec {
   readonly hooks?: Readonly<Record<string, readonly OciHook[]>>;
   readonly linux: {
     readonly namespaces: readonly { readonly type: string; readonly path: string | null }[];
+    /** With mappings, the core also maps the layers of the root. */
+    readonly uidMappings?: readonly OciIdMapping[];
+    readonly gidMappings?: readonly OciIdMapping[];
     readonly resources: {
       readonly memory: {
         readonly limit: number | null;
@@ -126,4 +129,10 @@ export interface OciSpec {
     readonly readonlyPaths: readonly string[];
     readonly sysctl: Readonly<Record<string, string>>;
   };
+}
+
+export interface OciIdMapping {
+  readonly containerID: number;
+  readonly hostID: number;
+  readonly size: number;
 }

@@ -25,6 +25,7 @@ import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
 import { resolveTaskDevices } from "../model/task-devices.ts";
 import { withSpecOptions } from "../model/task-options.ts";
+import { userNamespaceOfTask } from "../model/task-user-namespace.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { TaskImages } from "../specs/image/task-images.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -110,6 +111,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const container = await engine.create({
         ...request,
         spec: { ...spec, oomScoreAdj },
+        userNamespace: userNamespaceOfTask(task, await engine.userNamespaces.support()),
         ...(logArchiveDirectory && { logArchiveDirectory }),
       });
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };

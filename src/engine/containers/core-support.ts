@@ -9,18 +9,25 @@ export async function requireCoreSupport(native: NativeCore, request: NativeCrea
   if (request.logForward !== undefined) await probe(native, "boot-time", "send logs to a receiver");
   if (request.runtime !== undefined) await probe(native, "features", "use another OCI runtime");
   if (request.spec.hooks !== undefined) await probe(native, "features", "run a device's hooks");
+  if (request.spec.linux.uidMappings !== undefined || request.rootfs.mountLabel !== undefined) {
+    const feature = "apply a user namespace or an SELinux label";
+    if (!("userNamespaces" in (await probe(native, "features", feature)))) throw olderCore(feature);
+  }
 }
 
 async function probe(
   native: NativeCore,
   call: "boot-time" | "features",
   feature: string,
-): Promise<void> {
-  await native.call(call, {}).catch((error: unknown) => {
-    if (!isNativeError(error, "invalid")) throw error;
-    throw failure(
-      "failed-precondition",
-      `the running shoal-core is from an earlier release and cannot ${feature}; install shoald and shoal-core from the same release`,
-    );
+): Promise<object> {
+  return await native.call(call, {}).catch((error: unknown) => {
+    throw isNativeError(error, "invalid") ? olderCore(feature) : error;
   });
+}
+
+function olderCore(feature: string): Error {
+  return failure(
+    "failed-precondition",
+    `the running shoal-core is from an earlier release and cannot ${feature}; install shoald and shoal-core from the same release`,
+  );
 }

@@ -19,6 +19,8 @@ import { platformProblem } from "../../specs/image/config.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
 import { withSelinuxLabels } from "../selinux/labels.ts";
+import { refuseHostAccess } from "../user-namespaces/conflicts.ts";
+import type { UserNamespaces } from "../user-namespaces/user-namespaces.ts";
 import { resolveVolumesFrom } from "../volumes/inherited-mounts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { defaultsFor, withDefaultModes } from "./defaults.ts";
@@ -43,6 +45,7 @@ export interface CreatorOptions {
   readonly context: RequestContext;
   readonly table: ContainerTable;
   readonly volumes: Volumes;
+  readonly userNamespaces: UserNamespaces;
   readonly networks: ContainerNetworks;
   /** The locks that serialize operations, keyed by container ID. */
   readonly containerLocks: KeyedQueue;
@@ -90,6 +93,9 @@ export class ContainerCreator {
       ...(await this.#checkAppArmor(hostConfig)),
       ...(context.host.selinux ? [] : selinuxWarnings(optionLabels(hostConfig.securityOptions))),
     ];
+    const ids = await this.#options.userNamespaces.resolve(
+      request.userNamespace ?? (hostConfig.usernsMode === "host" ? { kind: "host" } : undefined),
+    );
     // There is no `await` between these checks and the insert, so the image cannot be removed and
     // the name cannot be taken in between.
     if (context.images.find(image.id) === null) {
@@ -121,7 +127,7 @@ export class ContainerCreator {
       inheritedMounts,
     );
     await this.#options.containerLocks.run(id, () =>
-      this.#register({ ...container, host: hostConfig }, image),
+      this.#register({ ...container, ...ids, host: hostConfig }, image),
     );
     return {
       id,
@@ -181,6 +187,7 @@ export class ContainerCreator {
 
   async #register(container: Container, image: Image): Promise<void> {
     const { context, table, volumes } = this.#options;
+    refuseHostAccess(container);
     const entry = table.add(withSelinuxLabels(container, context.host, () => table.containers()));
     try {
       await context.records.save(entry.container, true);

@@ -17,6 +17,7 @@ import { type NativeCore, NativeError } from "../../wire/native-core.ts";
 import { containerCapabilities, resolveCapabilities } from "../oci/capabilities.ts";
 import { mergedEnvironment, ociProcess } from "../oci/process.ts";
 import type { ContainerUser } from "../oci/user.ts";
+import { requireMappedUser } from "../user-namespaces/conflicts.ts";
 import { linkVariables } from "./links.ts";
 import { findByReference } from "./lookup.ts";
 import type { ContainerRecords, HostFacts } from "./records.ts";
@@ -186,6 +187,7 @@ export class Execs implements ExecBackend {
     const { host, records, resolveUser } = this.#options;
     const { terminal, env, privileged } = request;
     const user = await resolveUser(container, request.user);
+    requireMappedUser(container, user);
     const { hostname, spec } = container;
     const linkEnv = linkVariables(container, this.#options.table.containers());
     const secretEnv = await records.readSecretEnv(container.id);

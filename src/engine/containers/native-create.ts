@@ -18,6 +18,7 @@ import {
 } from "../../model/log-options.ts";
 import type { Mount } from "../../model/task.ts";
 import { getHostConfig } from "../../model/task-options.ts";
+import type { Volume } from "../../model/volume.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import type { NativeCreate, NativeLog } from "../../wire/native.ts";
@@ -29,6 +30,9 @@ import { nvidiaDeviceRequest } from "../oci/nvidia-runtime.ts";
 import { ociSpec } from "../oci/spec.ts";
 import type { ContainerUser } from "../oci/user.ts";
 import { labelFiles } from "../selinux/relabel.ts";
+import { needsHostIds, requireMappedUser, toHostOwner } from "../user-namespaces/conflicts.ts";
+import type { UserNamespaces } from "../user-namespaces/user-namespaces.ts";
+import { isVolumeMapped } from "../user-namespaces/volume-mapping.ts";
 import type { ProjectFiles } from "../volumes/project-files.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
@@ -59,6 +63,7 @@ export interface CreateContext {
   readonly host: HostFacts;
   readonly volumes: Volumes;
   readonly projectFiles: ProjectFiles;
+  readonly userNamespaces: UserNamespaces;
   readonly logReceivers: LogReceivers;
   readonly initPath: string;
   readonly cgroupParent: string;
@@ -86,6 +91,7 @@ export async function prepareCreate(
 ): Promise<NativeCreate> {
   const { images, records, host } = context;
   const { id, spec, hostname, hostNetwork = false, host: standaloneConfig } = container;
+  requireMappedUser(container, user);
   const { limits, host: baseHostConfig } = await enforceableLimits(context, container);
   const hostConfig = withRuntimeDevices(baseHostConfig, container, context.defaults);
   const runtime = toNativeRuntime(container, context.defaults);
@@ -95,14 +101,17 @@ export async function prepareCreate(
     await waitFor(describePathWait(path), () => host.requireResponsive(path));
   }
   const etc = await writeEtcFiles(context, container);
-  const filePaths = await records.writeInMemory(id, files);
+  // A tmpfs cannot be mapped before Linux 6.3, so these files get the host's IDs of their owners.
+  const ownedFiles = files.map((file) => ({ ...file, ...toHostOwner(container, file) }));
+  const filePaths = await records.writeInMemory(id, ownedFiles);
   const envFile = filePaths.find((_path, index) => files[index]?.target === null);
   const layers = images.layerDirectories(image);
   const mounts = await prepareMounts(context, container, { layers, user }, waitFor);
   const shm = await prepareSharedMemory(records, container);
   await labelFiles(context, container, { mounts, etc, filePaths, ...shm }, waitFor);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
-  return {
+  const imageMounts = mounts.flatMap(({ overlay }) => overlay ?? []);
+  const request: NativeCreate = {
     containerId: id,
     spec: ociSpec({
       containerId: id,
@@ -127,6 +136,7 @@ export async function prepareCreate(
         target === null ? [] : [{ target, path: filePaths[index] ?? "" }],
       ),
       joins,
+      idMapping: container.idMapping,
       ...shm,
       ...(hostConfig !== undefined && {
         host: hostConfig,
@@ -141,6 +151,7 @@ export async function prepareCreate(
       directory: `${records.containerDirectory(id)}/rootfs`,
       ...(standaloneConfig !== undefined && { keep: true }),
       ...(container.selinuxLabels && { mountLabel: container.selinuxLabels.mount }),
+      ...(container.idMapping && { imageMounts }),
     },
     log,
     ...(logForward !== null && { logForward }),
@@ -155,6 +166,10 @@ export async function prepareCreate(
     ...(envFile !== undefined && { envFile }),
     ...runtime,
   };
+  if (container.idMapping && request.spec.hooks) {
+    throw needsHostIds(container, "the hooks of a device cannot run in a user namespace");
+  }
+  return request;
 }
 
 /**
@@ -259,48 +274,72 @@ function withEffectivePropagation(mount: MountPoint): Mount {
   return { ...mount, propagation: mount.propagation ?? mount.defaultPropagation ?? null };
 }
 
+interface PreparedMount extends MountPoint {
+  /** The overlay that holds the source of an image mount. */
+  readonly overlay?: { readonly directory: string; readonly layers: readonly string[] };
+}
+
 /**
  * Prepares the mounts for the core, so that the source of every mount except a tmpfs is an
  * existing host path.
  */
 async function prepareMounts(
-  { host, volumes, projectFiles, images, records }: CreateContext,
-  container: Pick<Container, "id" | "host" | "mounts" | "volumeUse" | "selinuxLabels">,
+  { host, volumes, projectFiles, images, records, userNamespaces }: CreateContext,
+  container: Container,
   { layers, user }: { readonly layers: readonly string[]; readonly user: ContainerUser },
   waitFor: WaitFor,
-): Promise<readonly MountPoint[]> {
+): Promise<readonly PreparedMount[]> {
   volumes.admission.admit(container);
-  const preparedMounts: MountPoint[] = [];
+  const preparedMounts: PreparedMount[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {
+      let localVolume: Volume | null = null;
       const source = await waitFor(volumes.describeWait(mount), async () => {
-        const path = await volumes.attach(container, mount, layers, (volume) =>
-          projectFiles.place(container.id, mount, volume, user),
-        );
+        const path = await volumes.attach(container, mount, layers, (volume) => {
+          localVolume = volume;
+          return projectFiles.place(container.id, mount, volume, user);
+        });
         await host.requireResponsive(path);
         return path;
       });
-      preparedMounts.push({ ...mount, source });
+      const mapIds =
+        container.idMapping &&
+        isVolumeMapped(container, localVolume, await userNamespaces.support());
+      preparedMounts.push({ ...mount, source, ...(mapIds && { mapIds }) });
     } else if (mount.kind === "bind") {
       const source = await waitFor(describePathWait(mount.source), async () => {
         const path = await host.bindSource(mount.source ?? "");
-        if (mount.createSource) await host.createBindSource(path);
+        if (mount.createSource) await host.createBindSource(path, remappedRoot(container));
         await host.requireResponsive(path);
         return path;
       });
       preparedMounts.push({ ...mount, source });
     } else if (mount.kind === "image") {
-      const source = await records.mountImage(
+      const image = describeMountedImage(mount, images);
+      const { directory, source } = await records.mountImage(
         container.id,
-        describeMountedImage(mount, images),
+        image,
         container.selinuxLabels?.mount,
       );
-      preparedMounts.push({ ...mount, source });
+      preparedMounts.push({
+        ...mount,
+        source,
+        mapIds: true,
+        overlay: { directory, layers: image.layers },
+      });
     } else {
       preparedMounts.push(mount);
     }
   }
   return preparedMounts;
+}
+
+/** With `userns-remap`, a missing bind source is created for the container's root, as in dockerd. */
+function remappedRoot(
+  container: Container,
+): { readonly uid: number; readonly gid: number } | undefined {
+  const isRemapped = container.idMapping !== undefined && container.userNamespace === undefined;
+  return isRemapped ? toHostOwner(container, { uid: 0, gid: 0 }) : undefined;
 }
 
 /**

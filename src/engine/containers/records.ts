@@ -62,12 +62,12 @@ export interface ContainerRecords {
    * can continue to use it.
    */
   closeSharedMemory(containerId: string): Promise<void>;
-  /** Mounts an image read-only for a container that is being created, and returns the subpath's path. */
+  /** Mounts an image read-only for a container that is being created. `source` is the subpath in `directory`. */
   mountImage(
     containerId: string,
     image: { readonly name: string; readonly layers: readonly string[]; readonly subpath: string },
     selinuxLabel?: string,
-  ): Promise<string>;
+  ): Promise<{ readonly directory: string; readonly source: string }>;
   /** Undoes `mountImage`. Call it only when the core is not creating the container. */
   unmountImages(containerId: string): Promise<void>;
   /**
@@ -116,7 +116,10 @@ export interface HostFacts {
   /** Checks that the file system of a path responds, before the path is passed to the core. */
   requireResponsive(path: string): Promise<void>;
   /** Creates a directory and its parents, unless the path already exists as any type of file. */
-  createBindSource(path: string): Promise<void>;
+  createBindSource(
+    path: string,
+    owner?: { readonly uid: number; readonly gid: number },
+  ): Promise<void>;
   /**
    * Resolves the source of a bind mount. On a host without dockerd, the paths of dockerd's socket
    * and data directories map to Shoal's equivalents. Throws "unavailable" if the source is Shoal's

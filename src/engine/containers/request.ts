@@ -18,6 +18,7 @@ import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { TaskDevices } from "../../model/task-devices.ts";
 import { getHostConfig } from "../../model/task-options.ts";
+import type { UserNamespaceRequest } from "../../model/user-namespace.ts";
 import { platformProblem } from "../../specs/image/config.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import { withDefaultPropagation } from "../oci/mount-propagation.ts";
@@ -67,6 +68,7 @@ export interface ContainerRequest {
   readonly volumeUse?: TaskVolumeUse;
   /** The name of the OCI runtime. If absent or empty, the node's default is used. */
   readonly runtime?: string;
+  readonly userNamespace?: UserNamespaceRequest | undefined;
 }
 
 /** The engine's dependencies and settings that are needed to process a request. */

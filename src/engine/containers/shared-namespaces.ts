@@ -2,10 +2,13 @@
  * Resolves the namespaces that a container shares through `--network`, `--pid` or `--ipc` with the
  * value `container:NAME`.
  */
+
+import { isDeepStrictEqual } from "node:util";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { JoinedNamespaces } from "../oci/namespaces.ts";
+import { needsHostIds } from "../user-namespaces/conflicts.ts";
 import { findByReference } from "./lookup.ts";
 
 const prefix = "container:";
@@ -67,9 +70,10 @@ export function resolveNetworkOwner(
  * if an owning container is not running.
  */
 export function resolveJoinedNamespaces(
-  { id, host: hostConfig }: Container,
+  container: Container,
   containers: readonly Container[],
 ): JoinedNamespaces {
+  const { id, host: hostConfig, idMapping } = container;
   const joins: { -readonly [K in keyof JoinedNamespaces]: JoinedNamespaces[K] } = {};
   const networkOwnerId = joinedContainerId(hostConfig?.networkMode ?? "");
   if (networkOwnerId === id) throw failure("invalid", "cannot join own network");
@@ -93,6 +97,18 @@ export function resolveJoinedNamespaces(
         `failed to join IPC namespace: container ${ipcOwnerId}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)`,
       );
     }
+  }
+  // Only a member of the user namespace that owns a namespace has privileges in it.
+  for (const ownerId of [networkOwnerId, ipcOwnerId, pidOwnerId]) {
+    if (ownerId === null || idMapping === undefined) continue;
+    const owner = findByReference(containers, ownerId);
+    if (!isDeepStrictEqual(owner.idMapping, idMapping)) {
+      throw needsHostIds(
+        container,
+        `cannot join a namespace of container ${owner.name}, which has other IDs`,
+      );
+    }
+    joins.user = `/proc/${owner.pid}/ns/user`;
   }
   return joins;
 }

@@ -15,6 +15,7 @@ import { withCgroupDefault } from "../../model/task-options.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 import { withSelinuxLabels } from "../selinux/labels.ts";
+import { refuseHostAccess } from "../user-namespaces/conflicts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";
@@ -107,8 +108,14 @@ export class TaskContainers {
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;
     const { image, user } = await prepareContainer(requestContext, request, waitFor);
+    const ids = await context.userNamespaces.resolve(request.userNamespace);
     const appArmorProfile = await context.host.appArmorProfile(requestedAppArmorProfile(request));
-    const container = { ...buildContainerRecord(requestContext, request, image), appArmorProfile };
+    const container = {
+      ...buildContainerRecord(requestContext, request, image),
+      ...ids,
+      appArmorProfile,
+    };
+    refuseHostAccess(container);
     // There is no `await` between this check and the insert, so the image cannot be removed in
     // between.
     if (context.images.find(image.id) === null) {

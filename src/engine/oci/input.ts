@@ -5,6 +5,7 @@ import type { ImageConfig } from "../../model/image.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { SelinuxLabels } from "../../model/selinux.ts";
 import type { ContainerSpec } from "../../model/task.ts";
+import type { IdMapping } from "../../model/user-namespace.ts";
 import type { ResolvedDevices } from "./host-resources.ts";
 import type { JoinedNamespaces } from "./namespaces.ts";
 import type { ContainerUser } from "./user.ts";
@@ -47,6 +48,8 @@ export interface OciInput {
   readonly resolvedDevices?: ResolvedDevices;
   /** The host path of a shared /dev/shm. If absent, the container gets a private one. */
   readonly sharedMemory?: string;
+  /** If present, the container has a user namespace with these IDs. */
+  readonly idMapping?: IdMapping | undefined;
   /** The namespaces of other containers to join, if any. */
   readonly joins?: JoinedNamespaces;
   /**

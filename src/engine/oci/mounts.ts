@@ -25,7 +25,7 @@ export function buildMounts(input: OciInput, hasInit: boolean): readonly OciMoun
       .filter(({ destination }) => !(userTargets.has("/dev") && destination.startsWith("/dev/"))),
     ...sortByDepth([
       ...etcMounts(input, userTargets),
-      ...input.spec.mounts.map(toOciMount),
+      ...input.spec.mounts.map((mount) => toOciMount(mount, input)),
       ...(hasInit
         ? [buildMount(initTarget, "bind", input.initPath, ["bind", "rprivate", "ro"])]
         : []),
@@ -101,16 +101,18 @@ function etcMounts(input: OciInput, userTargets: ReadonlySet<string>): readonly 
       buildMount(target, "bind", source, [
         "rbind",
         "rprivate",
+        ...(input.idMapping ? ["idmap"] : []),
         ...(input.spec.readOnly ? ["ro"] : []),
       ]),
     );
 }
 
-function toOciMount(userMount: Mount): OciMount {
+function toOciMount(userMount: Mount, { idMapping }: OciInput): OciMount {
   if (userMount.kind !== "tmpfs") {
     return buildMount(userMount.target, "bind", userMount.source ?? "", [
       userMount.nonRecursive ? "bind" : "rbind",
       userMount.propagation ?? "rprivate",
+      ...(idMapping && userMount.mapIds ? ["ridmap"] : []),
       // In Docker, read-only also applies to the mounts below the source.
       ...(userMount.readOnly
         ? [userMount.nonRecursive || userMount.writableBelow === true ? "ro" : "rro"]

@@ -2,19 +2,24 @@
  * Selects whether each namespace of a container is private, the host's or another container's, and
  * validates its sysctls.
  */
+
 import { failure } from "../../lib/errors.ts";
 import type { HostConfig } from "../../model/host-config.ts";
+import type { IdMapping, IdRange } from "../../model/user-namespace.ts";
 import type { OciSpec } from "../../wire/oci.ts";
 
 /** The paths of the namespaces that a container joins, such as `/proc/PID/ns/net`. */
-export type JoinedNamespaces = Readonly<Partial<Record<"network" | "pid" | "ipc", string>>>;
+export type JoinedNamespaces = Readonly<
+  Partial<Record<"network" | "pid" | "ipc" | "user", string>>
+>;
 
 export interface NamespaceInput {
   readonly hostNetwork: boolean;
   readonly host?: HostConfig;
   readonly joins?: JoinedNamespaces;
+  readonly idMapping?: IdMapping | undefined;
 }
-type NamespaceKind = "mount" | "network" | "uts" | "pid" | "ipc" | "cgroup";
+type NamespaceKind = "mount" | "network" | "uts" | "pid" | "ipc" | "cgroup" | "user";
 const namespaceKinds: readonly NamespaceKind[] = [
   "mount",
   "network",
@@ -22,11 +27,12 @@ const namespaceKinds: readonly NamespaceKind[] = [
   "pid",
   "ipc",
   "cgroup",
+  "user",
 ];
 
 /** Returns true if the container uses the host's namespace of this kind. */
 export function usesHostNamespace(
-  { host: hostConfig, hostNetwork }: NamespaceInput,
+  { host: hostConfig, hostNetwork, idMapping }: NamespaceInput,
   kind: NamespaceKind,
 ): boolean {
   switch (kind) {
@@ -42,6 +48,8 @@ export function usesHostNamespace(
       return hostConfig?.ipcMode === "host";
     case "cgroup":
       return hostConfig?.cgroupnsMode === "host";
+    case "user":
+      return idMapping === undefined;
     default:
       return kind satisfies never;
   }
@@ -54,14 +62,30 @@ export function buildNamespaces(input: NamespaceInput): OciSpec["linux"]["namesp
     .map((kind) => ({ type: kind, path: joins[kind] ?? null }));
 }
 
+export function buildIdMappings({
+  idMapping,
+}: NamespaceInput): Pick<OciSpec["linux"], "uidMappings" | "gidMappings"> {
+  const convert = ({ containerId, hostId, size }: IdRange) => ({
+    containerID: containerId,
+    hostID: hostId,
+    size,
+  });
+  if (idMapping === undefined) return {};
+  return { uidMappings: idMapping.uids.map(convert), gidMappings: idMapping.gids.map(convert) };
+}
+
 /**
  * In a private network namespace, non-root processes may bind any port and use ping (moby
  * daemon/oci_linux.go).
  */
-const networkSysctls: OciSpec["linux"]["sysctl"] = {
-  "net.ipv4.ip_unprivileged_port_start": "0",
-  "net.ipv4.ping_group_range": "0 2147483647",
-};
+function networkSysctls({ idMapping }: NamespaceInput): OciSpec["linux"]["sysctl"] {
+  // The kernel refuses a group that the user namespace does not have.
+  const groups = Math.min(idMapping?.gids[0]?.size ?? Infinity, 2 ** 31);
+  return {
+    "net.ipv4.ip_unprivileged_port_start": "0",
+    "net.ipv4.ping_group_range": `0 ${groups - 1}`,
+  };
+}
 
 /**
  * The sysctls that belong to an IPC namespace, in addition to fs.mqueue.* (runc
@@ -92,7 +116,7 @@ export function buildSysctls(
   }
   const hasPrivateNetwork =
     !usesHostNamespace(input, "network") && input.joins?.network === undefined;
-  return hasPrivateNetwork ? { ...networkSysctls, ...requested } : requested;
+  return hasPrivateNetwork ? { ...networkSysctls(input), ...requested } : requested;
 }
 
 function sysctlProblem(input: NamespaceInput, rawName: string): string | null {

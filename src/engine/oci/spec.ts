@@ -10,7 +10,7 @@ import { buildContainerDevices } from "./devices.ts";
 import type { OciInput } from "./input.ts";
 import { selectRootPropagation } from "./mount-propagation.ts";
 import { buildMounts, initTarget } from "./mounts.ts";
-import { buildNamespaces, buildSysctls, usesHostNamespace } from "./namespaces.ts";
+import { buildIdMappings, buildNamespaces, buildSysctls, usesHostNamespace } from "./namespaces.ts";
 import { mergedEnvironment, ociProcess } from "./process.ts";
 import { buildInitialResources } from "./resources.ts";
 
@@ -96,6 +96,7 @@ export function ociSpec(input: OciInput): OciSpec {
       : { hooks: groupHooks(cdiEdits.hooks) }),
     linux: {
       namespaces: buildNamespaces(input),
+      ...buildIdMappings(input),
       resources: {
         ...buildInitialResources(input.limits, hostConfig?.resources ?? null, resolvedDevices),
         ...(devices === null || devices.rules.length === 0 ? {} : { devices: devices.rules }),

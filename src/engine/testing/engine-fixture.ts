@@ -13,6 +13,7 @@ import type { HostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
 import { aHostConfig } from "../../model/testing/host-config.ts";
 import { aTaskSpec } from "../../model/testing/rows.ts";
+import type { IdMapping } from "../../model/user-namespace.ts";
 import type { Volume } from "../../model/volume.ts";
 import { emptyImageConfig } from "../../specs/image/config.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
@@ -44,6 +45,10 @@ export class EngineFixture {
   readonly networkCalls: string[] = [];
   /** The actions of all container events, across daemon restarts. */
   readonly events: string[] = [];
+  userNamespaceProblem: string | null = null;
+  idRanges: ReadonlyMap<string, number> = new Map();
+  /** The `userns-remap` of the next daemon. */
+  remap: IdMapping | undefined;
   engine!: Engine;
 
   static async open(): Promise<EngineFixture> {
@@ -60,6 +65,15 @@ export class EngineFixture {
       records: this.#recordStore(),
       volumes: this.#volumeStore(),
       host: { ...fakeHostFacts(), hasSelinux: () => this.hasSelinux, selinux: this.selinux },
+      userNamespaceHost: {
+        support: async () => ({ problem: this.userNamespaceProblem, mapsTmpfs: true }),
+        readReservedIds: async () => [],
+        loadRanges: async () => new Map(this.idRanges),
+        saveRanges: async (ranges) => {
+          this.idRanges = ranges;
+        },
+      },
+      ...(this.remap && { defaults: { ulimits: [], init: false, remap: this.remap } }),
       networks: this.#networks(),
       readFile: async () => null,
       logs: { read: async function* () {} },
@@ -132,7 +146,10 @@ export class EngineFixture {
       readSecretEnv: async () => [],
       sharedMemory: async (id) => `/shm/${id}`,
       closeSharedMemory: async () => {},
-      mountImage: async (id, { name }) => `/run/image-mounts/${id}/${name}`,
+      mountImage: async (id, { name }) => {
+        const source = `/run/image-mounts/${id}/${name}`;
+        return { directory: source, source };
+      },
       unmountImages: async () => {},
       containerDirectory,
       dataRoot: "/data-root",

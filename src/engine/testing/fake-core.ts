@@ -114,7 +114,7 @@ export class FakeCore {
       return { containers: [...this.containers.values()].map(({ state }) => state) };
     }
     if (call === "boot-time") return { nowMs: this.#now() };
-    if (call === "features") return { runtimes: true, hooks: true };
+    if (call === "features") return { runtimes: true, hooks: true, userNamespaces: true };
     if (call === "create") return this.#create(fields as unknown as NativeCreate);
     const container = this.#require(call, id);
     if (call === "state") return container.state;

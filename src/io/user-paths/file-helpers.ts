@@ -27,6 +27,7 @@ export const helpersMax = 64;
 /** A function of node:fs/promises, `isEmpty`, or `size`, which adds up the files below a directory. */
 export type Operation =
   | "isEmpty"
+  | "lchown"
   | "lstat"
   | "mkdir"
   | "readdir"

@@ -26,6 +26,7 @@ const directOperations: Readonly<Record<Operation, unknown>> = {
     for await (const _entry of await fs.opendir(path)) return false;
     return true;
   },
+  lchown: fs.lchown,
   lstat: fs.lstat,
   mkdir: fs.mkdir,
   readdir: fs.readdir,
@@ -94,14 +95,19 @@ export async function createEmptyFile(path: string): Promise<void> {
   await run("writeFile", path, "");
 }
 
-/** Creates a directory and its parents. */
-export async function makeDirectory(path: string): Promise<void> {
+/** Creates a directory and its parents. `owner` gets the directory if this call has created it. */
+export async function makeDirectory(
+  path: string,
+  owner?: { readonly uid: number; readonly gid: number },
+): Promise<void> {
   const view = await PathView.open(path);
   const resolved = await view.resolve(path);
   // Pass the unresolved path, so that the target of a dangling symlink is not created.
-  await makeDirectories(path, 0o755, async (...args) => {
+  const first = await makeDirectories(path, 0o755, async (...args) => {
     return (await view.callAt(resolved, "mkdir", args)) as string | undefined;
   });
+  if (owner && first !== undefined)
+    await view.callAt(resolved, "lchown", [path, owner.uid, owner.gid]);
 }
 
 /** Returns the total size of the files below a directory. */

@@ -27,6 +27,8 @@ const imagesSuffix = "-images";
 
 export interface ContainerRoot {
   readonly path: string;
+  /** Set if the files show the host's IDs of a user namespace. It is the PID of a process in there. */
+  readonly asRootOf?: number;
   close(): Promise<void>;
 }
 export interface ContainerRootsOptions {
@@ -62,7 +64,11 @@ export class ContainerRoots {
       refuseSandbox(container, "access the files");
       // The trailing dot is needed because the core does not follow a symlink at the end of a
       // directory path.
-      return { path: `/proc/${container.pid}/root/.`, close: () => Promise.resolve() };
+      return {
+        path: `/proc/${container.pid}/root/.`,
+        ...(container.idMapping && { asRootOf: container.pid }),
+        close: () => Promise.resolve(),
+      };
     }
     this.#cleanup ??= this.#removeStaleMounts();
     await this.#cleanup;
@@ -105,7 +111,8 @@ export class ContainerRoots {
     for (const mount of mounts) {
       const source =
         mount.kind === "image"
-          ? await mountImage(`${target}${imagesSuffix}`, this.#options.describeImage(mount))
+          ? (await mountImage(`${target}${imagesSuffix}`, this.#options.describeImage(mount)))
+              .source
           : await resolveMountSource(mount);
       if (source !== null) await requireResponsive(source);
       const sourceStats = source === null ? null : await stat(source).catch(nullUnlessBlocked);

@@ -80,6 +80,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       await requireResponsive(join(root.path, target), { includesSubmounts: true });
       const { archive } = await packArchive(native, "export", {
         layers: [root.path],
+        ...(root.asRootOf && { asRootOf: root.asRootOf }),
         upper: null,
         compression: "none",
         part: { path: absolute, name, unread: target === "/" ? kernelDirectories : [] },
@@ -130,7 +131,12 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         const writeError = findWriteError(container, target);
         if (writeError !== null) throw failure("forbidden", writeError);
         const merge = { owner, replacesOtherTypes };
-        const destination = { destination: root.path, into: absolutePath(path), merge };
+        const destination = {
+          destination: root.path,
+          into: absolutePath(path),
+          merge,
+          ...(root.asRootOf && { asRootOf: root.asRootOf }),
+        };
         await unpackStream(
           native,
           { digest: null, diffId: null, devices: "make", ...destination },

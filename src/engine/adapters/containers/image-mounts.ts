@@ -2,7 +2,7 @@
  * Mounts images read-only on the host, as the sources of containers' image mounts. A container binds
  * the source when it is created, and does not need the host's mount afterwards.
  */
-import { mkdir, readdir, rmdir, symlink, unlink } from "node:fs/promises";
+import { mkdir, readdir, realpath, rmdir, symlink, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { detachAllBelow, mountFileSystem } from "../../../io/files/mount.ts";
@@ -24,12 +24,12 @@ export interface MountedImage {
  */
 const emptyLayers = ["empty0", "empty1"];
 
-/** Mounts the image in a new subdirectory of `directory`, and returns the path of its subpath. */
+/** Mounts the image in a new subdirectory of `directory`, and returns the paths of its root and its subpath. */
 export async function mountImage(
   directory: string,
   image: MountedImage,
   selinuxLabel?: string,
-): Promise<string> {
+): Promise<{ readonly directory: string; readonly source: string }> {
   await makeDirectories(directory, 0o700);
   const base = join(directory, String((await readdir(directory)).length));
   for (const name of ["", "root"]) await mkdir(join(base, name));
@@ -45,13 +45,14 @@ export async function mountImage(
   const options = [`lowerdir=${lower}`, "ro", "private"];
   if (selinuxLabel !== undefined) options.push(`context="${selinuxLabel}"`);
   await mountFileSystem({ type: "overlay", source: "overlay", target, options }, base);
-  return await volumeSubpath(target, image.subpath).catch((error: unknown) => {
+  const source = await volumeSubpath(target, image.subpath).catch((error: unknown) => {
     if (!(error instanceof ShoalError)) throw error;
     const reason =
       error.code === "not-found" ? "no such file or directory" : "a symbolic link leaves the image";
     const message = `cannot access path ${image.subpath} in image ${image.name}: ${reason}`;
     throw failure("invalid", message, error);
   });
+  return { directory: await realpath(target), source: await realpath(source) };
 }
 
 /** Unmounts the images in `directory` and removes it. It deletes only links and empty directories. */

@@ -52,10 +52,13 @@ export async function resolveBindSource(engine: EnginePaths, source: string): Pr
  * Creates a directory at `path` unless the path already exists as any type of file. Throws
  * dockerd's error on failure.
  */
-export async function createBindSource(path: string): Promise<void> {
+export async function createBindSource(
+  path: string,
+  owner?: { readonly uid: number; readonly gid: number },
+): Promise<void> {
   if ((await statOrNull(path)) !== null) return;
   try {
-    await makeDirectory(path);
+    await makeDirectory(path, owner);
   } catch (error) {
     if (error instanceof ShoalError) throw error;
     const { message, path: failedPath = path } = error as NodeJS.ErrnoException;

@@ -1,0 +1,18 @@
+/** Reports whether the host can run tasks in a user namespace. */
+import { type Finding, type HostFacts, skipped } from "./types.ts";
+
+export function userNamespaceFinding(support: HostFacts["userNamespaces"]): Finding {
+  const check = "user namespaces";
+  if ("unavailable" in support) return skipped(check, support);
+  if (support.problem === null) {
+    const limit = support.mapsTmpfs ? "" : " Volumes of the type tmpfs need Linux 6.3 for that.";
+    return { check, status: "ok", message: `Containers can run in a user namespace.${limit}` };
+  }
+  return {
+    check,
+    status: "note",
+    message: `This node gets no task with shoal.userns=on: ${support.problem}.`,
+    advice:
+      "Use Linux 5.19 or later, allow user namespaces, and keep the data root on ext4, XFS or Btrfs.",
+  };
+}
