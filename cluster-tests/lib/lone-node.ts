@@ -300,7 +300,8 @@ export class LoneNode {
         const running = tasks.filter(
           ({ DesiredState, Status }) => DesiredState === "running" && Status.State === "running",
         );
-        return running.length === count ? true : null;
+        if (running.length === count) return true;
+        throw new Error(tasks.map(({ Status }) => Status.Err ?? Status.State).join("; "));
       },
       timeoutMs,
     );

@@ -60,6 +60,7 @@ export const items = [
   "sysctl",
   "labels",
   "streams",
+  "user namespaces",
 ] as const;
 export type Item = (typeof items)[number];
 

@@ -4,6 +4,7 @@ mod old_kernels;
 mod settings;
 #[path = "../support/mod.rs"]
 mod support;
+mod user_namespaces;
 
 use serde_json::json;
 use std::fs;

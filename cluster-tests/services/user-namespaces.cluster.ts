@@ -1,0 +1,114 @@
+/** Verifies that tasks work unchanged in a user namespace, and have none of the host's IDs. */
+import { chown, mkdir, readFile, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { must, until } from "../lib/command.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+
+let node: LoneNode;
+const at = (name: string) => join(node.folder, name);
+const words = (text: string) => text.trim().split(/\s+/);
+const containerOf = (service: string) => node.docker("ps", "-qf", `name=${service}`);
+const shell = async (service: string, script: string, ...flags: string[]) =>
+  await node.docker("exec", ...flags, await containerOf(service), "sh", "-ec", script);
+
+async function create(name: string, flags = ""): Promise<void> {
+  const options = `-d --no-resolve-image --name ${name} --network net --stop-signal KILL ${flags}
+    -l shoal.userns=on -l com.docker.stack.namespace=${name.split("_")[0]}`;
+  const script = "echo started >/dev/stdout && exec httpd -f -h /etc";
+  await node.docker("service", "create", ...words(options), "busybox", "sh", "-c", script);
+}
+
+async function hostUser(service: string): Promise<number> {
+  const pid = await node.docker("inspect", "-f", "{{.State.Pid}}", await containerOf(service));
+  return Number(await node.inside("ps", "-o", "uid:10=", "-p", pid));
+}
+
+beforeAll(async () => {
+  node = await LoneNode.create("userns");
+  await node.inside("mount", "--make-rshared", "/");
+  await node.start();
+  await Promise.all([node.loadBusybox(), node.init(), mkdir(at("host"))]);
+  await writeFile(at("host/key"), "sesame", { mode: 0o640 });
+  await node.docker("secret", "create", "key", at("host/key"));
+  await node.docker("network", "create", "-d", "overlay", "net");
+  await create(
+    "shop_db",
+    `--init --secret source=key,uid=7,gid=8,mode=0400 -l shoal.api=discover -p 8080:80
+    --health-cmd id>/dev/stderr --health-interval 200ms
+    --mount source=data,target=/data --mount type=bind,source=${at("host")},target=/bind
+    --mount source=bound,target=/bound,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=${at("host")}
+    --mount type=image,source=busybox,target=/image --mount type=tmpfs,target=/scratch`,
+  );
+  await create("shop_web", "--user 1000 --read-only");
+  await create("blog_web");
+  for (const name of ["shop_db", "shop_web", "blog_web"]) await node.converged(name, 1);
+});
+afterAll(() => node?.destroy());
+
+test("the services of a stack share a range, which no other stack has", async () => {
+  const root = await hostUser("shop_db");
+  expect(root).toBeGreaterThan(65_535);
+  expect(await hostUser("shop_web")).toBe(root + 1000);
+  expect(Math.abs((await hostUser("blog_web")) - root)).toBeGreaterThan(65_535);
+});
+
+test("files have their usual owners", async () => {
+  const paths = "/ /bin/busybox /etc/hosts /data /image/bin/busybox /scratch /dev/shm";
+  expect(await shell("shop_db", `stat -c %u:%g ${paths} | uniq`)).toBe("0:0");
+  expect(await shell("shop_db", "cat /run/secrets/key >/dev/stdout", "-u", "7")).toBe("sesame");
+  await shell("shop_db", "echo row >/data/table; chown 5:6 /data/table", "-t");
+  expect(await stat(at("data/volumes/data/_data/table"))).toMatchObject({ uid: 5, gid: 6 });
+});
+
+test.each(["/bind", "/bound"])("%s does not open the files of the host's root", async (path) => {
+  await expect(shell("shop_db", `cat ${path}/key`)).rejects.toThrow("Permission denied");
+  await expect(shell("shop_db", `touch ${path}/new`)).rejects.toThrow("Permission denied");
+});
+
+test("names, published ports and logs work", async () => {
+  const hostname = await shell("shop_db", "hostname");
+  expect(await shell("shop_web", "wget -qO- shop_db/hostname")).toBe(hostname);
+  const url = `http://${node.address}:8080/hostname`;
+  expect(await node.inside("busybox", "wget", "-qO-", url)).toBe(hostname);
+  expect(await node.docker("service", "logs", "--raw", "shop_web")).toBe("started");
+});
+
+test.each(["/tmp", "/data", "/scratch"])("cp keeps the owners in %s", async (path) => {
+  const id = await containerOf("shop_db");
+  await writeFile(at("copied"), path);
+  await chown(at("copied"), 11, 12);
+  await node.docker("cp", at("copied"), `${id}:${path}`);
+  expect(await shell("shop_db", `stat -c %u:%g ${path}/copied`)).toBe("11:12");
+  const script = `docker -H unix://${node.socket} cp ${id}:${path}/copied - | tar -tv --numeric-owner`;
+  expect(await must("sh", ["-c", script])).toContain(" 11/12 ");
+  await node.docker("cp", `${id}:${path}/copied`, at("back"));
+  expect(await readFile(at("back"), "utf8")).toBe(path);
+});
+
+test("a committed image has the owners that the container saw", async () => {
+  await node.docker("commit", await containerOf("shop_db"), "saved");
+  const command = words("run --rm --network none saved stat -c %u /tmp /tmp/copied");
+  expect(await node.docker(...command)).toBe("0\n11");
+});
+
+test("a restarted daemon keeps the ranges, and replaces the task's socket", async () => {
+  const root = await hostUser("shop_db");
+  const readInode = () => shell("shop_db", "stat -c %i /var/run/docker.sock");
+  const inode = await readInode();
+  await node.stop("KILL");
+  await node.start();
+  await until("the new socket", async () => (await readInode()) !== inode || null);
+  await node.nodesReady(1);
+  await create("shop_job");
+  await node.converged("shop_job", 1);
+  expect(await hostUser("shop_job")).toBe(root);
+});
+
+test("an ID beyond the range is refused, and the advice helps", async () => {
+  const readId = () => shell("blog_web", "id -u", "-u", "70000");
+  await expect(readId()).rejects.toThrow(/user ID 70000 does not exist.* shoal.userns=off/);
+  await node.docker("service", "update", "-d", "--label-add", "shoal.userns=off", "blog_web");
+  await until("the host's IDs", async () => (await hostUser("blog_web")) === 0 || null);
+  expect(await readId()).toBe("70000");
+});
