@@ -3,14 +3,14 @@
 
 use crate::link;
 use crate::namespace;
-use crate::netfilter::Filter;
 use crate::netfilter::constants::NF_DROP;
 use crate::netfilter::expressions::{
     DESTINATION_PORT, ICMP_TYPE, IP_DESTINATION, IP_SOURCE, Meta, SOURCE_PORT,
 };
 use crate::netfilter::transaction::{
-    OUTBOUND_AFTER_CONNTRACK, OUTBOUND_BEFORE_CONNTRACK, Transaction,
+    LOCAL_OUTPUT, OUTBOUND_AFTER_CONNTRACK, OUTBOUND_BEFORE_CONNTRACK, Transaction,
 };
+use crate::netfilter::{Filter, flows};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::operations::Protocol;
@@ -42,7 +42,11 @@ pub fn listen(namespace: &OwnedFd) -> io::Result<(UdpSocket, TcpListener)> {
         let udp = UdpSocket::bind((ADDRESS, 0))?;
         let tcp = TcpListener::bind((ADDRESS, 0))?;
         let ports = (udp.local_addr()?.port(), tcp.local_addr()?.port());
-        let redirected = Filter::open().commit(AF_INET, |change| redirect_queries(change, ports));
+        let mut filter = Filter::open();
+        let redirected = match filter.commit(AF_INET, |change| redirect_queries(change, ports)) {
+            Err(error) if error.errno == libc::EPERM => redirect_with_nat(&mut filter, ports),
+            other => other,
+        };
         redirected.map_err(to_io_error)?;
         udp.set_nonblocking(true)?;
         tcp.set_nonblocking(true)?;
@@ -104,6 +108,37 @@ fn redirect_queries(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
             });
         }
     }
+}
+
+/// Redirects queries with destination NAT, as Docker does. Recent kernels let no rule rewrite a
+/// packet statelessly in a network namespace that belongs to a user namespace.
+fn redirect_with_nat(filter: &mut Filter, (udp, tcp): (u16, u16)) -> Result<(), NetlinkError> {
+    filter.commit(AF_INET, |transaction| {
+        drop_refusals(transaction);
+        transaction.base_chain("queries", LOCAL_OUTPUT);
+        for (protocol, port) in [(Protocol::Udp, udp), (Protocol::Tcp, tcp)] {
+            let target = [&ADDRESS.octets()[..], &port.to_be_bytes()].concat();
+            transaction.redirect_rule::<Ipv4Addr>("queries", &target, true, |rule| {
+                rule.load(0, IP_DESTINATION)
+                    .equals(0, &ADDRESS.octets())
+                    .protocol(protocol)
+                    .load(0, DESTINATION_PORT)
+                    .equals(0, &PORT.to_be_bytes())
+            });
+        }
+    })?;
+    // Listing flows is slow, and a new container has none.
+    let count = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_count");
+    if count.is_ok_and(|count| count.trim() == "0") {
+        return Ok(());
+    }
+    // A client that keeps its socket would go on asking the port of the previous core.
+    let socket = filter.socket()?;
+    let mut stale = flows::all(socket)?;
+    stale.retain(|flow| {
+        flow.to == (ADDRESS, PORT).into() && ![udp, tcp].contains(&flow.reply_source.port())
+    });
+    flows::delete_flows(socket, &stale)
 }
 
 /// Opens a UDP socket with a new source port for one query, which makes responses harder to forge.
