@@ -10,8 +10,18 @@ export const userNamespaceMutants: readonly SecurityMutant[] = [
     item,
     what: "the container's root is the host's root",
     removals: [
-      { file: "runtime/src/userns.rs", find: '"{} {} {}\\n",', replace: '"{0} {0}{1:.0} {2}\\n",' },
+      {
+        file: "runtime/src/userns.rs",
+        find: '\\n",\n                mapping.container_id, mapping.host_id,',
+        replace: '\\n", mapping.container_id, mapping.container_id,',
+      },
+      {
+        file: "runtime/src/userns.rs",
+        find: "first.map(|range| range.host_id)",
+        replace: "first.map(|range| range.container_id)",
+      },
     ],
+    because: "the overlay cannot be mounted with an ID that is not mapped",
     test: named("the_container_and_its_execs_have_no_id_of_the_host"),
   },
   {
@@ -19,7 +29,11 @@ export const userNamespaceMutants: readonly SecurityMutant[] = [
     item,
     what: "an exec process or a health check runs as the host's root",
     removals: [
-      { file: "runtime/src/exec.rs", find: "if is_same_namespace.context(", replace: "if !is_same_namespace.context(" },
+      {
+        file: "runtime/src/exec.rs",
+        find: "if is_same_namespace.context(",
+        replace: "if !is_same_namespace.context(",
+      },
     ],
     test: named("the_container_and_its_execs_have_no_id_of_the_host"),
   },
@@ -28,7 +42,11 @@ export const userNamespaceMutants: readonly SecurityMutant[] = [
     item,
     what: "the container reads a file of the host's root through a bind mount",
     removals: [
-      { file: "runtime/src/filesystem/plan.rs", find: "planned.id_mapping.as_ref().and(last_mapping.as_ref())", replace: "last_mapping.as_ref()" },
+      {
+        file: "runtime/src/filesystem/plan.rs",
+        find: "planned.id_mapping.as_ref().and(last_mapping.as_ref())",
+        replace: "last_mapping.as_ref()",
+      },
     ],
     test: named("a_bind_mount_does_not_open_the_files_of_the_hosts_root"),
   },
@@ -37,7 +55,11 @@ export const userNamespaceMutants: readonly SecurityMutant[] = [
     item,
     what: "a container starts with an unmapped volume, and writes its host IDs to the disk",
     removals: [
-      { file: "runtime/src/mounts/bind.rs", find: ".mount_setattr(tree.as_fd(), &change, recursive)\n", replace: ".mount_setattr(tree.as_fd(), &change, recursive).or(io::Result::Ok(()))\n" },
+      {
+        file: "runtime/src/mounts/bind.rs",
+        find: ".mount_setattr(tree.as_fd(), &change, recursive)\n",
+        replace: ".mount_setattr(tree.as_fd(), &change, recursive).or(io::Result::Ok(()))\n",
+      },
     ],
     test: named("a_mount_that_cannot_be_mapped_fails_the_creation"),
   },
@@ -46,7 +68,11 @@ export const userNamespaceMutants: readonly SecurityMutant[] = [
     item,
     what: "one stack's IDs own an image's files on the host and in other containers",
     removals: [
-      { file: "runtime/src/mapped_overlay.rs", find: "libc::MS_PRIVATE | libc::MS_REC", replace: "libc::MS_SHARED | libc::MS_REC" },
+      {
+        file: "runtime/src/mapped_overlay.rs",
+        find: "libc::MS_PRIVATE | libc::MS_REC",
+        replace: "libc::MS_SHARED | libc::MS_REC",
+      },
     ],
     test: named("no_mapped_mount_reaches_the_host"),
   },
@@ -64,7 +90,11 @@ export const userNamespaceMutants: readonly SecurityMutant[] = [
     item,
     what: "a link in the container makes docker cp read a file of the daemon's groups",
     removals: [
-      { file: "core/src/mapped_archive.rs", find: "    rustix::thread::set_thread_groups(&[])?;\n", replace: "" },
+      {
+        file: "core/src/mapped_archive.rs",
+        find: "    rustix::thread::set_thread_groups(&[])?;\n",
+        replace: "",
+      },
     ],
     test: named("a_copy_reads_only_what_the_container_may_read"),
   },

@@ -97,14 +97,14 @@ pub fn try_user_namespace(directories: &[String]) -> Result<bool, Failure> {
             directory: "/sys".into(),
             layers: vec![directory.clone()],
         };
-        mapped_overlay::image(&image, &image.directory, id_mapping.as_fd()).map_err(|failure| {
-            match failure.errno {
+        mapped_overlay::image(&image, &image.directory, "", id_mapping.as_fd()).map_err(
+            |failure| match failure.errno {
                 Some(libc::EINVAL) => {
                     with_advice(failure, "idmapped layers need Linux 5.19 or later")
                 }
                 _ => failure,
-            }
-        })?;
+            },
+        )?;
     }
     let tmpfs = FsContext::new(&Kernel, "tmpfs").and_then(|context| context.mount(0));
     let change = MountAttr::mapped(id_mapping.as_fd());

@@ -33,14 +33,15 @@ pub fn root(rootfs: &Rootfs, linux: &Linux, nodev: bool) -> Result<Option<OwnedF
     .map(Some)
 }
 
-/// Returns a detached mount of `source`, which is a path within `image`.
+/// Returns a detached mount of `source`, which is a path within `image`, with an SELinux label.
 pub(crate) fn image(
     image: &ImageMount,
     source: &str,
+    label: &str,
     id_mapping: BorrowedFd<'_>,
 ) -> Result<OwnedFd, Failure> {
     with_mapped(&image.layers, id_mapping, || {
-        mount_read_only(image)
+        mount_read_only(image, label)
             .and_then(|()| Kernel.open_tree_path(source, false))
             .context(OPERATION)
     })
@@ -81,7 +82,7 @@ fn map_in_place(path: &str, id_mapping: BorrowedFd<'_>) -> Result<(), Failure> {
     })
 }
 
-fn mount_read_only(image: &ImageMount) -> io::Result<()> {
+fn mount_read_only(image: &ImageMount, label: &str) -> io::Result<()> {
     let open = |path: &str| Kernel.open(path, libc::O_PATH | libc::O_DIRECTORY);
     let layers = image.layers.iter().rev().map(|layer| open(layer));
     let mut layers = layers.collect::<io::Result<Vec<_>>>()?;
@@ -91,7 +92,7 @@ fn mount_read_only(image: &ImageMount) -> io::Result<()> {
         layers.push(open(&image.directory)?);
     }
     let paths: Vec<_> = layers.iter().map(file::proc_path).collect();
-    let options = format!("lowerdir={}", paths.join(":"));
+    let options = format!("lowerdir={}{}", paths.join(":"), root::label_option(label));
     if options.len() > root::MOUNT_OPTIONS_BYTES_MAX {
         return Err(io::Error::other("the image has too many layers"));
     }

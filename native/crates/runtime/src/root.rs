@@ -380,11 +380,16 @@ fn options_text(layers: impl Iterator<Item = String>, rootfs: &Rootfs) -> String
     } else {
         VOLATILE.to_owned()
     };
-    let label = match rootfs.mount_label.as_str() {
+    let label = label_option(&rootfs.mount_label);
+    format!("lowerdir={lower_dirs},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}{label}")
+}
+
+/// Returns the text to append to the options of mount(2). A label is quoted, because it has commas.
+pub(crate) fn label_option(label: &str) -> String {
+    match label {
         "" => String::new(),
         label => format!(",context=\"{label}\""),
-    };
-    format!("lowerdir={lower_dirs},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}{label}")
+    }
 }
 
 fn escape_path(path: &str) -> String {
@@ -407,3 +412,6 @@ fn mount_overlay_legacy(
     calls.mount("overlay", dir, "overlay", flags, &options.text)?;
     calls.open(dir, libc::O_PATH | libc::O_DIRECTORY)
 }
+
+#[cfg(test)]
+mod tests;

@@ -98,9 +98,12 @@ fn xattr_names(path: &str) -> io::Result<Vec<Vec<u8>>> {
         .collect())
 }
 
-/// Returns false for the attributes through which one file system shows its own settings.
+/// Returns false for the attributes through which one file system shows its own settings, and for
+/// SELinux labels, which each node assigns from its own policy.
 fn is_portable(name: &[u8]) -> bool {
     let prefixes = ["user.", "trusted.", "security.", "system.posix_acl_"];
     let has_prefix = |prefix: &str| name.starts_with(prefix.as_bytes());
-    prefixes.into_iter().any(has_prefix) && !has_prefix("trusted.SGI_ACL_")
+    prefixes.into_iter().any(has_prefix)
+        && !has_prefix("trusted.SGI_ACL_")
+        && name != b"security.selinux"
 }

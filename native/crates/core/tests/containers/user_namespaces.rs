@@ -13,7 +13,10 @@ const FIRST_ID: u32 = 0x7000_0000;
 /// Starts a core, with a directory `host` whose file `key` only the host's root may read.
 fn start(prefix: &[&str]) -> Option<Core> {
     let core = requires_root().then(|| Core::start_as(prefix, &[]))?;
-    let check = Command::new(binary()).arg("check-userns").arg(&core.dir).output();
+    let check = Command::new(binary())
+        .arg("check-userns")
+        .arg(&core.dir)
+        .output();
     let report: Value = serde_json::from_slice(&check.expect("a check").stdout).expect("JSON");
     if let Some(problem) = report["problem"].as_str() {
         eprintln!("SKIPPED: needs idmapped layers: {problem}");
@@ -93,7 +96,9 @@ fn a_bind_mount_does_not_open_the_files_of_the_hosts_root() {
 
 #[test]
 fn a_copy_reads_only_what_the_container_may_read() {
-    let Some(core) = start(&["setpriv", "--groups", "0"]) else { return };
+    let Some(core) = start(&["setpriv", "--groups", "0"]) else {
+        return;
+    };
     let pid = run_idle(&core);
     for (path, is_readable) in [("/volume/key", true), ("/bind/key", false)] {
         let request = json!({"call": "export", "layers": [format!("/proc/{pid}/root/.")], "asRootOf": pid, "part": {"path": path, "name": "key"}});
@@ -117,14 +122,19 @@ fn a_mount_that_cannot_be_mapped_fails_the_creation() {
     let mounts = create["spec"]["mounts"].as_array_mut().expect("mounts");
     mounts.push(json!({"destination": "/x", "type": "bind", "source": "/proc/sys", "options": ["rbind", "ridmap"]}));
     let error = core.client().fails(create).to_string();
-    assert!(error.contains("does not support idmapped mounts"), "{error}");
+    assert!(
+        error.contains("does not support idmapped mounts"),
+        "{error}"
+    );
     core.expect_clean();
 }
 
 /// On the host, a mapped layer would show the image with other owners to every later container.
 #[test]
 fn no_mapped_mount_reaches_the_host() {
-    let Some(core) = start(&["unshare", "--mount", "--propagation", "shared"]) else { return };
+    let Some(core) = start(&["unshare", "--mount", "--propagation", "shared"]) else {
+        return;
+    };
     let script = "grep -E ' (shared|master):' /proc/self/mountinfo; stat -c %u /etc/passwd";
     let (_, mapped) = core.run_script("a", script, |create| map_ids(&core, create));
     let (_, ordinary) = core.run_script("b", script, |_| {});

@@ -152,7 +152,8 @@ impl FilesystemPlan {
             if let Some(image) =
                 images.find(|image| Path::new(source).starts_with(&image.directory))
             {
-                return mapped_overlay::image(image, source, id_mapping).map(Some);
+                return mapped_overlay::image(image, source, &rootfs.mount_label, id_mapping)
+                    .map(Some);
             }
         }
         mounts::source_tree(calls, planned, id_mapping)
