@@ -47,7 +47,7 @@ const missingForRust: readonly RegExp[] = [
   /needs cgroup v1|needs root and the \w+ controller on v1|only v1 can|no v1 pids hierarchy/,
   /no hybrid machine|no v2 mount|page sizes, no controller|cannot tell when memory runs out/,
   /may not load BPF programs|this machine has resctrl|one CPU only|no VLAN devices|\bESP\b/,
-  /no newuidmap|needs \/usr\/bin\/perl|is not installed.*nothing is compared/,
+  /no newuidmap|needs idmapped layers|needs \/usr\/bin\/perl|is not installed.*nothing is compared/,
 ];
 
 export function findRustSkipReason(printed: string): SkipReason {
