@@ -21,7 +21,7 @@ export function guardLeftBehind(session: Session, serviceIds: readonly string[])
   return guardVolumes(session, leftBehindGuard, [], serviceIds);
 }
 
-/** Renames the group's volumes while it runs. Only a copy to another file system stops it. */
+/** Renames the group's volumes while it runs. Only a volume that must be copied stops it. */
 export async function handOverVolumes(session: Session, record: GroupRecord): Promise<void> {
   if (record.linkedVolumes !== undefined) return;
   const linked: string[] = [];
@@ -30,7 +30,7 @@ export async function handOverVolumes(session: Session, record: GroupRecord): Pr
   const unsettled = new Set(record.stoppedForCopy === undefined ? [] : record.plan.volumes);
   try {
     for (const volume of record.plan.volumes) {
-      const paths = await findPaths(session, volume);
+      const paths = await planHandover(session, volume);
       if (paths === null) continue;
       const operations = session.operations(volume.node);
       session.print(`Moving volume ${volume.name} on ${volume.node}`);
@@ -45,7 +45,8 @@ export async function handOverVolumes(session: Session, record: GroupRecord): Pr
     if (copies.length > 0) await stopForCopy(session, record);
     const idleMs = Math.max(copyIdleMs, session.settings.waitMs);
     for (const { volume, paths } of copies) {
-      session.print(`Copying volume ${volume.name} on ${volume.node} to another file system`);
+      const purpose = paths.remap ? "to convert its owners" : "to another file system";
+      session.print(`Copying volume ${volume.name} on ${volume.node} ${purpose}`);
       const operations = session.operations(volume.node);
       const staged = await operations.stageCopy({ ...paths, idleMs });
       unsettled.add(volume);
@@ -65,6 +66,21 @@ export async function handOverVolumes(session: Session, record: GroupRecord): Pr
   await restartAfterCopy(session, record);
   record.linkedVolumes = linked;
   await session.save();
+}
+
+/** The result has a mapping only if the volume's shifted owners are to be converted. */
+async function planHandover(session: Session, volume: VolumePlan): Promise<VolumePaths | null> {
+  const { name, node, remap, keepsOwners } = volume;
+  const paths = await findPaths(session, volume);
+  if (paths === null || remap === undefined || keepsOwners) return paths;
+  const reason = await session.operations(node).findReasonToKeepOwners({ ...paths, remap });
+  if (reason === null) return { ...paths, remap };
+  session.print(
+    `Warning: volume ${name} on ${node} keeps its shifted owners, because ${reason}. It works only with the current ranges of userns-remap.`,
+  );
+  // An earlier attempt may have left a copy.
+  await session.operations(node).cancelCopy(paths);
+  return paths;
 }
 
 /**

@@ -1,4 +1,6 @@
 /** The parts of the Engine API's JSON that only the import reads. */
+
+import type { IdMapping } from "../../model/user-namespace.ts";
 import type { MountJson, NetworkJson, SwarmInfoJson } from "../../specs/engine-types.ts";
 
 export type Labels = Readonly<Record<string, string>>;
@@ -11,6 +13,8 @@ export interface EngineInfo {
   readonly LoggingDriver?: string;
   readonly Labels?: readonly string[] | null;
   readonly SecurityOptions?: readonly string[] | null;
+  /** Only shoald reports it. */
+  readonly UsernsRemap?: IdMapping;
   readonly Swarm?: SwarmInfoJson;
 }
 
@@ -30,7 +34,7 @@ export interface NetworkDetails extends NetworkJson {
   readonly IPAM?: {
     readonly Driver?: string;
     readonly Options?: Labels | null;
-    readonly Config?: readonly { readonly Subnet?: string }[] | null;
+    readonly Config?: readonly { readonly Subnet?: string; readonly IPRange?: string }[] | null;
   };
 }
 
@@ -67,6 +71,7 @@ export interface ContainerSummary {
   readonly State: string;
   readonly Labels?: Labels | null;
   readonly Mounts?: readonly MountPointJson[] | null;
+  readonly NetworkSettings?: Pick<ContainerDetails["NetworkSettings"], "Networks"> | null;
 }
 
 export interface EndpointJson {
@@ -94,6 +99,7 @@ export interface HostConfigJson {
   NetworkMode?: string;
   PidMode?: string;
   IpcMode?: string;
+  UsernsMode?: string;
   AutoRemove?: boolean;
   PublishAllPorts?: boolean;
   PortBindings?: PortMap | null;

@@ -1,5 +1,5 @@
 /** Copies a directory with cp, and gives up if cp stops making progress. */
-import { spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { execute } from "../../../io/programs/execute.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -20,7 +20,10 @@ export async function copyTree(source: string, target: string, idleMs: number): 
       timeoutMs: versionTimeoutMs,
     });
     if (outcome === "missing" || stdout.includes("uutils")) continue;
-    return await runCopy(program, source, target, idleMs);
+    const args = ["-aT", "--reflink=auto", "--", source, target];
+    const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
+    await watchCopy(child, "cp", source, idleMs);
+    return;
   }
   throw failure(
     "failed-precondition",
@@ -28,17 +31,21 @@ export async function copyTree(source: string, target: string, idleMs: number): 
   );
 }
 
-function runCopy(program: string, source: string, target: string, idleMs: number): Promise<void> {
-  const args = ["-aT", "--reflink=auto", "--", source, target];
-  const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
+/** Waits for a program that copies `source`, and returns the end of its error output. */
+export function watchCopy(
+  child: ChildProcess,
+  name: string,
+  source: string,
+  idleMs: number,
+): Promise<string> {
   let [progress, idleSamples, stderr] = ["", 0, ""];
-  child.stderr.on("data", (chunk) => {
+  child.stderr?.on("data", (chunk) => {
     stderr = `${stderr}${chunk}`.slice(-stderrLengthMax);
   });
   return new Promise((resolve, reject) => {
     const end = (reason: string | null): void => {
       clearInterval(timer);
-      if (reason === null) resolve();
+      if (reason === null) resolve(stderr);
       else reject(failure("internal", `copying ${source}: ${reason}`));
     };
     const timer = setInterval(() => {
@@ -48,13 +55,13 @@ function runCopy(program: string, source: string, target: string, idleMs: number
       if (idleSamples < samplesPerIdleLimit) return;
       // A process that waits for a disk may never exit, so nothing waits for it.
       child.kill("SIGKILL");
-      child.stderr.destroy();
+      child.stderr?.destroy();
       child.unref();
-      end(`cp made no progress for ${idleMs / 1000} s`);
+      end(`${name} made no progress for ${idleMs / 1000} s`);
     }, idleMs / samplesPerIdleLimit);
     child.once("error", (error) => end(error.message));
     child.once("close", (code, signal) =>
-      end(code === 0 ? null : stderr.trim() || `cp ended with ${signal ?? `code ${code}`}`),
+      end(code === 0 ? null : stderr.trim() || `${name} ended with ${signal ?? `code ${code}`}`),
     );
   });
 }

@@ -41,6 +41,7 @@ export interface NodeOperations {
   inspectDirectories(paths: readonly string[]): Promise<readonly files.DirectoryState[]>;
   linkVolume(paths: files.VolumePaths): Promise<void>;
   holdsNoData(paths: files.VolumePaths): Promise<boolean>;
+  findReasonToKeepOwners(paths: files.VolumePaths): Promise<string | null>;
   moveVolume(paths: files.VolumePaths): Promise<files.MoveResult>;
   prepareCopy(paths: files.VolumePaths): Promise<void>;
   stageCopy(copy: files.VolumePaths & { readonly idleMs: number }): Promise<string>;
@@ -60,6 +61,7 @@ const timeoutsMs: Readonly<Record<OperationName, number>> = {
   inspectDirectories: requestTimeoutMs,
   linkVolume: slowRequestTimeoutMs,
   holdsNoData: slowRequestTimeoutMs,
+  findReasonToKeepOwners: treeTimeoutMs,
   moveVolume: slowRequestTimeoutMs,
   prepareCopy: treeTimeoutMs,
   stageCopy: copyTimeoutMs,
@@ -109,6 +111,7 @@ export function createOperations(sockets: Sockets): NodeOperations {
     },
     linkVolume: withVolumeLock(files.linkVolume),
     holdsNoData: withVolumeLock(files.holdsNoData),
+    findReasonToKeepOwners: files.findReasonToKeepOwners,
     moveVolume: withVolumeLock(files.moveVolume),
     async prepareCopy(paths) {
       await withVolumeLock(files.cancelCopy)(paths);

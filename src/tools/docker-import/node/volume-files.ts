@@ -13,6 +13,7 @@ import {
   readlink,
   rename,
   rmdir,
+  stat,
   statfs,
   symlink,
   unlink,
@@ -23,14 +24,19 @@ import { directorySize } from "../../../io/files/bytes-below.ts";
 import { mountsBelow, syncFileSystem } from "../../../io/files/mount.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
 import { failure } from "../../../lib/errors.ts";
+import { isHostId } from "../../../model/subordinate-ids.ts";
+import type { IdMapping } from "../../../model/user-namespace.ts";
 import { withDeadline } from "../deadline.ts";
 import { requestTimeoutMs, treeTimeoutMs } from "../limits.ts";
 import { copyTree } from "./copy-tree.ts";
+import { copyUnshifted, findUnmappedOwner } from "./unshift.ts";
 
 /** The `_data` directories of one volume in the two engines. */
 export interface VolumePaths {
   readonly docker: string;
   readonly shoal: string;
+  /** The mapping by which the owners in Docker's directory are shifted. A copy converts them. */
+  readonly remap?: IdMapping | undefined;
 }
 export type DirectoryState = "missing" | "empty" | "data";
 /** `external` means that the operator has mounted or linked the data, so it stays where it is. */
@@ -61,6 +67,12 @@ export async function linkVolume(paths: VolumePaths): Promise<void> {
     throw failure("failed-precondition", `${paths.docker} does not exist`);
   }
   if (await isLinked(paths)) return;
+  if (paths.remap && !isHostId(paths.remap.uids, (await stat(paths.docker)).uid)) {
+    // The engine recognizes a volume with shifted owners by the owner of this directory.
+    const reason = `the owner of ${paths.docker} is outside the ranges of userns-remap`;
+    const command = `chown ${paths.remap.uids[0]?.hostId} ${paths.docker}`;
+    throw failure("failed-precondition", `${reason}; change it with "${command}"`);
+  }
   // rmdir fails for a directory that is not empty, so it cannot delete data.
   await rmdir(paths.shoal).catch(nullIfMissing);
   await symlink(paths.docker, paths.shoal);
@@ -70,6 +82,14 @@ export async function linkVolume(paths: VolumePaths): Promise<void> {
 /** Returns true if removing Shoal's volume would delete no data. */
 export async function holdsNoData(paths: VolumePaths): Promise<boolean> {
   return (await isLinked(paths)) || (await inspectDirectory(paths.shoal)) !== "data";
+}
+
+/** Returns why the shifted owners of a linked volume cannot be converted, or null if they can. */
+export async function findReasonToKeepOwners(paths: VolumePaths): Promise<string | null> {
+  if (paths.remap === undefined || !(await isLinked(paths)) || !(await exists(paths.docker)))
+    return null;
+  if (await isExternal(paths.docker)) return "it is a mount or a link";
+  return await findUnmappedOwner(paths.docker, paths.remap);
 }
 
 /** Renames Docker's directory to Shoal's. Running containers keep their mounts of it. */
@@ -86,6 +106,7 @@ export async function moveVolume(paths: VolumePaths): Promise<MoveResult> {
     throw failure("failed-precondition", `${reason}; restore the link`);
   }
   if (await isExternal(paths.docker)) return "external";
+  if (paths.remap !== undefined) return "needs-copy";
   try {
     await rename(paths.docker, moved);
   } catch (error) {
@@ -116,7 +137,8 @@ export async function prepareCopy(paths: VolumePaths): Promise<void> {
 export async function stageCopy(copy: VolumePaths & { readonly idleMs: number }): Promise<string> {
   const staged = choosePath(copy, copyingPrefix);
   try {
-    await copyTree(copy.docker, staged, copy.idleMs);
+    if (copy.remap === undefined) await copyTree(copy.docker, staged, copy.idleMs);
+    else await copyUnshifted(copy.docker, staged, copy.remap, copy.idleMs);
     await withDeadline(`flushing ${staged}`, treeTimeoutMs, syncFileSystem(staged));
   } catch (error) {
     // The group needs the space to start. The next attempt removes what remains.

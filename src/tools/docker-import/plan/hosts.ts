@@ -1,6 +1,7 @@
 /** Finds the obstacles that concern a node as a whole. */
 import type { HostInventory, Inventory } from "../inventory.ts";
 import { createReporter, type PlanInput, type Reporter } from "./convert.ts";
+import { checkDaemonSettings } from "./daemon-settings.ts";
 import type { Findings } from "./types.ts";
 
 /** The log drivers that keep the logs on the node. */
@@ -26,10 +27,7 @@ export function checkHosts(input: PlanInput, findings: Findings): void {
       );
     }
     if ((Description?.Platform?.OS ?? "linux") !== "linux") report.obstacle("Shoal needs Linux");
-    for (const option of host.docker?.info.SecurityOptions ?? []) {
-      const name = /^name=(userns|rootless|selinux)\b/.exec(option)?.[1];
-      if (name !== undefined) report.obstacle(`dockerd uses ${name}, which Shoal does not support`);
-    }
+    checkDaemonSettings(host, report);
     checkShoal(host, input.inventory, report);
     checkDefaultLogDriver(host, input, report);
   }

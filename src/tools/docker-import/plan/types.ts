@@ -1,4 +1,6 @@
 /** The plan of an import. The journal stores the plan of each group that has begun its switch. */
+
+import type { IdMapping } from "../../../model/user-namespace.ts";
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 import type {
   ContainerConfigJson,
@@ -34,6 +36,10 @@ export interface VolumePlan {
   /** Docker's directory, or null if the options describe where the data is. */
   readonly directory: string | null;
   readonly isManaged: boolean;
+  /** The mapping of `userns-remap`, if remapped containers use the directory. */
+  readonly remap?: IdMapping;
+  /** True if a container with the host's IDs also uses it, and must see the same owners as before. */
+  readonly keepsOwners?: true;
 }
 
 /** Where the tasks of a service must start, because their data is there. */

@@ -2,6 +2,7 @@
 import type { MountJson } from "../../../specs/engine-types.ts";
 import { type HostInventory, type Inventory, isDirectoryVolume } from "../inventory.ts";
 import { importLabel, type VolumeJson } from "../types.ts";
+import { findRemap } from "./daemon-settings.ts";
 import type { DataPlacement, Findings, VolumePlan } from "./types.ts";
 import { describeWorkload, isGlobal, type ServiceWorkload, type Workload } from "./workloads.ts";
 
@@ -179,8 +180,36 @@ function planCopies(
       options: volume.Options ?? {},
       directory: isDirectory ? volume.Mountpoint : null,
       isManaged,
+      ...planOwners(host, volume, uses, (text) => notes.push(`${subject}: ${text}`)),
     };
   });
+}
+
+/** With `userns-remap`, dockerd stores files under the host's IDs, and Shoal under the container's. */
+function planOwners(
+  host: HostInventory,
+  volume: VolumeJson,
+  uses: readonly VolumeUse[],
+  note: (text: string) => void,
+): Pick<VolumePlan, "remap" | "keepsOwners"> {
+  const remap = findRemap(host);
+  const users = uses.filter((use) => use.host === host).map(({ workload }) => workload);
+  const hasHostIds = (user: Workload) =>
+    user.kind === "container" && user.container.HostConfig.UsernsMode === "host";
+  if (remap === undefined || users.every(hasHostIds)) return {};
+  if (!isDirectoryVolume(volume)) {
+    if (volume.Options?.["device"]?.startsWith("/dev/"))
+      note(
+        "its files keep their shifted owners, so an ID of userns-remap must own its top directory",
+      );
+    return {};
+  }
+  if (users.some(hasHostIds)) {
+    note("its files keep their shifted owners, because a container with --userns=host shares it");
+    return { remap, keepsOwners: true };
+  }
+  note('"finish" stops the group and copies the volume, to convert the owners of userns-remap');
+  return { remap };
 }
 
 function planPlacement(

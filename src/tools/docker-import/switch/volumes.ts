@@ -17,7 +17,7 @@ import {
 /** Creates the group's volumes in Shoal, each as a link to Docker's directory. */
 export async function shareVolumes(session: Session, { volumes }: GroupPlan): Promise<void> {
   for (const volume of volumes) {
-    const { node, name, options, directory, isManaged } = volume;
+    const { node, name, options, directory, isManaged, remap } = volume;
     const labels = {
       ...(isManaged && { "shoal.volume": "pinned" }),
       ...volume.labels,
@@ -30,7 +30,9 @@ export async function shareVolumes(session: Session, { volumes }: GroupPlan): Pr
     }
     if (isManaged) await waitUntilManaged(session, volume);
     if (directory === null) continue;
-    await session.operations(node).linkVolume({ docker: directory, shoal: created.Mountpoint });
+    await session
+      .operations(node)
+      .linkVolume({ docker: directory, shoal: created.Mountpoint, remap });
   }
 }
 
