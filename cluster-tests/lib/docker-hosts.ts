@@ -65,12 +65,19 @@ export class DockerHost {
    * Starts both daemons at their default socket paths. Unless `canRename` is set, dockerd makes its
    * data root a separate mount, so that volumes must be copied.
    */
-  async start({ canRename }: { readonly canRename: boolean }): Promise<void> {
+  async start({
+    canRename,
+    dockerSettings,
+  }: {
+    readonly canRename: boolean;
+    readonly dockerSettings?: object;
+  }): Promise<void> {
     const { folder, socket, cgroupParent } = this.node;
     await writeFile(join(folder, "ssh"), shellClient, { mode: 0o755 });
     await writeFile(join(folder, "sshd"), shellServer, { mode: 0o755 });
     const { path: dockerd, major } = getDockerd();
     const settings = {
+      ...dockerSettings,
       ...(major < keylessMajor && { "deprecated-key-path": join(folder, "key.json") }),
       ...(this.#imageStore === "overlay2" && { "storage-driver": "overlay2" }),
     };

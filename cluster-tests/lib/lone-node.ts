@@ -115,6 +115,14 @@ export class LoneNode {
     return await must("nsenter", this.enter(program, ...args));
   }
 
+  /** Keeps the node's changes to /etc and to the logs of useradd away from this machine. */
+  async isolateAccounts(): Promise<void> {
+    const options = `lowerdir=/etc,upperdir=${this.folder}/etc,workdir=${this.folder}/etc-work`;
+    await Promise.all(["etc", "etc-work"].map((name) => mkdir(join(this.folder, name))));
+    await this.inside("mount", "-t", "overlay", "-o", options, "overlay", "/etc");
+    await this.inside("mount", "-t", "tmpfs", "log", "/var/log");
+  }
+
   async tryInside(program: string, ...args: string[]): Promise<Outcome> {
     return await run("nsenter", this.enter(program, ...args));
   }
