@@ -76,6 +76,12 @@ test("each refusal names the grant that ends it, and an archive needs no grant f
   await findAudit({ Request: "POST /images/load", Object: "shop_base:1", Stack: "shop" });
 });
 
+test("a step of the user's build runs in a user namespace", async () => {
+  const output = await user(build("-t shop_web:ids", "FROM busybox", "RUN cat /proc/self/uid_map"));
+  expect(output).toMatch(/ 0 +\d{6,} +65536\n/);
+  await user("docker image rm shop_web:ids");
+});
+
 test("the user neither reads nor replaces the images of others", async () => {
   await admin(`docker save -o ${path("busybox-image.tar")} busybox`);
   expect(await refusal(`docker load -i ${path("busybox-image.tar")}`)).toContain(

@@ -180,7 +180,9 @@ test("a deployer builds through the users' listener, on a worker and within its 
   ]);
   await expect(build("FROM busybox")).rejects.toThrow("user update ci --grant-add build");
   await shoal("user", "update", "ci", "--grant-add", "build");
-  expect((await build("FROM busybox\nRUN true")).output).toContain(`on node ${w1}`);
+  const { output } = await build("FROM busybox\nRUN cat /proc/self/uid_map");
+  expect(output).toContain(`on node ${w1}`);
+  expect(output).toMatch(/ 0 +\d{6,} +65536\n/);
   await expect(get(project, [project.build("shop_plain")], { env })).rejects.toThrow(
     "not found in the stacks of user ci",
   );
@@ -198,4 +200,16 @@ test("a deployer builds through the users' listener, on a worker and within its 
   expect(entries).toContainEqual(
     expect.objectContaining({ User: "ci", Verb: "build", Stack: "team" }),
   );
+});
+
+test("an admin's build has a user namespace only where it is required", async () => {
+  const project = new TestProject({});
+  const build = (stack: string, flags = "") => {
+    const text = `FROM busybox\nRUN ${flags} cat /proc/self/uid_map`;
+    return get(project, [project.build(`${stack}_web`, { dockerfile: { text } })], { stack });
+  };
+  await shoal("swarm", "update", "REQFLAG", "strict");
+  expect((await build("free")).output).toMatch(/ 0 +0 +4294967295\n/);
+  expect((await build("strict")).output).toMatch(/ 0 +\d{6,} +65536\n/);
+  await expect(build("strict", "--network=host")).rejects.toThrow("must run in a user namespace");
 });

@@ -82,11 +82,19 @@ export interface BuiltImage {
   archive(tags: readonly string[]): AsyncIterable<Uint8Array>;
 }
 
+/** The commands of a build get IDs that only the builds of this stack have. */
+export interface BuildUserNamespace {
+  readonly stack: string;
+  /** If false, a command that cannot have them runs with the host's IDs, after a warning. */
+  readonly isRequired: boolean;
+}
+
 /** A confined build waits for its turn, and has limits that protect the node's containers. */
 export interface BuildConfinement {
   /** Only builds with the same scope share cached steps and cache mounts. */
   readonly scope: string;
   readonly allowsHostNetwork: boolean;
+  readonly userNamespace?: BuildUserNamespace | undefined;
   /** True if the Dockerfile runs no command, so that the build need not wait. */
   readonly onlyCopies?: boolean;
   /** True if other builds may pass it in the queue. */
@@ -185,6 +193,8 @@ export interface BuildOutput {
   readonly outputStep: string;
   readonly text: string;
   readonly stream: "stdout" | "stderr";
+  /** Set if the builder, and not the command, has written the text. */
+  readonly isWarning?: true;
 }
 /**
  * A progress message. The classic builder uses text, pull progress and the image ID of a stage.

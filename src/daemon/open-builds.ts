@@ -61,6 +61,7 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
       ...common,
       native: retryingNative,
       control: engine.control,
+      userNamespaces: engine.userNamespaces,
       container: (id) => engine.get(id),
       containers: () => engine.list(),
       containerDirectory: records.containerDirectory,

@@ -76,6 +76,7 @@ import { type BuilderDependencies, LayerBuilder } from "./steps/layer-builder.ts
 import { runInstruction } from "./steps/run-instruction.ts";
 import { type CacheMounts, getCacheNamespace } from "./steps/run-mounts.ts";
 import { computeImageId, configStepKey, displayId } from "./steps/step-ids.ts";
+import { StepNamespaces } from "./steps/step-namespace.ts";
 import { withStoredImage } from "./stored-image.ts";
 
 export interface BuilderOptions extends BuilderDependencies, BaseImageDependencies {
@@ -339,6 +340,11 @@ export class Build {
       epoch: parseSourceDateEpoch(args),
       cacheMounts: this.#cacheMounts,
       cacheNamespace: getCacheNamespace(this.#request),
+      namespaces: new StepNamespaces(
+        this.#options.userNamespaces,
+        this.#request.confinement?.userNamespace,
+        this.#report,
+      ),
       run: {
         keptContainers: this.#request.keptContainers,
         control: this.#options.control,

@@ -15,10 +15,11 @@ export class CommandFailure extends ShoalError {
   readonly exitCode: number;
   /** The message in BuildKit's wording, which BuildKit clients display. */
   readonly reason: string;
-  constructor(command: string, exitCode: number) {
-    super("invalid", `The command '${command}' returned a non-zero code: ${exitCode}`);
+  constructor(command: string, exitCode: number, hint: string | null = null) {
+    const ending = hint === null ? exitCode : `${exitCode}. ${hint}`;
+    super("invalid", `The command '${command}' returned a non-zero code: ${ending}`);
     this.exitCode = exitCode;
-    this.reason = `process "${command}" did not complete successfully: exit code: ${exitCode}`;
+    this.reason = `process "${command}" did not complete successfully: exit code: ${ending}`;
   }
 }
 
@@ -38,6 +39,12 @@ export class BuildReport {
   /** Emits text that only classic builder clients display. */
   async print(text: string): Promise<void> {
     await this.#emit({ text });
+  }
+
+  /** Emits a warning as output of the current step, which all clients display. */
+  async warn(text: string): Promise<void> {
+    const outputStep = this.#currentStep ?? "";
+    await this.#emit({ outputStep, text: `WARNING: ${text}\n`, stream: "stderr", isWarning: true });
   }
 
   async line(line: BuildLine): Promise<void> {

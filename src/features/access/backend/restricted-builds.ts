@@ -22,12 +22,12 @@ export function restrictBuilds(backend: Backend, own: UserImages): BuildBackend 
   const restricted: BuildBackend = {
     ...builds,
     async build(request, report) {
-      const scope = checkBuild(own.viewer(), request);
+      const confinement = checkBuild(own.viewer(), request);
       await own.requireShare();
       const { take } = request;
       const confined: BuildRequest = {
         ...request,
-        confinement: { scope, allowsHostNetwork: false },
+        confinement,
         resolveImage: (name, platform) =>
           resolveImage(backend, own, request, name, platform, report),
         take:

@@ -288,7 +288,11 @@ describe("a build", () => {
     await build(
       "t=shop_web:1&networkmode=none&memory=100000000&shmsize=1000000&extrahosts=a:192.0.2.1",
     );
-    expect(calls.builds[0]?.confinement).toEqual({ scope: "shop", allowsHostNetwork: false });
+    expect(calls.builds[0]?.confinement).toEqual({
+      scope: "shop",
+      allowsHostNetwork: false,
+      userNamespace: { stack: "shop", isRequired: false },
+    });
   });
 
   test.each([

@@ -1,7 +1,8 @@
 /** The allow list for the `docker build` of a user who is limited to some stacks. */
-import type { BuildRequest } from "../../../backend/builds.ts";
+import type { BuildConfinement, BuildRequest } from "../../../backend/builds.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { deny, formatStacks } from "../model/user.ts";
+import { findBuildNamespace } from "./build-namespace.ts";
 import { requireBuildGrant, requireOwnImageName } from "./image-names.ts";
 import type { ImageViewer } from "./image-rights.ts";
 import { mayUseManagers } from "./managers.ts";
@@ -19,11 +20,12 @@ export function checkBuilder({ user, view }: ImageViewer): void {
   );
 }
 
-/** Returns the stack whose cache the build uses. Throws AccessDenied unless the user may run it. */
-export function checkBuild(viewer: ImageViewer, request: BuildRequest): string {
+/** Confines the build to the stack of its name. Throws AccessDenied unless the user may run it. */
+export function checkBuild(viewer: ImageViewer, request: BuildRequest): BuildConfinement {
   const { user, view, registryHosts } = viewer;
   checkBuilder(viewer);
-  const [stack] = request.tags.map((tag) => requireOwnImageName(user, "build", tag, registryHosts));
+  const stacks = request.tags.map((tag) => requireOwnImageName(user, "build", tag, registryHosts));
+  const [stack] = stacks;
   if (stack === undefined) {
     throw deny(
       user,
@@ -35,7 +37,9 @@ export function checkBuild(viewer: ImageViewer, request: BuildRequest): string {
   const option = findReservedOption(request);
   if (option !== null) requireAdmin(context, `use ${option}`);
   checkFields(containerRules, request.container.spec, context);
-  return stack;
+  const namespaces = stacks.map((name) => findBuildNamespace(view, user, name));
+  const userNamespace = namespaces.find((namespace) => namespace?.isRequired) ?? namespaces[0];
+  return { scope: stack, allowsHostNetwork: false, userNamespace };
 }
 
 /** The node sets the limits of a user's build, which only `--memory` can lower. */

@@ -8,10 +8,17 @@ import { isDigest } from "../../../specs/image/content-store.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
 import type { NamedImage } from "../../../wire/session.ts";
+import { findBuildNamespace } from "../../access/control/build-namespace.ts";
 import { mayUseOwnImage } from "../../access/control/image-rights.ts";
 import type { UserSpec } from "../../access/model/user.ts";
 import { type Channel, ChannelClosed, fromFailed, RetryableFailure } from "../channel.ts";
-import { chooseBuilder, findArchitecture, nameNode, planHolders } from "../control/nodes.ts";
+import {
+  type BuilderRequest,
+  chooseBuilder,
+  findArchitecture,
+  nameNode,
+  planHolders,
+} from "../control/nodes.ts";
 import { checkJob, findCacheScope, mayUseHostNetwork } from "../control/rights.ts";
 import { computeImageKey, digestDefinition } from "../digests.ts";
 import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
@@ -52,14 +59,20 @@ export async function coordinateBuild(
   checkJob(view, user, stack, job);
   const cacheScope = kind === "build" ? findCacheScope(view, user, stack) : stack;
   const architecture = kind === "files" ? null : findArchitecture(view, user, job);
+  const userNamespace = kind === "build" ? findBuildNamespace(view, user, stack) : undefined;
   // Copying files runs no command, so a manager that has to hold them anyway does it.
   const [node] =
     architecture === null
       ? planHolders(view, [nodes.ownId]).candidates.filter(({ id }) => !lostNodes.includes(id))
-      : [chooseBuilder(view, { cacheScope, user, architecture, lostNodes })];
+      : [chooseBuilder(view, { cacheScope, user, architecture, lostNodes, userNamespace })];
   if (node === undefined) throw failure("unavailable", 'no manager is ready; see "shoal node ls"');
   if (kind === "build")
     await report(build, { type: "notice", text: `Building ${name} on node ${nameNode(node)}` });
+  // A node of this release gives the warning itself.
+  if (userNamespace !== undefined && node.description?.userNamespaces === undefined) {
+    const text = `WARNING: RUN has the host's user IDs, because node ${nameNode(node)} runs an earlier release`;
+    await report(build, { type: "notice", text });
+  }
   const lost = (message: string) =>
     new RetryableFailure(message, { with: "other-node", nodeId: node.id });
   const builder = await nodes.connect(node).catch((error: unknown) => {
@@ -67,7 +80,7 @@ export async function coordinateBuild(
     throw lost(`node ${nameNode(node)} is unreachable: ${errorMessage(error)}`);
   });
   try {
-    const built = await buildOn({ ...build, cacheScope }, builder, architecture);
+    const built = await buildOn({ ...build, cacheScope, userNamespace }, builder, architecture);
     const signal = AbortSignal.any([client.signal, builder.signal]);
     // If the steps had the same inputs as those of an earlier image, its tasks need not be replaced.
     const resultKey = computeImageKey(stack, `${kind} result`, architecture, built.contentKey);
@@ -92,11 +105,11 @@ async function report(
 }
 
 async function buildOn(
-  build: Coordination & { readonly cacheScope: string },
+  build: Coordination & Pick<BuilderRequest, "cacheScope" | "userNamespace">,
   builder: NodeChannel,
   architecture: string | null,
 ) {
-  const { stack, cacheScope, user, job, client } = build;
+  const { stack, cacheScope, userNamespace, user, job, client } = build;
   const platform = architecture && `linux/${architecture}`;
   const rights = { isAdmin: user === null, allowsHostNetwork: mayUseHostNetwork(user) };
   const hasLowPriority = stackExpires(build.nodes.view(), stack);
@@ -105,6 +118,7 @@ async function buildOn(
     stack,
     cacheScope,
     hasLowPriority,
+    userNamespace,
     job,
     platform,
     ...rights,

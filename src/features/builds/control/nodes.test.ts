@@ -58,6 +58,20 @@ test.each<[string, Settings]>([
   );
 });
 
+test.each<Settings>([{}, { userNamespaces: { problem: "Linux is too old", mapsTmpfs: false } }])(
+  "a node without user namespaces is the last choice, or none if they are required: %j",
+  (settings) => {
+    const choose = (nodes: Record<string, Settings>, isRequired: boolean) =>
+      chooseBuilder(createView(nodes), { ...request, userNamespace: { stack: "shop", isRequired } })
+        .id;
+    const w1 = { ...large, ...settings };
+    const w2 = { userNamespaces: { problem: null, mapsTmpfs: false } };
+    expect([choose({ w1, w2 }, false), choose({ w1, w2 }, true)]).toEqual(["w2", "w2"]);
+    expect(choose({ w1 }, false)).toBe("w1");
+    expect(() => choose({ w1 }, true)).toThrow("the builds of stack shop require");
+  },
+);
+
 test("a stack keeps its node while another one leaves, and moves on when it is lost", () => {
   const names = ["w1", "w2", "w3", "w4"];
   const viewOf = (ids: readonly string[]) =>

@@ -1,4 +1,6 @@
 /** Decides the platform of an image, the node that builds it and the nodes that hold it. */
+
+import type { BuildUserNamespace } from "../../../backend/builds.ts";
 import { failure } from "../../../lib/errors.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import { parseConstraints } from "../../../model/constraint.ts";
@@ -64,11 +66,14 @@ export interface BuilderRequest {
   readonly user: UserSpec | null;
   readonly architecture: string;
   readonly lostNodes: readonly string[];
+  readonly userNamespace?: BuildUserNamespace | undefined;
 }
 
 /** Every manager chooses the same node for a scope, which therefore has its cache. */
 export function chooseBuilder(view: View, request: BuilderRequest): Node {
-  const { cacheScope, user, architecture, lostNodes } = request;
+  const { cacheScope, user, architecture, lostNodes, userNamespace } = request;
+  const lacksNamespace = ({ description }: Node) =>
+    userNamespace !== undefined && description?.userNamespaces?.problem !== null;
   const expressions = readLabel(buildConstraints, requireCluster(view).spec.labels) ?? [];
   const constraints = parseConstraints(expressions);
   const allowed = listAllowed(view, user);
@@ -85,6 +90,10 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
     [
       "that may build has a release that can; upgrade one",
       (node) => hasLevel(node, featureLevels.projects),
+    ],
+    [
+      `that may build can use a user namespace, which the builds of stack ${userNamespace?.stack} require; upgrade one, or see "shoal doctor" on it`,
+      (node) => !(userNamespace?.isRequired && lacksNamespace(node)),
     ],
     [
       'that may build is ready, active and healthy; see "shoal node ls"',
@@ -105,7 +114,10 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
     Math.round(Math.log2(description?.resources.memoryBytes || 1));
   const rank = ({ id }: Node) => scramble(`${cacheScope} ${id}`);
   const compare = (a: Node, b: Node) =>
-    Number(isAvoided(a)) - Number(isAvoided(b)) || size(b) - size(a) || rank(a) - rank(b);
+    Number(lacksNamespace(a)) - Number(lacksNamespace(b)) ||
+    Number(isAvoided(a)) - Number(isAvoided(b)) ||
+    size(b) - size(a) ||
+    rank(a) - rank(b);
   return nodes.reduce((best, node) => (compare(node, best) < 0 ? node : best));
 }
 

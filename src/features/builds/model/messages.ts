@@ -114,6 +114,8 @@ export type NodeRequest =
       readonly cacheScope?: string;
       /** True for a stack that expires, whose builds must not delay a fix of production. */
       readonly hasLowPriority?: boolean;
+      /** An earlier release ignores it, and therefore gets no build that requires it. */
+      readonly userNamespace?: { readonly stack: string; readonly isRequired: boolean } | undefined;
       readonly job: BuildJob;
       /** Null for the node's own platform. */
       readonly platform: string | null;

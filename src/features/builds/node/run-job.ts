@@ -79,6 +79,7 @@ export async function runJob(
         confinement: {
           scope: cacheScope,
           allowsHostNetwork,
+          userNamespace: request.userNamespace,
           onlyCopies,
           hasLowPriority: request.hasLowPriority === true,
         },
@@ -186,7 +187,10 @@ class ReceivedSource implements SourceFiles {
 }
 
 function toMessage(line: BuildLine): NodeReply | null {
-  if ("outputStep" in line) return { type: "output", text: line.text };
+  if ("outputStep" in line) {
+    const { text, isWarning } = line;
+    return isWarning ? { type: "notice", text: text.trimEnd() } : { type: "output", text };
+  }
   if ("text" in line) {
     const warning = /^(?: ---> )?\[warning\]:? (.*)/i.exec(line.text)?.[1];
     return warning === undefined ? null : { type: "notice", text: `WARNING: ${warning}` };

@@ -7,6 +7,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { BuildClient } from "../../../backend/builds.ts";
 import type { ContainerControl } from "../../../backend/containers.ts";
+import { removeTree } from "../../../io/files/remove-tree.ts";
 import type { Downloader } from "../../../io/http-client/download.ts";
 import { packArchive } from "../../../io/native/archives.ts";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
@@ -22,6 +23,7 @@ import type { StepRecorder } from "../shared-steps.ts";
 import type { SourceTree } from "./copy-sources.ts";
 import type { CacheMounts } from "./run-mounts.ts";
 import type { RunContext } from "./run-step.ts";
+import type { NodeUserNamespaces, StepNamespaces } from "./step-namespace.ts";
 
 /** The node components that builds depend on. */
 export interface BuilderDependencies {
@@ -29,6 +31,7 @@ export interface BuilderDependencies {
   readonly images: ImageStore;
   readonly downloader: Downloader;
   readonly control: ContainerControl;
+  readonly userNamespaces: NodeUserNamespaces;
   readonly container: (id: string) => Promise<Container>;
   /** Returns the directory that holds a container's files. */
   readonly containerDirectory: (containerId: string) => string;
@@ -45,6 +48,7 @@ export interface StepContext extends BuilderDependencies {
   /** Isolates this build's cache mounts from those of other builds. If empty, they are shared. */
   readonly cacheNamespace: string;
   readonly run: RunContext;
+  readonly namespaces: StepNamespaces;
   readonly escape: Escape;
   /** Proxy variables that are set for every command but not stored in the image. */
   readonly proxies: Variables;
@@ -61,6 +65,7 @@ export interface StepContext extends BuilderDependencies {
 export class LayerBuilder {
   readonly context: StepContext;
   readonly #mountedRoots: LayeredRoot[] = [];
+  readonly #stepPaths: string[] = [];
   #pathCount = 0;
 
   constructor(context: StepContext) {
@@ -153,6 +158,14 @@ export class LayerBuilder {
 
   async closeRoots(): Promise<void> {
     for (const root of [...this.#mountedRoots]) await this.close(root);
+    for (const path of this.#stepPaths.splice(0)) await removeTree(path);
+  }
+
+  /** Like `newPath`, but `closeRoots` removes what is there. */
+  newStepPath(name: string): string {
+    const path = this.newPath(name);
+    this.#stepPaths.push(path);
+    return path;
   }
 
   /** Returns an unused path in the build's working directory. */

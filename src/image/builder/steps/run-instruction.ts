@@ -16,13 +16,15 @@ import {
   stageVariables,
 } from "../../../specs/dockerfile/stage-state.ts";
 import { CommandFailure } from "../report.ts";
+import { openBindSource } from "./bind-source.ts";
 import { findSources } from "./copy-sources.ts";
 import { computeSourceKeys } from "./copy-step.ts";
 import { computeStepKey, type LayerBuilder } from "./layer-builder.ts";
 import { removeMountPoints } from "./mount-points.ts";
-import { mountDefaults, openRunMounts } from "./run-mounts.ts";
+import { mappedBind, openRunMounts } from "./run-mounts.ts";
 import { runCommand } from "./run-step.ts";
 import { openSecretMounts, type SecretMounts } from "./secret-mounts.ts";
+import { explainUnmappedId, toHostOwner } from "./step-namespace.ts";
 
 const temporaryImageOptions = { parentId: null, isTemporary: true } as const;
 
@@ -69,19 +71,24 @@ export async function runInstruction(
     const layer = await layerBuilder.getOrBuild(key, instruction.text, async (commit) => {
       // `RUN []` has nothing to run. A container would run the image's default command instead.
       if (args.length === 0) return null;
+      const { network } = instruction;
+      const { request: userNamespace, mapping } = await layerBuilder.context.namespaces.choose(
+        network === "default" ? layerBuilder.context.run.container.host.networkMode : network,
+      );
       const containerMounts = [
         ...(await openRunMounts(
           mounts,
           workingDir,
           cacheMounts,
-          (from, isWritable) => layerBuilder.resolveRoot(from, isWritable),
+          (mount) => openBindSource(layerBuilder, mount, mapping !== undefined),
           releaseCallbacks,
           layerBuilder.context.run.signal,
         )),
       ];
       secretMounts = await openSecretMounts(
         layerBuilder.context.client,
-        mounts,
+        // Linux cannot map their tmpfs before 6.3.
+        mounts.map((mount) => ({ ...mount, ...toHostOwner(mount, mapping) })),
         layerBuilder.newPath("lent"),
       );
       containerMounts.push(...secretMounts.mounts);
@@ -91,8 +98,7 @@ export async function runInstruction(
         await writeFile(source, instruction.script.text);
         await chmod(source, 0o755);
         containerMounts.push({
-          ...mountDefaults,
-          kind: "bind",
+          ...mappedBind,
           source,
           target: script,
           readOnly: true,
@@ -115,22 +121,28 @@ export async function runInstruction(
         args,
         env: fullEnv,
         mounts: containerMounts,
-        network: instruction.network,
+        network,
+        userNamespace,
       };
-      const exitCode = await runCommand(layerBuilder.context.run, command, async (id) => {
-        const containerUpper = `${layerBuilder.context.containerDirectory(id)}/rootfs/upper`;
-        // Committing moves the directory into the image, so copy it first if the container is kept.
-        const upper =
-          layerBuilder.context.run.keptContainers === "all"
-            ? await copyLayer(layerBuilder, containerUpper)
-            : containerUpper;
-        const image = await images.get(imageId);
-        const targets = mountTargets(await layerBuilder.context.container(id));
-        await removeMountPoints(upper, images.layerDirectories(image), targets);
-        await commit(upper);
-      });
-      if (exitCode !== 0) throw new CommandFailure(args.join(" "), exitCode);
-      return null;
+      const { exitCode, outputEnd } = await runCommand(
+        layerBuilder.context.run,
+        command,
+        async (id) => {
+          const containerUpper = `${layerBuilder.context.containerDirectory(id)}/rootfs/upper`;
+          // Committing moves the directory into the image, so copy it first if the container is kept.
+          const upper =
+            layerBuilder.context.run.keptContainers === "all"
+              ? await copyLayer(layerBuilder, containerUpper)
+              : containerUpper;
+          const image = await images.get(imageId);
+          const targets = mountTargets(await layerBuilder.context.container(id));
+          await removeMountPoints(upper, images.layerDirectories(image), targets);
+          await commit(upper);
+        },
+      );
+      if (exitCode === 0) return null;
+      const text = args.join(" ");
+      throw new CommandFailure(text, exitCode, explainUnmappedId(text, outputEnd, mapping));
     });
     const historyWords = env.length === 0 ? args : [`|${env.length}`, ...env, ...args];
     return afterStep(state, `RUN ${historyWords.join(" ")} # buildkit`, config, layer);

@@ -5,7 +5,6 @@ import { chmod, chown, rename } from "node:fs/promises";
 import { join } from "node:path";
 import type { BuildRequest } from "../../../backend/builds.ts";
 import { directorySize } from "../../../io/files/bytes-below.ts";
-import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listDirectory } from "../../../io/files/own-files.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
@@ -14,9 +13,6 @@ import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Mount } from "../../../model/task.ts";
 import { resolvePath } from "../../../specs/dockerfile/configure.ts";
 import type { RunMount } from "../../../specs/dockerfile/run-mount.ts";
-
-/** Returns the directory that a mount's `from` option refers to. */
-export type RootResolver = (from: string | null, isWritable: boolean) => Promise<string>;
 
 /** Returns the prefix of the IDs of a build's cache mounts. The argument cannot leave the scope. */
 export function getCacheNamespace({ args, confinement }: BuildRequest): string {
@@ -125,7 +121,7 @@ export async function openRunMounts(
   mounts: readonly RunMount[],
   workingDir: string,
   caches: CacheMounts,
-  resolveRoot: RootResolver,
+  openBindSource: (mount: RunMount) => Promise<string>,
   releases: (() => void)[],
   signal: AbortSignal,
 ): Promise<readonly Mount[]> {
@@ -141,12 +137,10 @@ export async function openRunMounts(
       }
       const { path, release } = await caches.open(mount, signal);
       releases.push(release);
-      containerMounts.push({ ...mountDefaults, kind: "bind", source: path, target, readOnly });
+      containerMounts.push({ ...mappedBind, source: path, target, readOnly });
     } else if (mount.type === "bind") {
-      const root = await resolveRoot(mount.from, !readOnly);
-      const source = await resolveWithin(root, mount.source || "/");
-      if (source === null) throw failure("invalid", `mount source ${mount.source} not found`);
-      containerMounts.push({ ...mountDefaults, kind: "bind", source, target, readOnly });
+      const source = await openBindSource(mount);
+      containerMounts.push({ ...mappedBind, source, target, readOnly });
     }
   }
   return containerMounts;
@@ -161,4 +155,11 @@ export const mountDefaults: Omit<Mount, "kind" | "target" | "readOnly"> = {
   relabel: "own",
   nonRecursive: false,
   volume: null,
+};
+
+/** A bind mount of the builder's own files, whose owners on the disk are those that the command sees. */
+export const mappedBind: Omit<Mount, "target" | "readOnly"> = {
+  ...mountDefaults,
+  kind: "bind",
+  mapIds: true,
 };

@@ -5,6 +5,7 @@ import type { BuildRequest } from "../../../backend/builds.ts";
 import type { ContainerControl, CreateRequest } from "../../../backend/containers.ts";
 import { buildLabel, keepableLabelValue } from "../../../model/container.ts";
 import type { Mount } from "../../../model/task.ts";
+import type { UserNamespaceRequest } from "../../../model/user-namespace.ts";
 import type { StepGuard } from "../confinement.ts";
 import type { BuildReport } from "../report.ts";
 
@@ -14,6 +15,7 @@ export interface RunCommand {
   readonly env: readonly string[];
   readonly mounts: readonly Mount[];
   readonly network: "default" | "none" | "host";
+  readonly userNamespace: UserNamespaceRequest | undefined;
 }
 export interface RunContext {
   readonly control: ContainerControl;
@@ -25,6 +27,9 @@ export interface RunContext {
   readonly signal: AbortSignal;
 }
 
+/** The amount of a command's output that is searched for the cause of a failure. */
+const outputEndLength = 16_384;
+
 const disabledHealthCheck = {
   test: ["NONE"],
   intervalNs: 0,
@@ -35,19 +40,20 @@ const disabledHealthCheck = {
 };
 
 /**
- * Runs the command and returns its exit code. On success, calls `onSuccess` before the container is
- * removed.
+ * Runs the command and returns its exit code with the end of its output. On success, calls
+ * `onSuccess` before the container is removed.
  */
 export async function runCommand(
   { control, container, keptContainers, guard, report, signal }: RunContext,
-  { imageId, args, env, mounts, network }: RunCommand,
+  { imageId, args, env, mounts, network, userNamespace }: RunCommand,
   onSuccess: (containerId: string) => Promise<void>,
-): Promise<number> {
+): Promise<{ readonly exitCode: number; readonly outputEnd: string }> {
   const { spec, host: hostConfig } = container;
   const request: CreateRequest = {
     ...container,
     name: "",
     platform: null,
+    ...(userNamespace && { userNamespace }),
     logDriver: { name: "none", options: {} },
     spec: {
       ...spec,
@@ -78,11 +84,11 @@ export async function runCommand(
       await control.start(id);
       guard?.onStarted(id);
       const { exitCode } = await control.wait(id, "not-running", signal);
-      await output;
+      const outputEnd = await output;
       await guard?.onExited(id, exitCode);
       if (exitCode === 0) await onSuccess(id);
       isKept = keptContainers === "all" || (keptContainers === "failed" && exitCode !== 0);
-      return exitCode;
+      return { exitCode, outputEnd };
     } finally {
       signal.removeEventListener("abort", stop);
       stream.destroy();
@@ -97,12 +103,13 @@ export async function runCommand(
 }
 
 /**
- * Forwards container output to the report. Each Docker frame consists of a stream type, 3 zero
- * bytes, a length and the payload.
+ * Forwards container output to the report, and returns its end. Each Docker frame consists of a
+ * stream type, 3 zero bytes, a length and the payload.
  */
-async function forwardOutput(stream: Duplex, report: BuildReport): Promise<void> {
+async function forwardOutput(stream: Duplex, report: BuildReport): Promise<string> {
   // Use one decoder per stream, because a multi-byte character may span two frames.
   const decoders = [new TextDecoder(), new TextDecoder(), new TextDecoder()];
+  let outputEnd = "";
   let buffered = Buffer.alloc(0);
   try {
     for await (const chunk of stream) {
@@ -113,6 +120,7 @@ async function forwardOutput(stream: Duplex, report: BuildReport): Promise<void>
         const decoder = decoders[streamType] ?? new TextDecoder();
         const text = decoder.decode(buffered.subarray(8, frameEnd), { stream: true });
         buffered = buffered.subarray(frameEnd);
+        outputEnd = `${outputEnd}${text}`.slice(-outputEndLength);
         if (text !== "") await report.emitOutput(text, streamType === 2 ? "stderr" : "stdout");
       }
     }
@@ -120,4 +128,5 @@ async function forwardOutput(stream: Duplex, report: BuildReport): Promise<void>
     // If the stream was destroyed locally, the code that destroyed it reports the reason.
     if (!stream.destroyed) throw error;
   }
+  return outputEnd;
 }
