@@ -8,7 +8,7 @@ basic_programs=(
   # The HTTP proxy, and the database of the demo.
   haproxy:haproxy /usr/bin/sqlite3:sqlite3
   # The tests of volume copies: the protocol of earlier releases, file systems with clones and subvolumes, and extended attributes.
-  rsync:rsync mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs mkfs.ext4:e2fsprogs setfattr:attr
+  rsync:rsync mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs mkfs.ext4:e2fsprogs setfattr:attr /usr/sbin/setcap:libcap2-bin
   # The seccomp profile with which ours is compared.
   /usr/share/containers/seccomp.json:golang-github-containers-common
 )

@@ -8,6 +8,7 @@ import { findProgram, must, run } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 let node: LoneNode;
+const hasSsh = existsSync("/usr/bin/ssh-add");
 
 const build = (lines: string, name = "built") =>
   runClientBuild(node.socket, {
@@ -42,7 +43,7 @@ beforeAll(async () => {
   await node.inside("sh", "-c", "echo other:100000:65536 | tee /etc/subuid > /etc/subgid");
   await node.start();
   const archive = await node.loadBusybox();
-  const tools = "/usr/sbin/setcap /usr/sbin/getcap /usr/bin/tar /usr/bin/ssh-add";
+  const tools = `/usr/sbin/setcap /usr/sbin/getcap /usr/bin/tar ${hasSsh ? "/usr/bin/ssh-add" : ""}`;
   const script = `tar -cf high.tar --owner=:70000 -C /etc passwd
     tar -rhf "$0" high.tar ${tools} $(ldd ${tools} | grep -o '/[^ ]*\\.so[^ ]*' | sort -u)`;
   await must("sh", ["-ec", `cd ${node.folder}; ${script}`, archive]);
@@ -58,6 +59,13 @@ test("a wrong setting changes no file, and default creates dockremap", async () 
   expect(await node.tryStart("--userns-remap=daemon")).toBe(false);
   expect(node.output).toContain('no subuid ranges found for user "daemon"');
   expect(await listFiles()).toBe(before);
+  // The kernel cannot map ramfs.
+  const { dataRoot } = node;
+  await node.inside("mount", "-t", "ramfs", "ramfs", dataRoot);
+  expect(await node.tryStart("--userns-remap=default")).toBe(false);
+  expect(node.output).toContain("cannot run containers in a user namespace");
+  expect(await node.inside("ls", "-A", dataRoot)).toBe("");
+  await node.inside("umount", "--lazy", dataRoot);
   await node.start("--userns-remap=default");
   expect(await node.inside("cat", "/etc/subgid")).toContain("dockremap:165536:65536");
   expect(await node.docker("info", "-f", "{{.SecurityOptions}}")).toContain("name=userns");
@@ -81,19 +89,29 @@ test("a step that fails on a high ID gets advice that works", async () => {
   const advice = /IDs 0 to 65535.*"(tar [^"]*)"/.exec(error ?? "")?.[1];
   expect((await build(`RUN /usr/bin/${advice} -xf /high.tar`)).error, `${error}`).toBeNull();
   expect((await build("RUN chown 70000 /high.tar")).error).toContain("IDs 0 to 65535");
-  expect((await build("USER 70000\nRUN true")).error).toContain("user namespace");
+  expect((await build("USER 70000\nRUN true")).error).toMatch(/user namespace.*change the step/);
 });
 
 /** The Docker CLI before version 23 has BuildKit's client built in. */
 const client = (await findProgram("docker-buildx")) || "/usr/bin/docker";
-test.skipIf(!existsSync(client))("a step reaches the SSH agent (needs a BuildKit client)", async () => {
-  const [context, key] = [join(node.folder, "context"), join(node.folder, "key")];
-  await mkdir(context);
-  const text = "FROM tools\nUSER nobody\nRUN --mount=type=ssh,uid=65534 /usr/bin/ssh-add -l";
-  await writeFile(join(context, "Dockerfile"), text);
-  await must("ssh-keygen", ["-t", "ecdsa", "-m", "PEM", "-N", "", "-f", key]);
-  const { err } = await run(client, ["build", "--progress=plain", `--ssh=default=${key}`, context], {
-    env: { DOCKER_HOST: `unix://${node.socket}`, DOCKER_BUILDKIT: "1" },
-  });
-  expect(err).toContain("(ECDSA)");
-});
+const hasClient =
+  client.endsWith("buildx") ||
+  (existsSync(client) && /version (19|20)\./.test(await must(client, ["--version"])));
+test.skipIf(!hasClient || !hasSsh)(
+  "a step reaches the SSH agent (needs ssh and a BuildKit client)",
+  async () => {
+    const [context, key] = [join(node.folder, "context"), join(node.folder, "key")];
+    await mkdir(context);
+    const text = "FROM tools\nUSER nobody\nRUN --mount=type=ssh,uid=65534 /usr/bin/ssh-add -l";
+    await writeFile(join(context, "Dockerfile"), text);
+    await must("ssh-keygen", ["-t", "ecdsa", "-m", "PEM", "-N", "", "-f", key]);
+    const { err } = await run(
+      client,
+      ["build", "--progress=plain", `--ssh=default=${key}`, context],
+      {
+        env: { DOCKER_HOST: `unix://${node.socket}`, DOCKER_BUILDKIT: "1" },
+      },
+    );
+    expect(err).toContain("(ECDSA)");
+  },
+);

@@ -208,7 +208,7 @@ test("an admin's build has a user namespace only where it is required", async ()
     const text = `FROM busybox\nRUN ${flags} cat /proc/self/uid_map`;
     return get(project, [project.build(`${stack}_web`, { dockerfile: { text } })], { stack });
   };
-  await shoal("swarm", "update", "REQFLAG", "strict");
+  await shoal("swarm", "update", "--userns-required-add", "strict");
   expect((await build("free")).output).toMatch(/ 0 +0 +4294967295\n/);
   expect((await build("strict")).output).toMatch(/ 0 +\d{6,} +65536\n/);
   await expect(build("strict", "--network=host")).rejects.toThrow("must run in a user namespace");

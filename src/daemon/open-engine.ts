@@ -185,7 +185,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     native,
     images,
     records,
-    volumes: createVolumeStore(dataRoot),
+    volumes: createVolumeStore(dataRoot, config.containerDefaults.remap),
     logs: jsonFileLogs,
     userNamespaceHost: createUserNamespaceHost(binary, dataRoot),
     host,

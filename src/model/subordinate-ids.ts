@@ -17,6 +17,10 @@ export function isHostId(ranges: readonly IdRange[], id: number): boolean {
   return ranges.some(({ hostId, size }) => id >= hostId && id < hostId + size);
 }
 
+export function isContainerId(ranges: readonly IdRange[], id: number): boolean {
+  return ranges.some(({ containerId, size }) => id >= containerId && id < containerId + size);
+}
+
 /** Returns the ranges in the file's order. It skips comments and lines that are not a valid range. */
 export function parseSubordinateIds(text: string): SubordinateIds[] {
   return text.split("\n").flatMap((line) => {

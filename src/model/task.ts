@@ -58,6 +58,8 @@ export interface Mount {
    * this, for sources that it made. The API has no such field.
    */
   readonly mapIds?: true;
+  /** The read-only overlay that holds a source with `mapIds`. The core maps its layers. */
+  readonly overlay?: { readonly directory: string; readonly layers: readonly string[] };
   /** The path within the image to mount. If absent, the whole image is mounted. */
   readonly imageSubpath?: string;
   /** The options of a volume mount. Null means the defaults. */

@@ -274,11 +274,6 @@ function withEffectivePropagation(mount: MountPoint): Mount {
   return { ...mount, propagation: mount.propagation ?? mount.defaultPropagation ?? null };
 }
 
-interface PreparedMount extends MountPoint {
-  /** The overlay that holds the source of an image mount. */
-  readonly overlay?: { readonly directory: string; readonly layers: readonly string[] };
-}
-
 /**
  * Prepares the mounts for the core, so that the source of every mount except a tmpfs is an
  * existing host path.
@@ -288,9 +283,9 @@ async function prepareMounts(
   container: Container,
   { layers, user }: { readonly layers: readonly string[]; readonly user: ContainerUser },
   waitFor: WaitFor,
-): Promise<readonly PreparedMount[]> {
+): Promise<readonly MountPoint[]> {
   volumes.admission.admit(container);
-  const preparedMounts: PreparedMount[] = [];
+  const preparedMounts: MountPoint[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {
       let localVolume: Volume | null = null;
@@ -304,7 +299,12 @@ async function prepareMounts(
       });
       const mapIds =
         container.idMapping &&
-        isVolumeMapped(container, localVolume, await userNamespaces.support());
+        isVolumeMapped(
+          container,
+          localVolume,
+          await userNamespaces.support(),
+          localVolume !== null && (await volumes.hasShiftedOwners(localVolume)),
+        );
       preparedMounts.push({ ...mount, source, ...(mapIds && { mapIds }) });
     } else if (mount.kind === "bind") {
       const source = await waitFor(describePathWait(mount.source), async () => {

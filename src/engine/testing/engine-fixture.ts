@@ -174,6 +174,7 @@ export class EngineFixture {
       populate: async () => {},
       placeFiles: async () => [],
       resolveSubpath: async ({ mountpoint }, subpath) => `${mountpoint}/${subpath}`,
+      hasShiftedOwners: async () => false,
       hasOwnData: async () => true,
       diskUsage: async () => 0,
     };

@@ -1,12 +1,17 @@
 /** Refuses what a container with a user namespace cannot have. */
 import { failure, type ShoalError } from "../../lib/errors.ts";
-import type { Container } from "../../model/container.ts";
+import { buildLabel, type Container } from "../../model/container.ts";
 import { getHostConfig } from "../../model/task-options.ts";
 import type { IdRange } from "../../model/user-namespace.ts";
 import type { ContainerUser } from "../oci/user.ts";
 
 /** Returns an error that also says how the container can get the host's IDs. */
-export function needsHostIds({ host }: Pick<Container, "host">, reason: string): ShoalError {
+export function needsHostIds(
+  { host, spec }: Pick<Container, "host"> & Partial<Pick<Container, "spec">>,
+  reason: string,
+): ShoalError {
+  if (spec?.labels[buildLabel] !== undefined)
+    return failure("invalid", `${reason}; change the step, or build the image elsewhere`);
   const setting = host ? "use --userns=host" : "set the service's label shoal.userns=off";
   return failure("invalid", `${reason}; to run with the host's IDs, ${setting}`);
 }

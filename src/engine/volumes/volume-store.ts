@@ -78,4 +78,6 @@ export interface VolumeStore {
   diskUsage(volume: Volume): Promise<number>;
   /** Returns true if a removal may delete content. It does not delete the target of a symlink. */
   hasOwnData(volume: Volume): Promise<boolean>;
+  /** Returns true if the files of a mounted volume have the host's IDs of `userns-remap`. */
+  hasShiftedOwners(volume: Volume): Promise<boolean>;
 }

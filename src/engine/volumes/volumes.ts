@@ -300,6 +300,10 @@ export class Volumes {
     return path;
   }
 
+  hasShiftedOwners(volume: Volume): Promise<boolean> {
+    return this.#options.store.hasShiftedOwners(volume);
+  }
+
   /**
    * Mounts the volumes of a stopped container and returns a function that releases them. Throws if
    * a volume cannot be mounted.

@@ -45,7 +45,8 @@ export async function handOverVolumes(session: Session, record: GroupRecord): Pr
     if (copies.length > 0) await stopForCopy(session, record);
     const idleMs = Math.max(copyIdleMs, session.settings.waitMs);
     for (const { volume, paths } of copies) {
-      const purpose = paths.remap ? "to convert its owners" : "to another file system";
+      const purpose =
+        paths.remap && !paths.keepsOwners ? "to convert its owners" : "to another file system";
       session.print(`Copying volume ${volume.name} on ${volume.node} ${purpose}`);
       const operations = session.operations(volume.node);
       const staged = await operations.stageCopy({ ...paths, idleMs });
@@ -68,11 +69,12 @@ export async function handOverVolumes(session: Session, record: GroupRecord): Pr
   await session.save();
 }
 
-/** The result has a mapping only if the volume's shifted owners are to be converted. */
+/** Returns the volume's paths, and decides whether shifted owners are converted. */
 async function planHandover(session: Session, volume: VolumePlan): Promise<VolumePaths | null> {
   const { name, node, remap, keepsOwners } = volume;
   const paths = await findPaths(session, volume);
-  if (paths === null || remap === undefined || keepsOwners) return paths;
+  if (paths === null || remap === undefined) return paths;
+  if (keepsOwners) return { ...paths, remap, keepsOwners };
   const reason = await session.operations(node).findReasonToKeepOwners({ ...paths, remap });
   if (reason === null) return { ...paths, remap };
   session.print(
@@ -80,7 +82,7 @@ async function planHandover(session: Session, volume: VolumePlan): Promise<Volum
   );
   // An earlier attempt may have left a copy.
   await session.operations(node).cancelCopy(paths);
-  return paths;
+  return { ...paths, remap, keepsOwners: true };
 }
 
 /**

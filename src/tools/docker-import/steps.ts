@@ -192,7 +192,7 @@ export async function finish(session: Session): Promise<void> {
     await session.save();
   }
   for (const volume of journal.groups.flatMap(({ linkedVolumes }) => linkedVolumes ?? [])) {
-    session.print(`Do not delete ${volume}; it is a mount or a link, so Shoal uses it in place`);
+    session.print(`Do not delete ${volume}; it cannot be moved, so Shoal uses it in place`);
   }
   for (const { Name } of journal.leftBehind ?? []) {
     const path = journalPath(session.settings.stateDirectory);

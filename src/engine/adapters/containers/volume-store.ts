@@ -15,9 +15,11 @@ import { refuseIfMounted, removeIfEmpty, removeTree } from "../../../io/files/re
 import * as userPaths from "../../../io/user-paths/user-paths.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import type { IdMapping } from "../../../model/user-namespace.ts";
 import { isVolumeName, type Volume } from "../../../model/volume.ts";
 import type { VolumeStore } from "../../volumes/volume-store.ts";
 import { placeFiles } from "./project-files/place-files.ts";
+import { hasShiftedOwners } from "./shifted-volume.ts";
 import { fillVolume, imageMountName, withMountedLayers } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";
 
@@ -40,7 +42,7 @@ export const sealName = "sealed";
 export const copiesDirectoryName = ".copies";
 
 /** Creates the volume store in `dataRoot`. */
-export function createVolumeStore(dataRoot: string): VolumeStore {
+export function createVolumeStore(dataRoot: string, remap?: IdMapping): VolumeStore {
   const root = join(dataRoot, "volumes");
   const getMountpoint = (name: string) => join(root, name, "_data");
   const mounts = new VolumeMounts();
@@ -145,11 +147,18 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     },
     mount: (volume) => mounts.mount(volume),
     unmount: (volume) => mounts.unmount(volume),
-    populate: (volume, request) => fillVolume(root, volume.name, request),
-    placeFiles: ({ mountpoint }, request) =>
-      placeFiles(mountpoint, request, {
+    hasShiftedOwners: ({ mountpoint }) => hasShiftedOwners(mountpoint, remap),
+    async populate({ name, mountpoint }, request) {
+      // The image's owners are not shifted, and the copy would give one of them the top directory.
+      if (!(await hasShiftedOwners(mountpoint, remap))) await fillVolume(root, name, request);
+    },
+    async placeFiles({ mountpoint }, request) {
+      if (await hasShiftedOwners(mountpoint, remap))
+        throw failure("invalid", "its owners are shifted by userns-remap; use another name for it");
+      return await placeFiles(mountpoint, request, {
         withImage: (use) => withMountedLayers(root, request.layers, use),
-      }),
+      });
+    },
     resolveSubpath: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
     async hasOwnData({ name, mountpoint }) {
       try {

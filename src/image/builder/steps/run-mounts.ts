@@ -121,7 +121,7 @@ export async function openRunMounts(
   mounts: readonly RunMount[],
   workingDir: string,
   caches: CacheMounts,
-  openBindSource: (mount: RunMount) => Promise<string>,
+  openBindSource: (mount: RunMount) => Promise<Pick<Mount, "source" | "overlay">>,
   releases: (() => void)[],
   signal: AbortSignal,
 ): Promise<readonly Mount[]> {
@@ -139,8 +139,7 @@ export async function openRunMounts(
       releases.push(release);
       containerMounts.push({ ...mappedBind, source: path, target, readOnly });
     } else if (mount.type === "bind") {
-      const source = await openBindSource(mount);
-      containerMounts.push({ ...mappedBind, source, target, readOnly });
+      containerMounts.push({ ...mappedBind, ...(await openBindSource(mount)), target, readOnly });
     }
   }
   return containerMounts;

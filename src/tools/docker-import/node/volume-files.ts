@@ -24,7 +24,7 @@ import { directorySize } from "../../../io/files/bytes-below.ts";
 import { mountsBelow, syncFileSystem } from "../../../io/files/mount.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
 import { failure } from "../../../lib/errors.ts";
-import { isHostId } from "../../../model/subordinate-ids.ts";
+import { isContainerId, isHostId } from "../../../model/subordinate-ids.ts";
 import type { IdMapping } from "../../../model/user-namespace.ts";
 import { withDeadline } from "../deadline.ts";
 import { requestTimeoutMs, treeTimeoutMs } from "../limits.ts";
@@ -35,8 +35,10 @@ import { copyUnshifted, findUnmappedOwner } from "./unshift.ts";
 export interface VolumePaths {
   readonly docker: string;
   readonly shoal: string;
-  /** The mapping by which the owners in Docker's directory are shifted. A copy converts them. */
+  /** The mapping by which the owners in Docker's directory are shifted. */
   readonly remap?: IdMapping | undefined;
+  /** Unless it is set, a copy converts the shifted owners. */
+  readonly keepsOwners?: true;
 }
 export type DirectoryState = "missing" | "empty" | "data";
 /** `external` means that the operator has mounted or linked the data, so it stays where it is. */
@@ -106,7 +108,11 @@ export async function moveVolume(paths: VolumePaths): Promise<MoveResult> {
     throw failure("failed-precondition", `${reason}; restore the link`);
   }
   if (await isExternal(paths.docker)) return "external";
-  if (paths.remap !== undefined) return "needs-copy";
+  if (paths.remap !== undefined) {
+    if (!paths.keepsOwners) return "needs-copy";
+    // Without the link, the engine would take this owner for an ID that is not shifted.
+    if (isContainerId(paths.remap.uids, (await stat(paths.docker)).uid)) return "external";
+  }
   try {
     await rename(paths.docker, moved);
   } catch (error) {
@@ -137,7 +143,8 @@ export async function prepareCopy(paths: VolumePaths): Promise<void> {
 export async function stageCopy(copy: VolumePaths & { readonly idleMs: number }): Promise<string> {
   const staged = choosePath(copy, copyingPrefix);
   try {
-    if (copy.remap === undefined) await copyTree(copy.docker, staged, copy.idleMs);
+    if (copy.remap === undefined || copy.keepsOwners)
+      await copyTree(copy.docker, staged, copy.idleMs);
     else await copyUnshifted(copy.docker, staged, copy.remap, copy.idleMs);
     await withDeadline(`flushing ${staged}`, treeTimeoutMs, syncFileSystem(staged));
   } catch (error) {
