@@ -21,7 +21,10 @@ describe.skipIf(!hasDockerd || !isLong)(`a host with userns-remap (long)${skippe
     const names = ["app", "plain", "shared", "sharer", "foreign", task];
     const owners: string[] = [];
     for (const name of names) owners.push(await engine.docker("exec", name, "sh", "-ec", script));
-    return [...owners, await engine.docker("exec", task, "cat", "/run/secrets/key", "/proc/1/uid_map")];
+    return [
+      ...owners,
+      await engine.docker("exec", task, "cat", "/run/secrets/key", "/proc/1/uid_map"),
+    ];
   };
   let expected: readonly string[] = [];
 
@@ -33,7 +36,10 @@ describe.skipIf(!hasDockerd || !isLong)(`a host with userns-remap (long)${skippe
       printf 'daemon:300000:1000\\ndaemon:200000:64536\\n' > /etc/subuid
       echo daemon:400000:65536 > /etc/subgid
       ip link add own0 type bridge; ip address add 10.198.0.1/24 dev own0; ip link set own0 up`);
-    await host.start({ canRename: true, dockerSettings: { "userns-remap": "daemon", bridge: "own0" } });
+    await host.start({
+      canRename: true,
+      dockerSettings: { "userns-remap": "daemon", bridge: "own0" },
+    });
     await host.docker("import", await busyboxTar(folder), "busybox");
     const volumes = `${host.dockerRoot}/300000.400000/volumes`;
     original = `${volumes}/app/_data`;
@@ -76,17 +82,45 @@ describe.skipIf(!hasDockerd || !isLong)(`a host with userns-remap (long)${skippe
     await host.node.docker("cp", `${host.node.folder}/docker.json`, "app:/www/copied");
     await host.expectImport(0, `back ${groups}`);
     expect(await use(host)).toEqual(expected);
-    expect(await host.docker("exec", "app", "sh", "-c", "stat -c %u:%g /www /www/*")).toBe("0:0\n0:0\n0:0");
+    expect(await host.docker("exec", "app", "sh", "-c", "stat -c %u:%g /www /www/*")).toBe(
+      "0:0\n0:0\n0:0",
+    );
   }, 180_000);
 
   test("finish converts the owners in a copy, and leaves the original", async () => {
     const before = await listOwners(original);
     await host.expectImport(0, `switch ${groups}`);
-    expect(await host.expectImport(0, "finish")).toMatch(/foreign .* keeps its shifted owners.*of-root/);
+    expect(await host.expectImport(0, "finish")).toMatch(
+      /foreign .* keeps its shifted owners.*of-root/,
+    );
     expect(await use(host.node)).toEqual(expected);
     expect(await host.node.docker("exec", "app", "grep", "-c", "row", "/v/app/rows")).toBe("5");
-    expect(await listOwners(inShoal("app"))).toBe(". 0:0\ncap 1005:7\nrows 0:0\ncap cap_net_raw=ep");
+    expect(await listOwners(inShoal("app"))).toBe(
+      ". 0:0\ncap 1005:7\nrows 0:0\ncap cap_net_raw=ep",
+    );
     expect(await listOwners(inShoal("db"))).toBe(". 0:0\nrows 0:0");
     expect(await listOwners(original)).toBe(before);
   }, 180_000);
+
+  test("a converted volume works with the IDs of a stack, and a shifted one is refused", async () => {
+    const { node } = host;
+    const create = (name: string) =>
+      node.docker(
+        ...[
+          "service",
+          "create",
+          "-d",
+          `--name=own-${name}`,
+          "-l=shoal.userns=on",
+          "--no-resolve-image",
+        ],
+        ...[`--mount=src=${name},dst=/v`, "busybox", "sh", "-c", "touch /v/own && exec sleep 1d"],
+      );
+    await create("app");
+    await expect.poll(() => listOwners(inShoal("app")), { timeout: 30_000 }).toContain("own 0:0");
+    await create("shared");
+    await expect
+      .poll(async () => JSON.stringify(await node.tasks("own-shared")), { timeout: 30_000 })
+      .toContain("its owners are shifted");
+  });
 });

@@ -1,6 +1,7 @@
 /** Refuses what a container with a user namespace cannot have. */
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { buildLabel, type Container } from "../../model/container.ts";
+import { isBuiltInRuntime } from "../../model/runtimes.ts";
 import { getHostConfig } from "../../model/task-options.ts";
 import type { IdRange } from "../../model/user-namespace.ts";
 import type { ContainerUser } from "../oci/user.ts";
@@ -27,7 +28,9 @@ export function refuseHostAccess(container: Container): void {
       "cannot share the host's network namespace when user namespaces are enabled",
     hostConfig?.pidMode === "host" &&
       "cannot share the host PID namespace when user namespaces are enabled",
-    container.runtime && `the runtime ${container.runtime} cannot be used with a user namespace`,
+    container.runtime &&
+      !isBuiltInRuntime(container.runtime) &&
+      `the runtime ${container.runtime} cannot be used with a user namespace`,
   ];
   const conflict = conflicts.find(Boolean);
   if (conflict) throw needsHostIds(container, conflict);
