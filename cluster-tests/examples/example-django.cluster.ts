@@ -44,7 +44,11 @@ describe.skipIf(!hasDjango || !hasPostgres)("the Django example", () => {
   const listTasks = async (...services: string[]) =>
     (await Promise.all(services.map((name) => shop.liveTasks(name)))).flat().map(({ ID }) => ID);
 
-  beforeAll(() => shop.prepare([shop.manager]));
+  beforeAll(async () => {
+    await shop.prepare([shop.manager]);
+    // The other tests of the example run it with the host's IDs.
+    await shop.expectExit(0, "shoal swarm update --userns on");
+  });
   afterAll(() => shop.close());
 
   test("the first deployment migrates once, and serves the site", async () => {

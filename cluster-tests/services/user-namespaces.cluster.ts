@@ -105,10 +105,27 @@ test("a restarted daemon keeps the ranges, and replaces the task's socket", asyn
   expect(await hostUser("shop_job")).toBe(root);
 });
 
+test("names resolve after a restart of the core", async () => {
+  await node.inside("kill", "-KILL", ...(await node.processes(".*shoal-core serve .*")));
+  const resolve = () => shell("shop_web", "wget -qO- shop_db/hostname");
+  expect(await until("the new resolver", resolve)).toBe(await shell("shop_db", "hostname"));
+});
+
 test("an ID beyond the range is refused, and the advice helps", async () => {
   const readId = () => shell("blog_web", "id -u", "-u", "70000");
   await expect(readId()).rejects.toThrow(/user ID 70000 does not exist.* shoal.userns=off/);
   await node.docker("service", "update", "-d", "--label-add", "shoal.userns=off", "blog_web");
   await until("the host's IDs", async () => (await hostUser("blog_web")) === 0 || null);
   expect(await readId()).toBe("70000");
+});
+
+test("a volume that cannot be mapped fails the task, and the advice helps", async () => {
+  await node.docker(...words("volume create -o type=ramfs -o device=ramfs memory"));
+  await create("blog_cache", "--mount source=memory,target=/data");
+  const findError = async () =>
+    (await node.tasks("blog_cache")).find(({ Status }) => Status.Err) ?? null;
+  const { Status } = await until("the failure", findError);
+  expect(Status.Err).toMatch(/memory.*does not support idmapped mounts.* shoal.userns=off/);
+  await node.docker("service", "update", "-d", "--label-add", "shoal.userns=off", "blog_cache");
+  await node.converged("blog_cache", 1);
 });

@@ -29,3 +29,7 @@ export function isNetworkUnreachable(error: unknown): boolean {
 export function isNotPermitted(error: unknown): boolean {
   return /\b(EACCES|EPERM)\b/.test(errorMessage(error));
 }
+
+export function isUnmappableMount(error: unknown): boolean {
+  return /does not support idmapped mounts/.test(errorMessage(error));
+}

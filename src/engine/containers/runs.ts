@@ -80,6 +80,8 @@ export class ContainerRuns {
       return await context.logReceivers.connect(request, waitInForeground, () =>
         native.call("create", request),
       );
+    }).catch((error: unknown) => {
+      throw context.userNamespaces.handleFailure(entry.container, error);
     });
     table.change(entry, { pid, ...(request.runtime !== undefined && { sandboxed }) });
     await releaseImageMounts(context, entry.container);

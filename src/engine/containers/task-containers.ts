@@ -138,7 +138,9 @@ export class TaskContainers {
         .catch(async (error: unknown) => {
           // The container was created earlier, but the response was lost in a crash. The ID proves
           // that it belongs to this request.
-          if (!isNativeError(error, "already-exists")) throw error;
+          if (!isNativeError(error, "already-exists")) {
+            throw context.userNamespaces.handleFailure(container, error);
+          }
           return await native.call("state", { containerId: request.id });
         });
       entry.existsInCore = true;

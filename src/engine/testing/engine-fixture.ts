@@ -67,6 +67,7 @@ export class EngineFixture {
       host: { ...fakeHostFacts(), hasSelinux: () => this.hasSelinux, selinux: this.selinux },
       userNamespaceHost: {
         support: async () => ({ problem: this.userNamespaceProblem, mapsTmpfs: true }),
+        recheck: () => {},
         readReservedIds: async () => [],
         loadRanges: async () => new Map(this.idRanges),
         saveRanges: async (ranges) => {

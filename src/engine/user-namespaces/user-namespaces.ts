@@ -1,5 +1,7 @@
 /** Decides which of the host's IDs a new container gets. */
-import { failure } from "../../lib/errors.ts";
+
+import { errorMessage, failure } from "../../lib/errors.ts";
+import { isUnmappableMount } from "../../lib/system-errors.ts";
 import type { Container } from "../../model/container.ts";
 import {
   type IdMapping,
@@ -8,12 +10,15 @@ import {
   type UserNamespaceSupport,
 } from "../../model/user-namespace.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
+import { needsHostIds } from "./conflicts.ts";
 import { type ReservedIds, rangesMax, selectRange } from "./id-ranges.ts";
 
 const listedNamesMax = 5;
 
 export interface UserNamespaceHost {
   support(): Promise<UserNamespaceSupport>;
+  /** Tests the host again in the background. */
+  recheck(): void;
   readReservedIds(): Promise<readonly ReservedIds[]>;
   /** Returns the first host ID of each owner, in the order in which they were saved. */
   loadRanges(): Promise<Map<string, number>>;
@@ -59,6 +64,16 @@ export class UserNamespaces {
   ): Promise<Pick<Container, "userNamespace" | "idMapping">> {
     const idMapping = await this.mappingFor(request);
     return { ...(request && { userNamespace: request }), ...(idMapping && { idMapping }) };
+  }
+
+  /**
+   * Returns the error to report after the core has failed to create a container. The host may have
+   * lost its support, and then must get no further task.
+   */
+  handleFailure(container: Container, error: unknown): unknown {
+    if (container.idMapping === undefined) return error;
+    this.#options.host.recheck();
+    return isUnmappableMount(error) ? needsHostIds(container, errorMessage(error)) : error;
   }
 
   /** Returns the warnings for `docker info`. */

@@ -13,16 +13,22 @@ const recheckMs = 60_000;
 export function createUserNamespaceHost(coreBinary: string, dataRoot: string): UserNamespaceHost {
   const rangesPath = join(dataRoot, "user-namespaces.json");
   let support: Promise<UserNamespaceSupport> | null = null;
+  let isCheckPending = false;
   const check = async () => {
+    isCheckPending = true;
     const result = await checkUserNamespaces(coreBinary, dataRoot);
     support = Promise.resolve(result);
-    if (result.problem !== null) setTimeout(check, recheckMs).unref();
+    isCheckPending = result.problem !== null;
+    if (isCheckPending) setTimeout(check, recheckMs).unref();
     return result;
   };
   return {
     support() {
       support ??= check();
       return support;
+    },
+    recheck() {
+      if (!isCheckPending) void check();
     },
     async readReservedIds() {
       const accounts = (await readAll(["/etc/passwd", "/etc/group"])).matchAll(

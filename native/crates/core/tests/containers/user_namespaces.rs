@@ -56,13 +56,13 @@ fn run_idle(core: &Core) -> Value {
 fn files_have_the_same_owners_on_disk_as_in_the_container() {
     let Some(core) = start(&[]) else { return };
     run_idle(&core);
-    let script = "echo >>/etc/passwd; rm /etc/group; touch /new /volume/new
-        chown 5:6 /new /volume/new; stat -c %u:%g / /etc/passwd /new >/dev/stdout";
+    let script = "echo >>/etc/plain; rm /bin/cat; touch /new /volume/new
+        chown 5:6 /new /volume/new; stat -c %u:%g / /etc/plain /new >/dev/stdout";
     let output = Stream::open(&core, core.exec("a", "e", &["sh", "-ec", script])).rest();
     assert_eq!(output, ("0:0\n0:0\n5:6\n".into(), String::new()));
     for (path, owner) in [
-        ("containers/a/upper/etc/passwd", (0, 0)),
-        ("containers/a/upper/etc/group", (0, 0)),
+        ("containers/a/upper/etc/plain", (0, 0)),
+        ("containers/a/upper/bin/cat", (0, 0)),
         ("containers/a/upper/new", (5, 6)),
         ("host/new", (5, 6)),
     ] {
@@ -135,7 +135,7 @@ fn no_mapped_mount_reaches_the_host() {
     let Some(core) = start(&["unshare", "--mount", "--propagation", "shared"]) else {
         return;
     };
-    let script = "grep -E ' (shared|master):' /proc/self/mountinfo; stat -c %u /etc/passwd";
+    let script = "grep -E ' (shared|master):' /proc/self/mountinfo; stat -c %u /etc/plain";
     let (_, mapped) = core.run_script("a", script, |create| map_ids(&core, create));
     let (_, ordinary) = core.run_script("b", script, |_| {});
     assert_eq!([mapped, ordinary], ["0\n", "0\n"]);
