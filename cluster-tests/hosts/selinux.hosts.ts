@@ -61,9 +61,21 @@ rm -r /var/backups/guestbook`);
   return labels.split(/\s+/);
 }
 
+async function runInUserNamespace(): Promise<void> {
+  const flags = "--label shoal.userns=on --secret word --mount src=mapped,dst=/v --init";
+  await sh(`echo text | docker secret create word -
+docker service create --quiet --name mapped --no-resolve-image ${flags} redis:7 sleep 9999`);
+  const script = "cp /run/secrets/word /v; cat /v/word /proc/self/uid_map";
+  const output = await sh(`docker exec $(docker ps -qf name=mapped) sh -ec '${script}'`);
+  expect(output).toMatch(/^text\s+0 +[1-9]\d+ +65536$/);
+  await sh("docker service rm mapped; docker secret rm word");
+}
+
 test("selinux: the tutorial runs without selinux-enabled", async () => {
   expect(await followTutorial()).toEqual([unconfined, unconfined]);
 });
+
+test("selinux: a user namespace works without selinux-enabled", runInUserNamespace);
 
 test("selinux: the manual's commands turn the setting on", async () => {
   const page = await readPage("docs/operate/selinux.md", { addresses: [], releaseUrl });
@@ -77,6 +89,8 @@ test("selinux: the tutorial runs with selinux-enabled", async () => {
   const labels = new Set(await followTutorial());
   expect([...labels]).toEqual([expect.stringMatching(confined), expect.stringMatching(confined)]);
 });
+
+test("selinux: a user namespace works with selinux-enabled", runInUserNamespace);
 
 test("selinux: a container cannot read the :Z files of another, and can read its :z files", async () => {
   await sh("mkdir -p /srv/private /srv/shared; echo old > /srv/private/old");

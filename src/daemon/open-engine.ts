@@ -340,6 +340,7 @@ export async function describeNode(
     encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
     userNamespaces: await engine.userNamespaces.support(),
+    ...(config.selinuxEnabled && hostFacts.hasSelinux() && { selinux: true }),
     ...(volumeDrivers.length > 0 && { volumeDrivers }),
     ...(devices.length > 0 && { devices }),
     ...(runtimes.length > 0 && { runtimes }),

@@ -93,6 +93,8 @@ export interface NodeDescription {
   readonly runtimes?: readonly string[];
   /** Absent in earlier releases, which run every container with the host's IDs. */
   readonly userNamespaces?: UserNamespaceSupport;
+  /** The node gives containers SELinux labels. */
+  readonly selinux?: true;
   /** Absent if the node has none, or runs an earlier release. */
   readonly conditions?: readonly NodeCondition[];
   /** The part of `resources.memoryBytes` that tasks cannot reserve. Absent in earlier releases. */

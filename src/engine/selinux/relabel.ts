@@ -4,6 +4,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { hasProjectFiles } from "../../model/image-mounts.ts";
+import { bindsHostPath } from "../../model/task-volumes.ts";
 import type { HostFacts } from "../containers/records.ts";
 import { joinedContainerId } from "../containers/shared-namespaces.ts";
 import type { WaitFor } from "../containers/slow-steps.ts";
@@ -83,14 +84,13 @@ async function labelGeneratedFiles(
 async function findPathToRelabel(
   { host, volumes }: RelabelContext,
   selinux: Selinux,
-  { kind, source, relabel }: MountPoint,
+  { kind, source, relabel, overlay }: MountPoint,
   mountedPath: string,
 ): Promise<string | null> {
-  if (kind !== "volume" && kind !== "bind") return null;
+  // The core mounts an overlay with the container's label.
+  if ((kind !== "volume" && kind !== "bind") || overlay !== undefined) return null;
   const volume = kind === "volume" ? volumes.list().find(({ name }) => name === source) : undefined;
-  const boundPath = /(^|,)r?bind(,|$)/.test(volume?.options["o"] ?? "")
-    ? volume?.options["device"]
-    : undefined;
+  const boundPath = bindsHostPath(volume?.options ?? {}) ? volume?.options["device"] : undefined;
   const isHostPath = kind === "bind" || boundPath !== undefined;
   if (isHostPath && relabel === undefined) return null;
   const path = await host.realPath(mountedPath);

@@ -1,4 +1,5 @@
 /** The rights that the options in the label `shoal.container` need. */
+
 import {
   type ContainerOptions,
   containerOptions,
@@ -12,6 +13,7 @@ import {
   requireAdmin,
   requireGrant,
 } from "./rule.ts";
+import { checkSelinuxOption } from "./selinux-rules.ts";
 
 /** The tmpfs options other than `bind`, `remount`, `dev` and mount propagation. */
 const harmlessTmpfsOption =
@@ -64,7 +66,8 @@ const optionRules: FieldRules<ContainerOptions> = {
   pid: (_mode, context) => requireAdmin(context, "use the node's PID namespace"),
   privileged: (_value, context) => requireAdmin(context, "run a privileged container"),
   // New labels can lock the node's programs out of a path, even if it is mounted read-only.
-  relabel: needs("unconfined", "change SELinux labels with the mount option z or Z"),
+  relabel: (_value, context) =>
+    checkSelinuxOption(context, "change SELinux labels with the mount option z or Z"),
   security_opt: (options, context) => {
     for (const option of options) {
       const attempt = `use the security option ${option}`;

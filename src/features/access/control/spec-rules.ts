@@ -38,6 +38,7 @@ import {
   requireAdmin,
   requireGrant,
 } from "./rule.ts";
+import { checkSelinuxOption } from "./selinux-rules.ts";
 import { isVisible } from "./visibility.ts";
 import { checkVolumeLabels } from "./volume-labels.ts";
 
@@ -114,7 +115,7 @@ export const containerRules: FieldRules<ContainerSpec> = {
     for (const mount of mounts) checkMount(mount, context);
   },
   noNewPrivileges: "free",
-  selinuxDisabled: (_value, context) => requireGrant(context, "unconfined", "disable SELinux"),
+  selinuxDisabled: (_value, context) => checkSelinuxOption(context, "disable SELinux"),
   selinuxContext: (_value, context) =>
     requireGrant(context, "unconfined", "set an SELinux context"),
   appArmorDisabled: (_value, context) => requireGrant(context, "unconfined", "disable AppArmor"),

@@ -126,7 +126,6 @@ export const forbiddenSpecs: Readonly<Record<string, ForbiddenSpec>> = {
   "all capabilities": granted(withContainer({ capabilityAdd: ["ALL"] }), "capability:ALL"),
   "disabled seccomp": granted(withContainer({ seccomp: "unconfined" }), "unconfined"),
   "a seccomp profile": granted(withContainer({ seccomp: { profile: "{}" } }), "unconfined"),
-  "disabled SELinux": granted(withContainer({ selinuxDisabled: true }), "unconfined"),
   "disabled AppArmor": granted(withContainer({ appArmorDisabled: true }), "unconfined"),
   "a discovery socket": granted(withLabel("shoal.api", "discover"), "discover"),
   "a socket with another user's rights": adminOnly(withLabel("shoal.api", "user:other")),
