@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { allLabels, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
-import { aMount, aNetwork, aService, aTask, instant } from "../../../model/testing/rows.ts";
+import { aMount, aNetwork, aNode, aService, aTask, instant } from "../../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { stackLabel, type UserSpec } from "../model/user.ts";
@@ -65,6 +65,19 @@ describe.each(Object.entries(forbiddenSpecs))(
     });
   },
 );
+
+test.each([
+  withContainer({ selinuxDisabled: true }),
+  withLabel("shoal.container", '{"relabel":{"/data":"z"}}'),
+])("an SELinux option needs a grant only if a node applies it: %#", (spec) => {
+  const node = aNode("labeling");
+  const description = node.description && { ...node.description, selinux: true as const };
+  const view = createSwarmView(insertRow("nodes", { ...node, description }));
+  const actions = [insertRow("services", aService("s", { spec }))];
+  expect(create(ana, spec)).not.toThrow();
+  expect(() => checkActions(ana, view, actions)).toThrow("SELinux");
+  expect(() => checkActions({ ...ana, grants: ["unconfined"] }, view, actions)).not.toThrow();
+});
 
 test.each<[string, ServiceSpec]>([
   ["a port in the range", withPort(8099)],
