@@ -74,18 +74,19 @@ export function findMappingProblem(
 }
 
 /**
- * A task that must have a namespace requests it even without support, so that it fails to start.
+ * Only the managers let a task fall back, so a node that has lost its support fails to start it.
  * The owner comes from the service's stack label, which only admins can choose freely.
  */
-export function userNamespaceOfTask(
-  { serviceName, serviceLabels, spec }: Pick<Task, "serviceName" | "serviceLabels" | "spec">,
-  support: UserNamespaceSupport,
-): UserNamespaceRequest | undefined {
+export function userNamespaceOfTask({
+  serviceName,
+  serviceLabels,
+  hostIdsReason,
+}: Pick<Task, "serviceName" | "serviceLabels" | "hostIdsReason">):
+  | UserNamespaceRequest
+  | undefined {
   const mode = readUserNamespaceMode(serviceLabels);
   if (mode === "off") return { kind: "host" };
-  const fallsBack =
-    mode === "preferred" && findMappingProblem(getMappingNeed(spec), support) !== null;
-  if (mode === "unset" || fallsBack) return undefined;
+  if (mode === "unset" || (mode === "preferred" && hostIdsReason !== undefined)) return undefined;
   const stack = getStack(serviceLabels);
   return { kind: "private", owner: stack ? stackOwner(stack) : `service:${serviceName}` };
 }
@@ -101,8 +102,8 @@ export function findNodeProblem(need: MappingNeed | null, { description }: Node)
 }
 
 /** Returns true if the task has not started, and must not start on a release that ignores its labels. */
-export function awaitsUserNamespace({ serviceLabels, status }: Task): boolean {
-  return isBefore(status.state, "running") && readUserNamespaceMode(serviceLabels) === "on";
+export function awaitsUserNamespace(task: Task): boolean {
+  return isBefore(task.status.state, "running") && userNamespaceOfTask(task)?.kind === "private";
 }
 
 export function withUserNamespaceSource<T extends { readonly labels: Labels }>(

@@ -70,6 +70,8 @@ test.each([
   (serviceLabels, problem, request) => {
     const labels = { "com.docker.stack.namespace": "other", "shoal.userns": "off" };
     const task = { serviceName: "web", serviceLabels, spec: withContainer({ labels }).task };
-    expect(userNamespaceOfTask(task, { problem, mapsTmpfs: true })).toEqual(request);
+    expect(
+      userNamespaceOfTask({ ...task, ...(problem !== null && { hostIdsReason: problem }) }),
+    ).toEqual(request);
   },
 );

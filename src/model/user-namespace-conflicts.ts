@@ -7,6 +7,7 @@ import { isBuiltInRuntime } from "./runtimes.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { ContainerSpec, Mount } from "./task.ts";
 import { withSpecOptions } from "./task-options.ts";
+import { bindsHostPath, isRemoteFileSystem } from "./task-volumes.ts";
 import { idsPerNamespace } from "./user-namespace.ts";
 
 /** The kernel checks these only in the host's user namespace. */
@@ -16,7 +17,6 @@ const hostCapabilities: readonly string[] =
   );
 /** In a user namespace, these no longer let a process exceed its ulimits. */
 const ulimitCapabilities: readonly string[] = ["IPC_LOCK", "SYS_NICE", "SYS_RESOURCE"];
-const networkFileSystems: readonly string[] = ["nfs", "nfs4", "cifs", "smb3"];
 const daemonSocketPattern = /\/(docker|shoal)\.sock$|^(\/var)?\/run\/shoal$/;
 
 export interface HostSetting {
@@ -60,7 +60,7 @@ function* listHostSettings({ labels, task }: ServiceSpec): Generator<HostSetting
       yield { setting: `the mount of the daemon's socket at ${quote(mount.target)}`, remedy };
     }
     const type = mount.volume?.driver?.options["type"] ?? "";
-    if (networkFileSystems.includes(type)) {
+    if (isRemoteFileSystem(type)) {
       yield {
         setting: `the ${type} volume at ${quote(mount.target)}`,
         remedy: "use a local volume",
@@ -111,8 +111,8 @@ export function listRestrictedSettings({ task: { container } }: ServiceSpec): st
 /** Returns the source of a bind mount, or of a local volume that binds a path of the host. */
 function getHostPath({ kind, source, volume }: Mount): string | null {
   if (kind === "bind") return source;
-  const { o: flags = "", device = null } = volume?.driver?.options ?? {};
-  return /(^|,)r?bind(,|$)/.test(flags) ? device : null;
+  const options = volume?.driver?.options ?? {};
+  return bindsHostPath(options) ? (options["device"] ?? null) : null;
 }
 
 function quote(path: string): string {

@@ -325,6 +325,7 @@ export interface AssignedTask {
   readonly attached?: AttachedContainer;
   readonly volumes?: Task["volumes"];
   readonly withdrawnFrom?: Task["withdrawnFrom"];
+  readonly hostIdsReason?: string;
   /** The current labels of the service, whereas `serviceLabels` are fixed when the task is created. */
   readonly policy?: PolicyLabels;
   /** True if the task has not ended, and its service has the label `shoal.scale`. */

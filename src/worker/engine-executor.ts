@@ -111,7 +111,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const container = await engine.create({
         ...request,
         spec: { ...spec, oomScoreAdj },
-        userNamespace: userNamespaceOfTask(task, await engine.userNamespaces.support()),
+        userNamespace: userNamespaceOfTask(task),
         ...(logArchiveDirectory && { logArchiveDirectory }),
       });
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };

@@ -267,6 +267,7 @@ function toAssignedTask(task: Task): AssignedTask {
     ...(task.attached === undefined ? {} : { attached: task.attached }),
     ...(task.volumes === undefined ? {} : { volumes: task.volumes }),
     ...(task.withdrawnFrom === undefined ? {} : { withdrawnFrom: task.withdrawnFrom }),
+    ...(task.hostIdsReason !== undefined && { hostIdsReason: task.hostIdsReason }),
     ...(task.stopReason === "sleep" && { hasSlept: true }),
     ...(task.isRestored === true && { isRestored: true }),
   };

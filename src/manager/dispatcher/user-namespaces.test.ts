@@ -23,3 +23,13 @@ test.each([
     expect(JSON.stringify(sent).match(/(?<="desired":")\w+/g)).toEqual([desired]);
   },
 );
+
+test("a node learns that a task may run without the namespace that it prefers", async () => {
+  const { proposer, clock, addTask, task, connect } = setUp();
+  addTask("t", "n1");
+  const fields = { serviceLabels: { "shoal.userns.source": "expiry" }, hostIdsReason: "too old" };
+  proposer.commit([updateRow("tasks", task("t"), fields)]);
+  const { sent } = connect("n1");
+  await clock.advance(100);
+  expect(JSON.stringify(sent)).toMatch(/"desired":"running".*"hostIdsReason":"too old"/);
+});

@@ -15,9 +15,9 @@ import { getTaskLabels } from "../common/lookup.ts";
 import { adviseOnUnappliedPolicy, findUnappliedPolicy } from "../common/user-namespace-policy.ts";
 
 /** Returns why a task that only prefers a user namespace gets none on the node, or null. */
-export function findFallbackReason(view: View, task: Task, nodeId: string | null): string | null {
+export function findFallbackReason(view: View, task: Task, nodeId: string): string | null {
   if (readUserNamespaceMode(task.serviceLabels) !== "preferred") return null;
-  const node = view.table("nodes").get(nodeId ?? "");
+  const node = view.table("nodes").get(nodeId);
   return node === undefined ? null : findNodeProblem(getMappingNeed(task.spec), node);
 }
 
@@ -28,7 +28,7 @@ export function explainUserNamespace(view: View, task: Task): string[] {
   const policy = findUnappliedPolicy(view, labels);
   const advice = policy === null ? [] : [adviseOnUnappliedPolicy(policy, task.serviceName)];
   if (hasUserNamespace(task.serviceLabels)) {
-    const fallback = task.hostIdsReason ?? findFallbackReason(view, task, task.nodeId);
+    const fallback = task.hostIdsReason ?? null;
     const verb = task.status.state === "running" ? "has" : "asks for";
     return [
       fallback === null

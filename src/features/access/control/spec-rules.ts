@@ -83,6 +83,8 @@ const mountRules: FieldRules<Mount> = {
   nonRecursive: "free",
   writableBelow: "free",
   imageSubpath: "free",
+  mapIds: "admin",
+  overlay: "admin",
   volume: (options, context) => checkFields(volumeOptionRules, options, context),
 };
 

@@ -107,6 +107,7 @@ test("a stack that expires says where it has the host's IDs", async () => {
   expect((await deploy(3_600_000)).Warnings.join()).toContain("a task there has the host's IDs");
   await swarm.settle();
   swarm.setSupport(capable);
+  expect(swarm.owners()).toEqual(["unset"]);
   expect(swarm.explain()).toMatch(/it has the host's IDs.*Linux is too old/);
   await swarm.kill("st_web");
   expect(swarm.explain()).toContain("it has a user namespace, because its stack");

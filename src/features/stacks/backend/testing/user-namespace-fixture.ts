@@ -42,10 +42,10 @@ export class UserNamespaceFixture extends ReleaseFixture {
     }
   }
 
-  /** Returns the owner of each live task's IDs on a capable node, `host`, or `unset`. */
+  /** Returns the owner of each live task's IDs, `host`, or `unset`. */
   owners(): readonly string[] {
     return this.liveTasks().map((task) => {
-      const request = userNamespaceOfTask(task, capable);
+      const request = userNamespaceOfTask(task);
       return request?.kind === "private" ? request.owner : (request?.kind ?? "unset");
     });
   }
