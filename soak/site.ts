@@ -74,8 +74,8 @@ export interface HostIds {
     readonly ids: readonly number[];
     readonly ranges: readonly { readonly first: number; readonly size: number }[];
   }[];
-  /** The files in volumes whose owner or group is not root. */
-  readonly nonRootFiles: readonly string[];
+  /** The files in volumes that belong neither to root nor, in a project folder, to the user 1000. */
+  readonly foreignFiles: readonly string[];
 }
 
 export interface Site {

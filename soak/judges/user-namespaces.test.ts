@@ -23,6 +23,6 @@ test.each([
 });
 
 test("a file with an ID of a namespace breaks the promise", () => {
-  const found = { processes: [], nonRootFiles: ["100000:100000 rows"] };
+  const found = { processes: [], foreignFiles: ["100000:100000 rows"] };
   expect(() => checkOwners("n1", found)).toThrow("changed its owner");
 });

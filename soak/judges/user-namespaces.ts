@@ -37,10 +37,10 @@ export function findSharedId(
   return null;
 }
 
-/** The application runs as root, so a file of another owner has got an ID of a namespace. */
-export function checkOwners(node: string, { nonRootFiles }: HostIds): void {
-  if (nonRootFiles.length === 0) return;
-  const details = `${node}:\n${nonRootFiles.join("\n")}`;
+/** The application changes no owner, so a foreign file has got an ID of a namespace. */
+export function checkOwners(node: string, { foreignFiles }: HostIds): void {
+  if (foreignFiles.length === 0) return;
+  const details = `${node}:\n${foreignFiles.join("\n")}`;
   throw new BrokenPromise("owners", "a file of a volume has changed its owner", details);
 }
 

@@ -9,7 +9,8 @@ export async function readHostIds(swarm: Swarm, node: string, dataRoot: string):
       cd "\${file%/*}" && ids=$(grep -E '^[UG]id:' status) && maps=$(cat uid_map gid_map) &&
         echo "process|$id|"$ids"|"$maps
     done 2>/dev/null
-    find ${dataRoot}/volumes/*/_data ! \\( -uid 0 -gid 0 \\) -printf 'file|%U:%G %p\\n' 2>/dev/null || true`;
+    find ${dataRoot}/volumes/*/_data ! \\( -uid 0 -gid 0 \\) ! \\( -uid 1000 -gid 1000 -path '*_files.*' \\) \\
+      -printf 'file|%U:%G %p\\n' 2>/dev/null || true`;
   const rows = (await swarm.machine("ssh", node, script)).split("\n").map((row) => row.split("|"));
   return {
     processes: rows
@@ -22,6 +23,6 @@ export async function readHostIds(swarm: Swarm, node: string, dataRoot: string):
           size: Number(size),
         })),
       })),
-    nonRootFiles: rows.flatMap(([kind, file = ""]) => (kind === "file" ? file : [])),
+    foreignFiles: rows.flatMap(([kind, file = ""]) => (kind === "file" ? file : [])),
   };
 }

@@ -52,9 +52,9 @@ export function withUserNamespaceSettings(labels: Labels, flags: Flags): Labels 
 export async function reportUncoveredServices(cli: Cli, flags: Flags): Promise<void> {
   if (!userNamespaceFlags.some(({ name }) => flags.has(name))) return;
   const info = await cli.engine().json<WarningsJson>("GET", "/info");
-  for (const line of info?.Warnings ?? []) {
+  for (const warning of info?.Warnings ?? []) {
     // A manager of an earlier release stores the labels, and warns that it does not know them.
-    const isUnknown = line.includes(`swarm label "${shoalLabels.userNamespace.key}`);
-    if (isUnknown || line.startsWith(userNamespaceWarningPrefix)) warn(cli, escapeLine(line));
+    const isUnknown = warning.includes(`swarm label "${shoalLabels.userNamespace.key}`);
+    if (isUnknown || warning.startsWith(userNamespaceWarningPrefix)) warn(cli, escapeLine(warning));
   }
 }
