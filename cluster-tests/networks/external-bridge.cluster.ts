@@ -121,6 +121,8 @@ test("removing the containers and networks leaves the bridges as they were", asy
   expect(await exec("web", "ls /sys/class/net")).not.toContain("eth0");
   expect(await describeBridges()).toBe(original);
   expect(await sh("cat /proc/sys/net/ipv4/conf/lone0/route_localnet")).toBe("0");
-  expect(await sh("nft list ruleset; iptables -S")).not.toMatch(/lone0|empty0|veth/);
+  expect(await sh("nft list ruleset; iptables -S")).not.toMatch(
+    /10\.199\.0\.65|10\.197\.|fd00:197|veth/,
+  );
   expect(await sh(ask(remote), guest)).toBe(guest.address);
 });
