@@ -17,8 +17,9 @@ const connect = `python3 -c 'from socket import *; socket(AF_UNIX).connect("/var
 const enforcingGuest = once(async () => {
   const guest = await Guest.bootSystem("debian-13-selinux", "hosts-selinux");
   if ((await guest.sh("getenforce")) === "Enforcing") return guest;
-  // The policy does not cover cloud-init, and the driver wrote its files before the policy was loaded.
-  await guest.sh(`dpkg --purge cloud-init; restorecon -RF /etc /root /var
+  // Debian's own cloud-init and haproxy.service cause denials, and Shoal uses neither.
+  // The driver wrote its files before the policy was loaded.
+  await guest.sh(`dpkg --purge cloud-init; systemctl disable haproxy; restorecon -RF /etc /root /var
 sed -i s/^SELINUX=.*/SELINUX=enforcing/ /etc/selinux/config`);
   await guest.reboot();
   expect(await guest.sh(`: > ${auditLog}; getenforce`)).toBe("Enforcing");
