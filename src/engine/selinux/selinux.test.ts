@@ -38,8 +38,14 @@ function aMount(source: string, relabel?: Mount["relabel"]): Mount {
     kind: source.startsWith("/") ? "bind" : "volume",
     source,
     target: `/mnt/${source}`,
-    ...{ readOnly: false, propagation: null, sizeBytes: null, mode: null, volume: null },
-    ...{ createSource: false, nonRecursive: false, ...(relabel && { relabel }) },
+    readOnly: false,
+    propagation: null,
+    sizeBytes: null,
+    mode: null,
+    volume: null,
+    createSource: false,
+    nonRecursive: false,
+    ...(relabel && { relabel }),
   };
 }
 

@@ -6,7 +6,7 @@ import { errorMessage, failure } from "../../../lib/errors.ts";
 import { formatContext, parseContext } from "../../../model/selinux.ts";
 import type { Selinux } from "../../selinux/selinux.ts";
 
-/** @limit Containers: Time to set the SELinux labels of one mount. The container does not start. */
+/** @limit Containers: Time to set the SELinux labels of one mount, in milliseconds. The container does not start. */
 const relabelTimeoutMs: number = 30 * 60_000;
 const lookupTimeoutMs = 30_000;
 /** The type that package/shoal.cil defines for the files that containers share. */
