@@ -185,6 +185,16 @@ export const filters: readonly NodeFilter[] = [
   conditionFilter,
 ];
 
+/** Returns what the node lacks for such a task, whatever else runs there, or null. */
+export function findMissingSupport(
+  requirements: TaskRequirements,
+  candidate: Candidate,
+): string | null {
+  const lasting: readonly NodeFilter[] = [platform, release, runtimeFilter, userNamespaceFilter];
+  const filter = lasting.find(({ admits }) => !admits(requirements, candidate));
+  return filter?.rejectionReason(requirements, candidate) ?? null;
+}
+
 /**
  * Returns the first filter that rejects the node for the group, or null if the node is suitable.
  */

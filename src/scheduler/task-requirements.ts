@@ -6,6 +6,7 @@ import type { DeviceReservation } from "../model/device-reservations.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
+import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
 import { findMandatoryNeed, type MappingNeed } from "../model/task-user-namespace.ts";
 import { listRequiredDrivers } from "../model/volume-driver.ts";
@@ -56,6 +57,19 @@ export interface TaskRequirements {
 export interface Platform {
   readonly os: string;
   readonly architecture: string;
+}
+
+/** Returns the requirements of a task that the service would create now, without its networks. */
+export function serviceRequirements({ id, spec, specVersion }: Service): TaskRequirements {
+  return taskRequirements({
+    serviceId: id,
+    serviceName: spec.name,
+    serviceLabels: spec.labels,
+    specVersion,
+    spec: spec.task,
+    hostPorts: spec.ports.filter(({ mode }) => mode === "host"),
+    attachments: [],
+  });
 }
 
 export function taskRequirements(

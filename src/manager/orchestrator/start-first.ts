@@ -8,7 +8,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { createCandidate } from "../../scheduler/candidate.ts";
 import { findRejectingFilter } from "../../scheduler/filters.ts";
 import { buildNodeView } from "../../scheduler/node-view.ts";
-import { taskRequirements } from "../../scheduler/task-requirements.ts";
+import { serviceRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { dataLocation } from "../common/data-location.ts";
@@ -85,21 +85,8 @@ export function isEligible({ spec }: Service, node: Node): boolean {
 }
 
 /** Returns true if a new task of the service fits beside the tasks that the node has. */
-export function fitsOn(
-  { id, spec, specVersion }: Service,
-  node: Node,
-  view: View,
-  now: InstantMs,
-): boolean {
-  const requirements = taskRequirements({
-    serviceId: id,
-    serviceName: spec.name,
-    serviceLabels: spec.labels,
-    specVersion,
-    spec: spec.task,
-    hostPorts: spec.ports.filter(({ mode }) => mode === "host"),
-    attachments: [],
-  });
+export function fitsOn(service: Service, node: Node, view: View, now: InstantMs): boolean {
+  const requirements = serviceRequirements(service);
   // If the node is not ready, the new task waits for it, and the old task keeps serving meanwhile.
   const ready = { ...node, state: "ready" } as const;
   const nodeView = buildNodeView(ready, view.table("tasks").by("node", node.id), now);

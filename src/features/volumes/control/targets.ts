@@ -15,8 +15,12 @@ import { isAsleep } from "../../../model/sleep.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import { isPerSlot, localVolumes } from "../../../model/task-volumes.ts";
+import { createCandidate } from "../../../scheduler/candidate.ts";
 import { explainNodes } from "../../../scheduler/explain.ts";
+import { findMissingSupport } from "../../../scheduler/filters.ts";
+import { buildNodeView } from "../../../scheduler/node-view.ts";
 import { schedule } from "../../../scheduler/place.ts";
+import { serviceRequirements } from "../../../scheduler/task-requirements.ts";
 import type { View } from "../../../store/types.ts";
 import { activationOf, type ManagedVolume } from "../model/managed-volume.ts";
 import { serviceVolumes } from "./lookup.ts";
@@ -105,11 +109,19 @@ export function targetProblem(
   const node = view.table("nodes").get(nodeId);
   const problem = nodeProblem(node);
   if (node === undefined || problem !== null) return problem;
-  const excluding = findIdleServices(volumes, nodeId, view).find(
-    ({ spec }) => !meetsConstraints(spec.task.placement, node),
-  );
+  const idle = findIdleServices(volumes, nodeId, view);
+  const excluding = idle.find(({ spec }) => !meetsConstraints(spec.task.placement, node));
   if (excluding !== undefined) {
     return `the node does not meet the constraints ${ofService(excluding.spec.name)}`;
+  }
+  for (const service of idle) {
+    const requirements = serviceRequirements(service);
+    const reason = findMissingSupport(
+      requirements,
+      createCandidate(buildNodeView(node, [], now), requirements),
+    );
+    if (reason !== null)
+      return `the node cannot run the tasks ${ofService(service.spec.name)} (${reason})`;
   }
   // A task that is already on the node has its resources there.
   const arriving = tasks.filter((task) => task.nodeId !== nodeId);

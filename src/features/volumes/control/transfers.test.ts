@@ -422,6 +422,20 @@ describe("the target", () => {
     expect(cluster.runsOn("a")).toEqual(["n1"]);
   });
 
+  test.each([
+    ["shoal.userns", "on"],
+    ["shoal.runtime", "crun"],
+  ])("supports the label %s of a service without replicas", async (key, value) => {
+    const cluster = new TransferCluster();
+    cluster.addVolumes(["db"]);
+    await cluster.addService("db", ["db"], 0);
+    cluster.fixture.updateService("db", {
+      ...cluster.fixture.service("db").spec,
+      labels: { [key]: value },
+    });
+    expect(() => cluster.move("db", "n2")).toThrow("cannot run the tasks of service db");
+  });
+
   test("meets the constraints of a service without replicas", async () => {
     const cluster = new TransferCluster();
     cluster.addVolumes(["db"]);
