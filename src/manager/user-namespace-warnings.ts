@@ -1,5 +1,6 @@
 /** Warns about services whose tasks have the host's IDs although a user may expect a user namespace. */
 
+import { getStack } from "../features/access/model/user.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import {
   findNodeProblem,
@@ -13,7 +14,11 @@ import { listRestrictedSettings } from "../model/user-namespace-conflicts.ts";
 import type { View } from "../store/types.ts";
 import { meetsConstraints } from "./common/constraints.ts";
 import { nodeName } from "./common/lookup.ts";
-import { adviseOnUnappliedPolicy, findUnappliedPolicy } from "./common/user-namespace-policy.ts";
+import {
+  adviseOnUnappliedPolicy,
+  findUnappliedPolicy,
+  readRequirements,
+} from "./common/user-namespace-policy.ts";
 import { findUserNamespaceRefusal } from "./common/user-namespace-refusal.ts";
 
 /** @limit Services and the swarm: Services that `docker info` names because they lack a user namespace. It counts the others. */
@@ -45,10 +50,30 @@ export function uncoveredServiceWarnings(view: View): string[] {
     .flatMap(({ spec }) => describeUnapplied(view, spec));
   const rest = uncovered.length - lines.length;
   if (rest > 0) lines.push(`${rest} more services are not covered yet`);
-  return lines.map((line) => `${userNamespaceWarningPrefix}${line}`);
+  return [...lines, ...describeMistakenRequirements(view)].map(
+    (line) => `${userNamespaceWarningPrefix}${line}`,
+  );
 }
 
-function describeUnapplied(view: View, spec: ServiceSpec): string[] {
+/** A requirement can precede its stack, but the name of a user or a service is probably a mistake. */
+function describeMistakenRequirements(view: View): string[] {
+  const [cluster] = view.table("clusters").all();
+  const { stacks } = readRequirements(cluster?.spec.labels ?? {});
+  if (stacks.length === 0) return [];
+  const existing = new Set(
+    [...view.table("services").all()].map(({ spec }) => getStack(spec.labels)),
+  );
+  return stacks
+    .filter((name) => !existing.has(name))
+    .flatMap((name) => {
+      const [user] = view.table("users").by("name", name);
+      const [service] = view.table("services").by("name", name.toLowerCase());
+      const advice = user ? `for the user, write user:${name}` : "name the service's stack instead";
+      return user || service ? `the requirement ${name} matches no stack; ${advice}` : [];
+    });
+}
+
+export function describeUnapplied(view: View, spec: ServiceSpec): string[] {
   const policy = findUnappliedPolicy(view, spec.labels);
   if (policy === null) return [];
   const [current = null] = view.table("services").by("name", spec.name.toLowerCase());

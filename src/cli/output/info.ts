@@ -2,6 +2,7 @@
 
 import { isMeshRequested } from "../../features/mesh/model/settings.ts";
 import { shoalVersion } from "../../lib/version.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
 import { escapeLine, escapeValues } from "./escape.ts";
 import { bytesSize, humanDuration } from "./units.ts";
@@ -102,6 +103,10 @@ function swarmLines(swarm: SwarmInfoJson): string[] {
     if ((cluster.SubnetSize ?? 0) > 0) lines.push(`  SubnetSize: ${cluster.SubnetSize}`);
     if ((cluster.DataPathPort ?? 0) > 0) lines.push(`  Data Path Port: ${cluster.DataPathPort}`);
     if (isMeshRequested(spec.Labels ?? {})) lines.push("  Mesh: on");
+    if (readLabel(shoalLabels.userNamespace, spec.Labels ?? {}))
+      lines.push("  User Namespaces: on");
+    const required = readLabel(shoalLabels.userNamespaceRequired, spec.Labels ?? {});
+    if (required !== null) lines.push(`  User Namespaces Required: ${required.join(", ")}`);
     lines.push(
       "  Orchestration:",
       `   Task History Retention Limit: ${spec.Orchestration.TaskHistoryRetentionLimit ?? 5}`,

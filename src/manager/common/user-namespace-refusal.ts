@@ -86,7 +86,8 @@ function findStrandedTask(view: View, spec: ServiceSpec, current: Service): stri
     if (slot === 0 || isSticky(spec)) return describe("its task cannot move to another node");
     const dataNodeId = findVolumeNodeId(next, slot, view) ?? dataLocation(next, slot, view)?.nodeId;
     if (dataNodeId === nodeId) return describe("it has the service's volumes");
-    if (!hasAlternative) return describe("no other node can take its task");
+    if (!hasAlternative)
+      return describe("no other node that meets the service's constraints can take its task");
   }
   return null;
 }

@@ -9,10 +9,12 @@ import {
   hasUserNamespace,
   readUserNamespaceMode,
   readUserNamespaceSource,
+  userNamespaceOfTask,
 } from "../../model/task-user-namespace.ts";
 import type { View } from "../../store/types.ts";
 import { getTaskLabels } from "../common/lookup.ts";
-import { adviseOnUnappliedPolicy, findUnappliedPolicy } from "../common/user-namespace-policy.ts";
+import { findUnappliedPolicy } from "../common/user-namespace-policy.ts";
+import { describeUnapplied } from "../user-namespace-warnings.ts";
 
 /** Returns why a task that only prefers a user namespace gets none on the node, or null. */
 export function findFallbackReason(view: View, task: Task, nodeId: string): string | null {
@@ -23,10 +25,19 @@ export function findFallbackReason(view: View, task: Task, nodeId: string): stri
 
 /** Returns clauses for `shoal service explain`, or none if no setting concerns the task's IDs. */
 export function explainUserNamespace(view: View, task: Task): string[] {
-  if (isTerminal(task.status.state)) return [];
+  if (isTerminal(task.status.state)) {
+    const wasMapped = userNamespaceOfTask(task)?.kind === "private";
+    if (task.status.state !== "failed" || !wasMapped) return [];
+    const hasBinds = task.spec.container.mounts.some(({ kind }) => kind === "bind");
+    return [
+      `it had a user namespace${hasBinds ? ", in which it owns no file of its bind mounts" : ""}`,
+    ];
+  }
   const labels = getTaskLabels(view, task);
   const policy = findUnappliedPolicy(view, labels);
-  const advice = policy === null ? [] : [adviseOnUnappliedPolicy(policy, task.serviceName)];
+  const service = view.table("services").get(task.serviceId);
+  const advice =
+    policy === null || service === undefined ? [] : describeUnapplied(view, service.spec);
   if (hasUserNamespace(task.serviceLabels)) {
     const fallback = task.hostIdsReason ?? null;
     const verb = task.status.state === "running" ? "has" : "asks for";

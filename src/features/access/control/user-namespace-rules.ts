@@ -6,6 +6,7 @@ import {
 } from "../../../manager/common/user-namespace-policy.ts";
 import { shoalLabels } from "../../../model/labels.ts";
 import type { Task } from "../../../model/task.ts";
+import { userNamespaceOfTask } from "../../../model/task-user-namespace.ts";
 import { deny, stackLabel } from "../model/user.ts";
 import { type RuleContext, requireGrant } from "./rule.ts";
 
@@ -27,6 +28,7 @@ export function checkUserNamespaceLabel(text: string, context: RuleContext): voi
 
 /** A task from before a requirement keeps running, but the user can start nothing new in it. */
 export function checkTaskUserNamespace(task: Task, { user, view, name, stack }: RuleContext): void {
+  if (task.status.state === "running" && userNamespaceOfTask(task)?.kind === "private") return;
   if (!lacksRequiredUserNamespace(view, { ...task.serviceLabels, [stackLabel]: stack })) return;
   throw deny(
     user,

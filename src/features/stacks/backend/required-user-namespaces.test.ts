@@ -147,3 +147,28 @@ test("new content of a config applies the requirement", async () => {
   await swarm.settle();
   expect(swarm.owners()).toEqual(["stack:st"]);
 });
+
+test.each([
+  ["ci", "for the user, write user:ci"],
+  ["st_web", "name the service's stack"],
+])("the requirement %s is reported as a mistake", async (entry, advice) => {
+  const { swarm } = await start();
+  swarm.setSwarmLabels({ "shoal.userns.required": `${entry},future` });
+  expect(swarm.uncovered()).toContain(advice);
+  expect(swarm.uncovered()).not.toContain("future");
+});
+
+test("a deployer can enter a preview that had a user namespace before the requirement", async () => {
+  const swarm = new UserNamespaceFixture();
+  await swarm.backend.stacks.deploy({ ...defineStack(web()), expires: 3_600_000 }, noOptions);
+  await swarm.settle();
+  swarm.setSwarmLabels({ "shoal.userns.required": "st" });
+  const view = swarm.cluster.store.view();
+  expect(swarm.liveTasks().map((task) => checkTaskAccess(ci, view, task))).toEqual([undefined]);
+});
+
+test("explain advises no update that would leave a service as it is", async () => {
+  const { swarm } = await start(web("user: '70000'"));
+  expect(swarm.explain()).toContain("use an ID below 65536");
+  expect(swarm.explain()).not.toContain("--force");
+});
