@@ -1,5 +1,5 @@
 /** Verifies that tasks work unchanged in a user namespace, and have none of the host's IDs. */
-import { chown, mkdir, readFile, stat, writeFile } from "node:fs/promises";
+import { chown, mkdir, readFile, rmdir, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { must, until } from "../lib/command.ts";
@@ -27,6 +27,7 @@ async function hostUser(service: string): Promise<number> {
 beforeAll(async () => {
   node = await LoneNode.create("userns");
   await node.inside("mount", "--make-rshared", "/");
+  await rmdir(node.dataRoot);
   await node.start();
   await Promise.all([node.loadBusybox(), node.init(), mkdir(at("host"))]);
   await writeFile(at("host/key"), "sesame", { mode: 0o640 });
@@ -84,6 +85,16 @@ test.each(["/tmp", "/data", "/scratch"])("cp keeps the owners in %s", async (pat
   expect(await must("sh", ["-c", script])).toContain(" 11/12 ");
   await node.docker("cp", `${id}:${path}/copied`, at("back"));
   expect(await readFile(at("back"), "utf8")).toBe(path);
+});
+
+test("cp gives root a file whose owner is beyond the range", async () => {
+  await chown(at("copied"), 100_500, 12);
+  await node.docker("cp", at("copied"), `${await containerOf("shop_db")}:/large`);
+  expect(await shell("shop_db", "stat -c %u:%g /large")).toBe("0:12");
+});
+
+test("other users cannot enter the data root", async () => {
+  expect((await stat(node.dataRoot)).mode & 0o007).toBe(0);
 });
 
 test("a committed image has the owners that the container saw", async () => {

@@ -107,6 +107,7 @@ const hostConfig: readonly Group[] = [
     UTSMode: "host",
     ShmSize: mebibyte,
     Sysctls: { "net.ipv4.ip_forward": "1" },
+    UsernsMode: "host",
     MaskedPaths: ["/a"],
     ReadonlyPaths: ["/a"],
   }),
@@ -116,7 +117,6 @@ const hostConfig: readonly Group[] = [
   withoutEffect({
     ContainerIDFile: "/a",
     Cgroup: "container:a",
-    UsernsMode: "host",
     Annotations: { a: "b" },
   }),
   carriedOut({ StorageOpt: { size: "1g" } }),

@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { hostname } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import type { ApiServer } from "../api/api-server.ts";
 import { createApiServer } from "../api/server.ts";
 import type { Backend, ServerBackend } from "../backend/backend.ts";
@@ -115,7 +115,9 @@ export async function startDaemon(
 ): Promise<Daemon> {
   const { dataRoot, execRoot } = config;
   const startedAtMs = systemClock.now();
-  for (const root of [dataRoot, execRoot]) await makeDirectories(root, 0o711);
+  for (const path of [dirname(dataRoot), execRoot]) await makeDirectories(path, 0o711);
+  // As in dockerd, other users cannot reach the files of volumes (CVE-2021-41091).
+  await makeDirectories(dataRoot, 0o710);
   const unlock = await lockDirectory(dataRoot);
   const [nodeClock, stopRefills, engineId, host] = await Promise.all([
     openNodeClock(dataRoot, systemClock, log),
@@ -379,6 +381,7 @@ async function openNode(
   });
   openedSwarm = swarm;
   const builtInRoutes: BuiltInRoutes = new BuiltInRoutes(swarm, nodeEngine.http, clock, log);
+  engine.userNamespaces.onRecheck(worker.refreshDescription);
   nodeEngine.plugins.onChange(worker.refreshDescription);
   nodeEngine.http.proxy.onStatus(worker.refreshDescription);
   swarm.onManager(createSwarmEvents(engine.events).follow);

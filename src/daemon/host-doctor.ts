@@ -99,7 +99,11 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     storage: await readStorage(dataRoot),
     userNamespaces:
       isRoot && config
-        ? await checkUserNamespaces(config.coreBinary, dataRoot)
+        ? await checkUserNamespaces(
+            config.coreBinary,
+            dataRoot,
+            config.containerDefaults.defaultRuntime,
+          )
         : { unavailable: "The check requires root and valid settings." },
     firewall: await readFirewall(kernel, isRoot),
     sockets: readSockets(settings, api ?? [defaultSocket], daemonPid),

@@ -187,7 +187,11 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     volumes: createVolumeStore(dataRoot, config.containerDefaults.remap),
     logs: jsonFileLogs,
-    userNamespaceHost: createUserNamespaceHost(binary, dataRoot),
+    userNamespaceHost: createUserNamespaceHost(
+      binary,
+      dataRoot,
+      config.containerDefaults.defaultRuntime,
+    ),
     host,
     volumePlugins: { drivers: plugins.drivers, store: plugins.volumeStore },
     isUnlisted: (containerId) =>

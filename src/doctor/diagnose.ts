@@ -27,7 +27,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
     cgroupFinding(facts),
     ...("unavailable" in storage
       ? [skipped("data root", storage)]
-      : [fileSystemFinding(storage), spaceFinding(storage)]),
+      : [fileSystemFinding(storage), spaceFinding(storage), ...accessFindings(storage)]),
     userNamespaceFinding(facts.userNamespaces),
     ...firewallFindings(facts),
     ...meshFindings(facts),
@@ -124,6 +124,14 @@ function fileSystemFinding({ dataRoot, readOnly, type, xfsFileTypes }: StorageFa
   return /^(ext[34]|xfs|btrfs|f2fs)$/.test(type)
     ? { check, status: "ok", message: `${subject}.` }
     : problem("warning", "is not known to support overlayfs");
+}
+
+function accessFindings({ dataRoot, isOpen }: StorageFacts): readonly Finding[] {
+  if (!isOpen) return [];
+  const message = `Every user can reach the volumes in ${dataRoot}, and so can a process that leaves a container with a user namespace.`;
+  const advice =
+    "Give that directory the mode 710, unless a program of the host needs this access.";
+  return [{ check: "data root access", status: "note", message, advice }];
 }
 
 function spaceFinding({ dataRoot, freeBytes, freeInodes }: StorageFacts): Finding {

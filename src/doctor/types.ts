@@ -37,6 +37,8 @@ export interface KernelFacts {
 }
 
 export interface StorageFacts {
+  /** True if the data root exists, and every user may search it. */
+  readonly isOpen?: boolean;
   readonly dataRoot: string;
   /** The type of the file system, as in /proc/mounts. */
   readonly type: string;

@@ -13,6 +13,6 @@ export function userNamespaceFinding(support: HostFacts["userNamespaces"]): Find
     status: "note",
     message: `This node gets no task with shoal.userns=on: ${support.problem}.`,
     advice:
-      "Use Linux 5.19 or later, allow user namespaces, and keep the data root on ext4, XFS or Btrfs.",
+      "Use Linux 5.19 or later and the built-in runtime, allow user namespaces, and keep the data root on ext4, XFS or Btrfs.",
   };
 }

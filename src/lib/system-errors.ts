@@ -33,3 +33,7 @@ export function isNotPermitted(error: unknown): boolean {
 export function isUnmappableMount(error: unknown): boolean {
   return /does not support idmapped mounts/.test(errorMessage(error));
 }
+
+export function isDeniedByKernel(error: unknown): boolean {
+  return /Permission denied|Operation not permitted/.test(errorMessage(error));
+}

@@ -423,6 +423,8 @@ export type NativeRequest = {
         readonly replacesOtherTypes: boolean;
         /** Treats an entry `../a` as `a`. An older core rejects this option. */
         readonly confinesPaths?: boolean;
+        /** The highest IDs of the user namespace. Root replaces an owner or a group above them. */
+        readonly lastIds?: { readonly uid: number; readonly gid: number };
       };
     }
   /**

@@ -12,7 +12,11 @@ export async function withRemap(config: Config, log: Log): Promise<Config> {
   if (!config.usernsRemap) return config;
   const remap = await resolveRemap(config.usernsRemap, hostAccounts);
   if (remap !== null) {
-    const { problem } = await checkUserNamespaces(config.coreBinary, config.dataRoot);
+    const { problem } = await checkUserNamespaces(
+      config.coreBinary,
+      config.dataRoot,
+      config.containerDefaults.defaultRuntime,
+    );
     if (problem !== null) {
       const message = `userns-remap is set, but this host cannot run containers in a user namespace: ${problem}; correct that, or remove the setting`;
       throw failure("failed-precondition", message);

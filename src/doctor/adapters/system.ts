@@ -1,5 +1,5 @@
 /** Reads the facts about the kernel, the cgroups, the data root, the clock and installed programs. */
-import { existsSync, readFileSync, realpathSync, statfsSync } from "node:fs";
+import { existsSync, readFileSync, realpathSync, statfsSync, statSync } from "node:fs";
 import { release } from "node:os";
 import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
@@ -59,6 +59,7 @@ export async function readStorage(dataRoot: string): Promise<HostFacts["storage"
   const xfs = mount.type === "xfs" ? await toolOutput("xfs_info", mount.point) : null;
   return {
     dataRoot,
+    isOpen: existingPath === dataRoot && ((tryRead(() => statSync(path).mode) ?? 0) & 0o001) !== 0,
     type: mount.type,
     readOnly: mount.options.includes("ro"),
     xfsFileTypes: xfs === null ? null : xfs.includes("ftype=1"),

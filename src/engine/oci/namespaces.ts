@@ -74,18 +74,16 @@ export function buildIdMappings({
   return { uidMappings: idMapping.uids.map(convert), gidMappings: idMapping.gids.map(convert) };
 }
 
+const pingGroups = "net.ipv4.ping_group_range";
+
 /**
  * In a private network namespace, non-root processes may bind any port and use ping (moby
  * daemon/oci_linux.go).
  */
-function networkSysctls({ idMapping }: NamespaceInput): OciSpec["linux"]["sysctl"] {
-  // The kernel refuses a group that the user namespace does not have.
-  const groups = Math.min(idMapping?.gids[0]?.size ?? Infinity, 2 ** 31);
-  return {
-    "net.ipv4.ip_unprivileged_port_start": "0",
-    "net.ipv4.ping_group_range": `0 ${groups - 1}`,
-  };
-}
+const networkSysctls: OciSpec["linux"]["sysctl"] = {
+  "net.ipv4.ip_unprivileged_port_start": "0",
+  [pingGroups]: "0 2147483647",
+};
 
 /**
  * The sysctls that belong to an IPC namespace, in addition to fs.mqueue.* (runc
@@ -116,7 +114,12 @@ export function buildSysctls(
   }
   const hasPrivateNetwork =
     !usesHostNamespace(input, "network") && input.joins?.network === undefined;
-  return hasPrivateNetwork ? { ...networkSysctls(input), ...requested } : requested;
+  const sysctls = hasPrivateNetwork ? { ...networkSysctls, ...requested } : requested;
+  const [groups] = input.idMapping?.gids ?? [];
+  if (groups === undefined || sysctls[pingGroups] === undefined) return sysctls;
+  // The kernel refuses a range that ends with a group that the user namespace does not have.
+  const limit = (last: string) => String(Math.min(Number(last), groups.size - 1));
+  return { ...sysctls, [pingGroups]: sysctls[pingGroups].trim().replace(/(?<=\s)\d+$/, limit) };
 }
 
 function sysctlProblem(input: NamespaceInput, rawName: string): string | null {

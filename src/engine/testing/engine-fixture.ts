@@ -67,7 +67,7 @@ export class EngineFixture {
       host: { ...fakeHostFacts(), hasSelinux: () => this.hasSelinux, selinux: this.selinux },
       userNamespaceHost: {
         support: async () => ({ problem: this.userNamespaceProblem, mapsTmpfs: true }),
-        recheck: () => {},
+        recheck: async () => {},
         readReservedIds: async () => [],
         loadRanges: async () => new Map(this.idRanges),
         saveRanges: async (ranges) => {

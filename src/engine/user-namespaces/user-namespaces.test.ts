@@ -98,3 +98,15 @@ test.each([
     expect(isVolumeMapped({}, volume, support)).toBe(forRemap);
   },
 );
+
+test("a denied creation names the user namespace, and has the node tested again", async () => {
+  const fixture = await withRemap();
+  const rechecked = new Promise<void>((resolve) =>
+    fixture.engine.userNamespaces.onRecheck(resolve),
+  );
+  fixture.core.createNativeError.set("create", { code: "system", message: "Permission denied" });
+  await expect(start(fixture, await fixture.create())).rejects.toThrow(
+    /denied; in a user namespace.*--userns=host/,
+  );
+  await rechecked;
+});

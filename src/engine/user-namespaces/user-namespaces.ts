@@ -1,7 +1,7 @@
 /** Decides which of the host's IDs a new container gets. */
 
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { isUnmappableMount } from "../../lib/system-errors.ts";
+import { isDeniedByKernel, isUnmappableMount } from "../../lib/system-errors.ts";
 import type { Container } from "../../model/container.ts";
 import {
   type IdMapping,
@@ -17,8 +17,8 @@ const listedNamesMax = 5;
 
 export interface UserNamespaceHost {
   support(): Promise<UserNamespaceSupport>;
-  /** Tests the host again in the background. */
-  recheck(): void;
+  /** Tests the host again. It never rejects. */
+  recheck(): Promise<void>;
   readReservedIds(): Promise<readonly ReservedIds[]>;
   /** Returns the first host ID of each owner, in the order in which they were saved. */
   loadRanges(): Promise<Map<string, number>>;
@@ -33,6 +33,7 @@ export interface UserNamespacesOptions {
 export class UserNamespaces {
   readonly #options: UserNamespacesOptions;
   readonly #queue = new KeyedQueue();
+  #onRecheck: () => void = () => {};
   #remembered: Map<string, number> | null = null;
   #reserved: readonly ReservedIds[] | null = null;
 
@@ -43,6 +44,11 @@ export class UserNamespaces {
   async support(): Promise<UserNamespaceSupport> {
     const { host, remap } = this.#options;
     return { ...(await host.support()), ...(remap && { isRemapped: true }) };
+  }
+
+  /** Sets the listener that is called when `support` may have changed. */
+  onRecheck(listener: () => void): void {
+    this.#onRecheck = listener;
   }
 
   /** Returns undefined for the host's IDs. Throws if the node cannot satisfy the request. */
@@ -72,8 +78,12 @@ export class UserNamespaces {
    */
   handleFailure(container: Container, error: unknown): unknown {
     if (container.idMapping === undefined) return error;
-    this.#options.host.recheck();
-    return isUnmappableMount(error) ? needsHostIds(container, errorMessage(error)) : error;
+    void this.#options.host.recheck().then(this.#onRecheck);
+    if (isUnmappableMount(error)) return needsHostIds(container, errorMessage(error));
+    if (!isDeniedByKernel(error)) return error;
+    const hint =
+      "in a user namespace, some sysctls are read-only, and a mount point within a bind mount must already exist";
+    return needsHostIds(container, `${errorMessage(error)}; ${hint}`);
   }
 
   /** Returns the warnings for `docker info`. */

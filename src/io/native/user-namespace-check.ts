@@ -12,7 +12,12 @@ const mappedDirectories = ["containers", "layers", "volumes"];
 export async function checkUserNamespaces(
   coreBinary: string,
   dataRoot: string,
+  defaultRuntime?: string,
 ): Promise<UserNamespaceSupport> {
+  if (defaultRuntime !== undefined) {
+    const problem = `its "default-runtime" is ${defaultRuntime}, and only the built-in runtime maps IDs`;
+    return { problem, mapsTmpfs: false };
+  }
   const paths = new Set(mappedDirectories.map((name) => findExisting(join(dataRoot, name))));
   const args = ["check-userns", ...paths];
   const { problem, stdout } = await execute(coreBinary, args, { timeoutMs: checkTimeoutMs });

@@ -43,6 +43,8 @@ pub struct Merge {
     replaces_other_types: bool,
     /// Treats `../a` as `a` instead of rejecting it.
     confines_paths: bool,
+    /// The highest IDs of the user namespace. Root replaces an owner or a group above them.
+    last_ids: Option<Owner>,
 }
 
 /// Statistics of an extracted archive.
@@ -97,6 +99,10 @@ fn extract_all(
         }
         if let Some(owner) = tree.merge.owner {
             (entry.uid, entry.gid) = (owner.uid, owner.gid);
+        }
+        if let Some(last) = tree.merge.last_ids {
+            let or_root = |id, last| if id > last { 0 } else { id };
+            (entry.uid, entry.gid) = (or_root(entry.uid, last.uid), or_root(entry.gid, last.gid));
         }
         if entries > ENTRIES_MAX {
             return Err(LayerError::Invalid(format!(

@@ -16,6 +16,7 @@ import { PathView, requireResponsive } from "../../../io/user-paths/user-paths.t
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { isMissingFile, isNotDirectory } from "../../../lib/system-errors.ts";
 import type { Container } from "../../../model/container.ts";
+import { findLastId } from "../../../model/id-mapping.ts";
 import type { ImageStore } from "../../../specs/image/image-store.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
 import { describeMountedImage } from "../../containers/image-mounts.ts";
@@ -130,7 +131,9 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         await requireResponsive(join(root.path, target), { includesSubmounts: true });
         const writeError = findWriteError(container, target);
         if (writeError !== null) throw failure("forbidden", writeError);
-        const merge = { owner, replacesOtherTypes };
+        const { idMapping: ids } = container;
+        const lastIds = ids && { uid: findLastId(ids.uids), gid: findLastId(ids.gids) };
+        const merge = { owner, replacesOtherTypes, ...(lastIds && { lastIds }) };
         const destination = {
           destination: root.path,
           into: absolutePath(path),

@@ -10,13 +10,17 @@ import type { UserNamespaceHost } from "../../user-namespaces/user-namespaces.ts
 /** A failed check is repeated in the background after this time, because its cause can be removed. */
 const recheckMs = 60_000;
 
-export function createUserNamespaceHost(coreBinary: string, dataRoot: string): UserNamespaceHost {
+export function createUserNamespaceHost(
+  coreBinary: string,
+  dataRoot: string,
+  defaultRuntime?: string,
+): UserNamespaceHost {
   const rangesPath = join(dataRoot, "user-namespaces.json");
   let support: Promise<UserNamespaceSupport> | null = null;
   let isCheckPending = false;
   const check = async () => {
     isCheckPending = true;
-    const result = await checkUserNamespaces(coreBinary, dataRoot);
+    const result = await checkUserNamespaces(coreBinary, dataRoot, defaultRuntime);
     support = Promise.resolve(result);
     isCheckPending = result.problem !== null;
     if (isCheckPending) setTimeout(check, recheckMs).unref();
@@ -27,8 +31,8 @@ export function createUserNamespaceHost(coreBinary: string, dataRoot: string): U
       support ??= check();
       return support;
     },
-    recheck() {
-      if (!isCheckPending) void check();
+    async recheck() {
+      if (!isCheckPending) await check();
     },
     async readReservedIds() {
       const accounts = (await readAll(["/etc/passwd", "/etc/group"])).matchAll(

@@ -150,8 +150,8 @@ export class NetnsDriver implements Driver {
   }
 
   async create(machine: MachineRecord): Promise<void> {
-    await mkdir(this.#file(machine, "data"), { recursive: true, mode: 0o711 });
     await mkdir(this.#file(machine, "run"), { recursive: true, mode: 0o711 });
+    await mkdir(this.#file(machine, "data"), { recursive: true, mode: 0o710 });
     await this.#createDisk(machine);
     const clock = this.#file(machine, "clock");
     if (machine.fakeClock && !existsSync(clock)) await setClockOffset(clock, 0, false);
