@@ -1,6 +1,7 @@
 /** Refuses what a container with a user namespace cannot have. */
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { buildLabel, type Container } from "../../model/container.ts";
+import { findLastId, toHostId } from "../../model/id-mapping.ts";
 import { isBuiltInRuntime } from "../../model/runtimes.ts";
 import { getHostConfig } from "../../model/task-options.ts";
 import type { IdRange } from "../../model/user-namespace.ts";
@@ -44,10 +45,9 @@ export function toHostOwner(
   const { idMapping } = container;
   if (idMapping === undefined) return { uid, gid };
   const translate = (kind: string, id: number, ranges: readonly IdRange[]) => {
-    const range = ranges.find(({ containerId: first, size }) => id >= first && id < first + size);
-    if (range !== undefined) return range.hostId + id - range.containerId;
-    const last = ranges.reduce((sum, { size }) => sum + size, -1);
-    const reason = `the ${kind} ID ${id} does not exist in the container's user namespace, whose IDs end at ${last}`;
+    const hostId = toHostId(ranges, id);
+    if (hostId !== null) return hostId;
+    const reason = `the ${kind} ID ${id} does not exist in the container's user namespace, whose IDs end at ${findLastId(ranges)}`;
     throw needsHostIds(container, reason);
   };
   return {

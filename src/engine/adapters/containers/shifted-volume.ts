@@ -1,6 +1,6 @@
 /** Recognizes a volume in which a dockerd with `userns-remap` has stored files under the host's IDs. */
 import { lstat, stat } from "../../../io/user-paths/user-paths.ts";
-import { isContainerId, isHostId } from "../../../model/subordinate-ids.ts";
+import { isContainerId, isHostId } from "../../../model/id-mapping.ts";
 import type { IdMapping } from "../../../model/user-namespace.ts";
 
 /** The owner of the top directory decides, because it stays with the data in a move or a restore. */

@@ -2,9 +2,9 @@
 
 import type { BuildUserNamespace } from "../../../backend/builds.ts";
 import { failure } from "../../../lib/errors.ts";
+import { findLastId, toHostId } from "../../../model/id-mapping.ts";
 import type {
   IdMapping,
-  IdRange,
   UserNamespaceRequest,
   UserNamespaceSupport,
 } from "../../../model/user-namespace.ts";
@@ -73,10 +73,8 @@ export function toHostOwner(owner: Owner, mapping: IdMapping | undefined): Owner
   if (mapping === undefined) return owner;
   const shift = (option: keyof Owner) => {
     const [id, ranges] = [owner[option], mapping[`${option}s`]];
-    const range = ranges.find(
-      ({ containerId, size }) => id >= containerId && id < containerId + size,
-    );
-    if (range !== undefined) return range.hostId + id - range.containerId;
+    const hostId = toHostId(ranges, id);
+    if (hostId !== null) return hostId;
     throw failure(
       "invalid",
       `invalid mount option ${option}=${id}: the step's user namespace has the IDs 0 to ${findLastId(ranges)}; use one of them`,
@@ -107,8 +105,4 @@ export function explainUnmappedId(
     (command.match(/(?<=[\s=:])\d{5,10}(?=[\s:]|$)/g) ?? []).some((id) => Number(id) > lastId);
   if (!hasSymptom && !namesId) return null;
   return `The step ran in a user namespace, which has only the user and group IDs 0 to ${lastId}. If it failed on a higher ID, use a lower one, extract archives with "tar --no-same-owner", or build the image elsewhere and push it to a registry.`;
-}
-
-function findLastId(ranges: readonly IdRange[]): number {
-  return Math.max(...ranges.map(({ containerId, size }) => containerId + size)) - 1;
 }

@@ -24,7 +24,7 @@ import { directorySize } from "../../../io/files/bytes-below.ts";
 import { mountsBelow, syncFileSystem } from "../../../io/files/mount.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
 import { failure } from "../../../lib/errors.ts";
-import { isContainerId, isHostId } from "../../../model/subordinate-ids.ts";
+import { isContainerId, isHostId } from "../../../model/id-mapping.ts";
 import type { IdMapping } from "../../../model/user-namespace.ts";
 import { withDeadline } from "../deadline.ts";
 import { requestTimeoutMs, treeTimeoutMs } from "../limits.ts";
