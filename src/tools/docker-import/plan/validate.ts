@@ -25,7 +25,8 @@ export function findNetworkError(request: object): string | null {
     const spec = readNetworkSpec(toJson(request));
     if (spec.driver === "overlay") return;
     // What depends on the host, such as a free subnet, shows when `prepare` creates the network.
-    const host = { routes: [], interfaces: [spec.driverOptions["parent"] ?? ""] };
+    const parent = spec.driverOptions["parent"];
+    const host = { routes: [], interfaces: parent ? [parent] : [] };
     const planned = planLocalNetwork(spec, [], host, [{ base: "172.16.0.0/12", size: 16 }]);
     if (planned instanceof ShoalError) throw planned;
   });
