@@ -83,6 +83,8 @@ test("selinux: the manual's commands turn the setting on", async () => {
   const [, commands = "false"] = /^```sh\n(.*?)^```$/ms.exec(page) ?? [];
   await sh(`mkdir -p /etc/shoal; echo '{"selinux-enabled": true}' > /etc/shoal/daemon.json`);
   expect(await sh(commands)).toContain("name=selinux");
+  // Debian's policy denies setsebool some steps that it can do without.
+  expect((await takeDenials()).replace(/^.*comm="setsebool".*\n?/gm, "")).toBe("");
   await (await enforcingGuest()).pipe(await layeredImage("box:latest", 1), "docker load");
 });
 
@@ -112,7 +114,7 @@ test("selinux: system directories and unknown labels are refused", async () => {
   for (const source of ["/usr", "/srv/link", "/var/lib/shoal", "etc"]) {
     await expect(run(`-v ${source}:/x:Z box true`)).rejects.toThrow("is not allowed");
   }
-  await run("--security-opt label=disable -v etc:/x box test -r /x/shadow");
+  await run("--security-opt label=disable -v etc:/x box cat /x/hostname");
   expect(await sh("stat -c %C /etc")).toBe("system_u:object_r:etc_t:s0");
   await expect(run("--security-opt label=type:no_t box true")).rejects.toThrow("does not define");
 });
