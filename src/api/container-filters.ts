@@ -106,7 +106,7 @@ export async function matchingContainers(
 
 /**
  * Returns the containers that `docker container prune` removes. Running and restarting containers
- * are never included.
+ * are never included, and neither is that of a task which is about to start.
  */
 export async function prunableContainers(
   { backend, clock }: CallerContext,
@@ -118,6 +118,7 @@ export async function prunableContainers(
   return (await backend.containers.list()).filter(
     (container) =>
       !isActive(container) &&
+      (container.host !== undefined || container.state !== "created") &&
       (untilNs === null || BigInt(container.createdAt) * 1_000_000n < untilNs) &&
       matchesLabels(filters, "label", container.labels) &&
       !(filters.has("label!") && matchesLabels(filters, "label!", container.labels)),
