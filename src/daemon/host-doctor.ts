@@ -38,6 +38,7 @@ import {
 import { withDefaultPools } from "../overlay-net/node/default-bridge.ts";
 import { defaultBridgeSettings } from "../overlay-net/plan/bridge-settings.ts";
 import { type Config, parseConfig } from "./config/config.ts";
+import { checkHostSettings } from "./host-settings.ts";
 
 const defaultClusterPort = 2377;
 /** The default API socket, which the package's systemd socket unit also uses. */
@@ -93,6 +94,7 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     inSwarm,
     inDockerSwarm,
     configuration,
+    hostSettingsError: config ? await checkHostSettings(config) : null,
     settings,
     kernel,
     cgroups: readCgroups(),

@@ -10,7 +10,6 @@ import { serveManager } from "../features/builds/node/serve.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import type { BuildRoom } from "../image/builder/confinement.ts";
 import type { CacheMounts } from "../image/builder/steps/run-mounts.ts";
-import type { NodeUserNamespaces } from "../image/builder/steps/step-namespace.ts";
 import { managersAsPeers } from "../image/distribution/peers.ts";
 import { needsRelay } from "../image/distribution/relay-source.ts";
 import type { RegistryClient } from "../image/registry-client/client.ts";
@@ -62,7 +61,7 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
       ...common,
       native: retryingNative,
       control: engine.control,
-      userNamespaces: withDefaultRuntime(engine.userNamespaces, config),
+      userNamespaces: engine.userNamespaces,
       container: (id) => engine.get(id),
       containers: () => engine.list(),
       containerDirectory: records.containerDirectory,
@@ -130,22 +129,6 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
       clock,
       log,
     },
-  };
-}
-
-/** The steps of a build use the default runtime, and only the built-in one maps IDs. */
-function withDefaultRuntime(
-  namespaces: NodeUserNamespaces,
-  { containerDefaults }: Config,
-): NodeUserNamespaces {
-  const { defaultRuntime } = containerDefaults;
-  if (defaultRuntime === undefined) return namespaces;
-  return {
-    support: async () => ({
-      problem: `its default runtime is ${defaultRuntime}`,
-      mapsTmpfs: false,
-    }),
-    mappingFor: (request) => namespaces.mappingFor(request),
   };
 }
 

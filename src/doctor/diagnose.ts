@@ -41,9 +41,13 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
   ];
 }
 
-function configurationFinding({ configuration }: HostFacts): Finding {
+function configurationFinding({ configuration, hostSettingsError }: HostFacts): Finding {
   const check = "configuration";
   if ("unavailable" in configuration) return skipped(check, configuration);
+  if (hostSettingsError) {
+    const advice = "The daemon does not start until you correct this.";
+    return { check, status: "failed", message: hostSettingsError, advice };
+  }
   const { error } = configuration;
   if (error === null) return { check, status: "ok", message: "The daemon's settings are valid." };
   const advice = "Correct the setting. The other checks assumed the default settings.";

@@ -141,6 +141,8 @@ export interface HostFacts {
   readonly inDockerSwarm: boolean;
   /** The reason why the daemon would refuse its configuration, or null. */
   readonly configuration: { readonly error: string | null } | Unavailable;
+  /** The reason why valid settings do not fit this host, such as a missing bridge. */
+  readonly hostSettingsError?: string | null;
   readonly settings: Settings;
   readonly kernel: KernelFacts;
   readonly cgroups: CgroupSupport | Unavailable;
