@@ -108,7 +108,7 @@ export async function prepareCreate(
   const layers = images.layerDirectories(image);
   const mounts = await prepareMounts(context, container, { layers, user }, waitFor);
   const shm = await prepareSharedMemory(records, container);
-  await labelFiles(context, container, { mounts, etc, filePaths, ...shm }, waitFor);
+  await labelFiles(context, container, { mounts, layers, etc, filePaths, ...shm }, waitFor);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
   const imageMounts = mounts.flatMap(({ overlay }) => overlay ?? []);
   const request: NativeCreate = {

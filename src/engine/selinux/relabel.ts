@@ -5,7 +5,9 @@ import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { hasProjectFiles } from "../../model/image-mounts.ts";
 import { bindsHostPath } from "../../model/task-volumes.ts";
-import type { HostFacts } from "../containers/records.ts";
+import type { ImageStore } from "../../specs/image/image-store.ts";
+import { describeMountedImage } from "../containers/image-mounts.ts";
+import type { ContainerRecords, HostFacts } from "../containers/records.ts";
 import { joinedContainerId } from "../containers/shared-namespaces.ts";
 import type { WaitFor } from "../containers/slow-steps.ts";
 import type { OciInput } from "../oci/input.ts";
@@ -16,12 +18,15 @@ import { isSystemPath } from "./system-paths.ts";
 interface RelabelContext {
   readonly host: Pick<HostFacts, "selinux" | "realPath">;
   readonly volumes: Pick<Volumes, "list">;
+  readonly images: Pick<ImageStore, "find" | "layerDirectories">;
+  readonly records: Pick<ContainerRecords, "containerDirectory">;
   readonly log: Log;
 }
 
 interface MountedFiles extends Pick<OciInput, "etc" | "sharedMemory"> {
   /** The container's mounts in the order of its record, with host paths as their sources. */
   readonly mounts: readonly MountPoint[];
+  readonly layers: readonly string[];
   /** The host paths of its secrets and configs. */
   readonly filePaths: readonly string[];
 }
@@ -54,6 +59,18 @@ export async function labelFiles(
     if (path !== null) targets.push({ mount, path });
   }
   await labelGeneratedFiles(selinux, container, files, labels.mount);
+  // For mprotect(2), older kernels check the label of the file in the layer, not that of the overlay.
+  await waitFor("the SELinux labels of the image to be set", async () => {
+    const mounted = container.mounts.flatMap((mount) =>
+      mount.kind === "image"
+        ? describeMountedImage(mount, context.images).layers
+        : (mount.overlay?.layers ?? []),
+    );
+    await selinux.labelLayers([...files.layers, ...mounted]);
+    // A standalone container may have files from `docker cp`, or from a run without labels.
+    const upper = `${context.records.containerDirectory(id)}/rootfs/upper`;
+    if (container.host !== undefined) await selinux.relabel([upper], labels.mount);
+  });
   for (const { mount, path } of targets) {
     const label = mount.relabel === "Z" ? labels.mount : selinux.sharedLabel;
     await waitFor(`the SELinux labels of ${mount.source} to be set`, async () => {

@@ -18,6 +18,7 @@ async function open() {
     isValid: async (label) => !label.includes("unknown"),
     canRelabel: async (path) => path !== "/nfs",
     readLabel: async (path) => files.get(path) ?? "",
+    labelLayers: (paths) => selinux.relabel(paths, "readable"),
     async relabel(paths, label) {
       for (const path of paths) files.set(path, label);
     },
@@ -128,6 +129,7 @@ test("volumes are labeled, and host paths only on request", async () => {
   const paths = ["/a", "/nfs", "/b", "/c", `/containers/${id}/hosts`];
   const own = selinuxLabels?.mount;
   expect(paths.map((path) => files.get(path))).toEqual([undefined, undefined, "shared", own, own]);
+  expect(files.get("/layer")).toBe("readable");
   expect([...files]).toContainEqual([expect.stringContaining("/volumes/data"), "shared"]);
 });
 

@@ -16,4 +16,6 @@ export interface Selinux {
   readLabel(path: string): Promise<string>;
   /** Labels the paths recursively, each directory after its contents. It follows no symlinks. */
   relabel(paths: readonly string[], label: string): Promise<void>;
+  /** Makes image layers readable for all containers, unless they already are. */
+  labelLayers(directories: readonly string[]): Promise<void>;
 }

@@ -3,7 +3,7 @@ import { readFile, realpath, writeFile } from "node:fs/promises";
 import { runProgram } from "../../../io/files/mount.ts";
 import { execute } from "../../../io/programs/execute.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
-import { formatContext, parseContext } from "../../../model/selinux.ts";
+import { formatContext, parseContext, type SelinuxContext } from "../../../model/selinux.ts";
 import type { Selinux } from "../../selinux/selinux.ts";
 
 /** @limit Containers: Time to set the SELinux labels of one mount, in milliseconds. The container does not start. */
@@ -14,7 +14,7 @@ const sharedType = "shoal_shared_file_t";
 
 /** Throws if the host's policy cannot confine containers. */
 export async function openSelinux(ownDirectories: readonly string[]): Promise<Selinux> {
-  const contexts = await readContexts().catch((error: unknown) => {
+  const { layer, ...contexts } = await readContexts().catch((error: unknown) => {
     throw failure(
       "failed-precondition",
       `applying the setting selinux-enabled: ${errorMessage(error)}; install an SELinux policy for containers, or remove the setting`,
@@ -30,10 +30,11 @@ export async function openSelinux(ownDirectories: readonly string[]): Promise<Se
     canRelabel,
     readLabel: (path) => runProgram("stat", ["--printf=%C", "--", path], lookupTimeoutMs),
     relabel,
+    labelLayers: (directories) => labelLayers(directories, formatContext(layer)),
   };
 }
 
-async function readContexts(): Promise<Pick<Selinux, "process" | "file">> {
+async function readContexts(): Promise<Record<"process" | "file" | "layer", SelinuxContext>> {
   const policy = await readSetting("/etc/selinux/config", "SELINUXTYPE");
   const read = async (key: string) => {
     const label = await readSetting(`/etc/selinux/${policy}/contexts/lxc_contexts`, key);
@@ -41,7 +42,7 @@ async function readContexts(): Promise<Pick<Selinux, "process" | "file">> {
     if (await isValid(formatContext(context))) return context;
     throw new Error(`the loaded policy does not define ${label}`);
   };
-  return { process: await read("process"), file: await read("file") };
+  return { process: await read("process"), file: await read("file"), layer: await read("ro_file") };
 }
 
 async function readSetting(path: string, key: string): Promise<string> {
@@ -66,6 +67,14 @@ async function canRelabel(path: string): Promise<boolean> {
   const mounts = (await runProgram("findmnt", args, lookupTimeoutMs)).trim().split("\n");
   const options = mounts.at(-1)?.split(",") ?? [];
   return options.includes("seclabel") && options.includes("rw");
+}
+
+async function labelLayers(directories: readonly string[], label: string): Promise<void> {
+  if (directories.length === 0) return;
+  const args = ["--format=%C", "--", ...directories];
+  const labels = (await runProgram("stat", args, lookupTimeoutMs)).split("\n");
+  const unlabeled = directories.filter((_directory, index) => labels[index] !== label);
+  if (unlabeled.length > 0) await relabel(unlabeled, label);
 }
 
 async function relabel(paths: readonly string[], label: string): Promise<void> {
