@@ -7,9 +7,12 @@ import { must } from "../lib/command.ts";
 const ranges = [{ containerId: 0, hostId: 100_000, size: 65_536 }];
 let root = "";
 const shell = (script: string) => must("sh", ["-ec", `cd ${root}; ${script}`]);
-const copy = () => copyUnshifted(`${root}/shifted`, `${root}/copy`, { uids: ranges, gids: ranges }, 20_000);
+const copy = () =>
+  copyUnshifted(`${root}/shifted`, `${root}/copy`, { uids: ranges, gids: ranges }, 20_000);
 const list = (name: string) =>
-  shell(`cd ${name}; find . -printf '%p %y %U:%G %m %n %T@ %l\n' | sort; find . | sort | xargs getfattr -hd -m - -e hex`);
+  shell(
+    `cd ${name}; find . -printf '%p %y %U:%G %m %n %T@ %l\n' | sort; find . | sort | xargs getfattr -hd -m - -e hex`,
+  );
 
 /** Returns the attribute of an ACL that lets one more user read. */
 function encodeAcl(uid: number): string {

@@ -44,5 +44,9 @@ test.each<[Daemon, Daemon, "obstacles" | "notes" | null, string]>([
   const findings = { obstacles: [], notes: [] };
   const host = { docker: toState(docker), shoal: toState(shoal) } as unknown as HostInventory;
   checkDaemonSettings(host, createReporter("node a", findings));
-  expect(findings).toEqual({ obstacles: [], notes: [], ...(kind && { [kind]: [expect.stringContaining(text)] }) });
+  expect(findings).toEqual({
+    obstacles: [],
+    notes: [],
+    ...(kind && { [kind]: [expect.stringContaining(text)] }),
+  });
 });
