@@ -8,7 +8,7 @@ import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { availableParallelism } from "node:os";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { type Fields, requestOf } from "../../conformance/request-fields/fields.ts";
 import { findProgramPaths } from "../../src/io/programs/program-paths.ts";
 import { until } from "../lib/command.ts";
@@ -93,6 +93,20 @@ beforeAll(async () => {
 afterAll(async () => {
   await node?.destroy();
 });
+
+/** Replaces the shared node until the current test ends. */
+async function useRemappedNode(): Promise<void> {
+  const shared = node;
+  const remapped = await LoneNode.create("options-remap");
+  node = remapped;
+  onTestFinished(() => {
+    node = shared;
+    return remapped.destroy();
+  });
+  await node.isolateAccounts();
+  await node.start("--userns-remap=default");
+  await node.loadBusybox();
+}
 
 /** An API error response. It counts as the result of a test case. */
 class Refusal extends Error {}
@@ -209,6 +223,7 @@ describe.each(Object.entries(runners))("%s", (operation, runner) => {
     test.skipIf(!hasFeature)(
       `${paths.join(", ")}${hasFeature ? "" : ` [SKIPPED: this machine lacks ${row.needs}]`}`,
       async () => {
+        if (row.isRemapped) await useRemappedNode();
         // Run the controls first, so that they cannot see what the full run leaves on the node.
         for (const omitted of row.noControl ? [] : paths) {
           const rest = Object.fromEntries(

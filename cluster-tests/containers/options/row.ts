@@ -35,6 +35,8 @@ export interface Row {
   readonly observe: string | ((subject: Subject) => Promise<string>);
   readonly expect: RegExp;
   readonly needs?: Feature;
+  /** Runs the case on a node of its own, which has the setting `userns-remap`. */
+  readonly isRemapped?: true;
   /** Skips the runs that omit a field, because they would wait for something that does not happen. */
   readonly noControl?: true;
 }

@@ -129,6 +129,14 @@ const hostRows: readonly Row[] = [
   row({ PidMode: "host" }, sharesNamespace("pid"), /true/),
   row({ IpcMode: "host" }, sharesNamespace("ipc"), /true/),
   row({ UTSMode: "host" }, sharesNamespace("uts"), /true/),
+  row({ UsernsMode: "host" }, sharesNamespace("user"), /true/, { isRemapped: true }),
+  row(
+    { UTSMode: "host", CgroupnsMode: "host" },
+    async (subject) =>
+      `${await sharesNamespace("uts")(subject)} ${await sharesNamespace("cgroup")(subject)}`,
+    /true true/,
+    { isRemapped: true, with: { "HostConfig.CgroupnsMode": "private" } },
+  ),
   row({ CgroupnsMode: "private" }, cgroupRoots, /^(\d+)\n\1$/, {
     with: { "HostConfig.CgroupnsMode": "host" },
   }),
