@@ -119,6 +119,8 @@ export class Operator {
     this.commandCount += 1;
     if (!isReading(line)) this.isSettled = false;
     this.runs.noteCommand(words, input);
+    if (line.startsWith("shoal service abort "))
+      this.alerts.noteAbort(words.at(-1) ?? "", this.site.now());
     const timeoutMs = options.timeoutMs ?? limitMs;
     const outcome = await this.site.run({ user, node, words, input, directory, env, timeoutMs });
     if (outcome.code !== 0) this.note(`# exit ${outcome.code}: ${lastLine(outcome)}`);

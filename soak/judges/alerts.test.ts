@@ -57,6 +57,21 @@ test("a failed revision that holds a stack justifies the alert of its job, and o
   expect(check("shop")).toThrow(/without trouble/);
 });
 
+test("an abort justifies only the alert that its atomic deployment was undone", () => {
+  const check = (Cause: string, aborted: string) => () => {
+    const alerts = new AlertJudge(true);
+    alerts.noteAbort(aborted, 0);
+    const delivery = { receiver: "all", messageId: "m", receivedAt: 1_000 };
+    alerts.check({
+      entries: [{ ...anEntry(), ...delivery, Rule: "SwarmUpdateRolledBack", Cause }],
+    });
+  };
+  const undone = "revision 2 of stack blog was undone in all services";
+  expect(check(undone, "web")).not.toThrow();
+  expect(check(undone, "db")).toThrow(/without trouble/);
+  expect(check("canaries aborted", "web")).toThrow(/without trouble/);
+});
+
 const withDown = (...names: string[]) => ({
   Down: names.map((Service) => ({ Service, Volumes: [], Sites: [], IsAsleep: false })),
 });

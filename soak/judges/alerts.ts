@@ -69,6 +69,10 @@ export class AlertJudge {
     this.#noteTrouble("flaw", service, now);
   }
 
+  noteAbort(service: string, now: number): void {
+    this.#noteTrouble("aborted", service, now);
+  }
+
   #noteTrouble(kind: string, name: string, now: number): void {
     this.#seenAt.set(`${kind} ${name}`, now);
   }
@@ -118,7 +122,10 @@ export class AlertJudge {
     if (Rule === "CertificateExpiresSoon" && !this.#hasIssuer) return;
     // A service is also rolled back if what it waits for fails, or with its whole stack.
     const [, culprit] = culpritPattern.exec(entry.Cause ?? "") ?? [];
-    const times = (justifications[Rule] ?? []).flatMap((kind) =>
+    // An aborted canary fails an atomic deployment, and the alert tells of the other services.
+    const isUndone = /undone in all services/.test(entry.Cause ?? "");
+    const kinds = [...(justifications[Rule] ?? []), ...(isUndone ? ["aborted"] : [])];
+    const times = kinds.flatMap((kind) =>
       [Subject.Name, culprit].map((name) => this.#seenAt.get(`${kind} ${name}`)),
     );
     const isRecent = (at = Number.NEGATIVE_INFINITY) => receivedAt - at < memoryMs;
