@@ -281,6 +281,30 @@ scenario("planned work raises nothing", async (scene) => {
   expect(scene.messages()).toEqual([]);
 });
 
+for (const verb of ["rollback -d", "abort"]) {
+  scenario(
+    `"service ${verb}" during release steps raises no alert for what waits`,
+    async (scene) => {
+      await scene.create("web");
+      await scene.create("api", "--label shoal.depends_on=web");
+      await scene.wait(0.3);
+      const update = "shoal service update -d --no-resolve-image --env-add A=1";
+      const steps = JSON.stringify(Array(5).fill({ command: ["/server", "once"] }));
+      await scene.run(`${update} --label-add 'shoal.pre_start=${steps}' web`);
+      await scene.run(`${update} api`);
+      await scene.wait(0.01);
+      await scene.run(`shoal service ${verb} web`);
+      await scene.wait(3);
+      const { services } = await scene.operator.look();
+      expect(services.map(({ UpdateStatus }) => UpdateStatus?.State)).toEqual([
+        "rollback_completed",
+        "rollback_completed",
+      ]);
+      expect(scene.messages()).toEqual([]);
+    },
+  );
+}
+
 scenario(
   "failed updates, forgotten canaries and failed jobs are reported with a next step",
   async (scene) => {

@@ -88,6 +88,8 @@ export interface UpdateStatus {
   readonly restoresRevision?: true;
   /** Why the leader has rolled the update back. Absent if a user has. */
   readonly failure?: string;
+  /** The leader's rollback only follows from a user's rollback or abort, so nothing has failed. */
+  readonly isCausedByUser?: true;
   /** The canary that has failed. Its row is removed, but the log archive has its output. */
   readonly failedTaskId?: string;
   /** True if the leader has rolled the update back before it replaced a task. */

@@ -12,7 +12,7 @@ import type { ReconcileContext } from "./context.ts";
 
 type RollbackContext = Pick<ReconcileContext, "service" | "view" | "now">;
 
-export interface UpdateFailure {
+export interface UpdateFailure extends Pick<UpdateStatus, "isCausedByUser"> {
   /** It begins with "due to", as in Docker. Viewers can read it. */
   readonly cause: string;
   readonly error: string;
@@ -21,7 +21,7 @@ export interface UpdateFailure {
 /** Returns the write that restores the previous spec, or the reason why there is none. */
 export function rollBackAutomatically(
   context: RollbackContext,
-  { cause, error }: UpdateFailure,
+  { cause, error, isCausedByUser }: UpdateFailure,
   details: Partial<UpdateStatus>,
 ): Action | string {
   const { service, view, now } = context;
@@ -35,6 +35,7 @@ export function rollBackAutomatically(
     completedAt: null,
     ...rolledBack(cause, restoration.keepsNewPorts),
     failure: abbreviate(error, 2_000),
+    ...(isCausedByUser && { isCausedByUser }),
     ...details,
   };
   return updateRow("services", service, {

@@ -23,6 +23,7 @@ import { advanceSteps, type StepContext } from "./release-steps.ts";
 const userAbort: UpdateFailure = {
   cause: "due to a user's abort of its release steps",
   error: "a user has aborted its release steps",
+  isCausedByUser: true,
 };
 
 /** The controller's keys are service IDs. */
@@ -93,7 +94,9 @@ function findDependencyFailure({ service, view }: StepContext): UpdateFailure | 
     failed !== undefined &&
     (isJob(spec) || isHeld(service, view) || isUnstartedChange(service, failed, view))
   ) {
-    return fail(`failure of the release of service ${failed.spec.name}`);
+    return isTakenBackByUser(failed)
+      ? { ...fail(`a user's rollback of service ${failed.spec.name}`), isCausedByUser: true }
+      : fail(`failure of the release of service ${failed.spec.name}`);
   }
   if (spec.update?.failureAction !== "rollback" || status?.reason?.kind !== "waiting") return null;
   // The Docker CLI writes the services in any order, so an earlier failure may be about to be retried.
@@ -105,6 +108,11 @@ function findDependencyFailure({ service, view }: StepContext): UpdateFailure | 
       (runEndedAt(one, view) ?? 0) > status.startedAt,
   );
   return job === undefined ? null : fail(`failure of job ${job.spec.name}`);
+}
+
+/** A job has no update status, so its rollback always counts as a failure. */
+function isTakenBackByUser({ spec, updateStatus: status }: Service): boolean {
+  return !isJob(spec) && (status?.failure === undefined || status.isCausedByUser === true);
 }
 
 /**

@@ -116,6 +116,7 @@ function findRollbackCause(service: Service, view: View, now: InstantMs): string
   if (undone !== null && Math.abs(now - undone.at) < rollbackNoticeMs) return undone.cause;
   const { updateStatus: status } = service;
   if (status?.failure === undefined || status.state === "rollback_paused") return null;
+  if (status.isCausedByUser) return null;
   const ageMs = Math.abs(now - (status.completedAt ?? now));
   return status.state.startsWith("rollback") && ageMs < rollbackNoticeMs ? status.failure : null;
 }
