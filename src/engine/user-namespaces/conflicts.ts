@@ -47,7 +47,7 @@ export function toHostOwner(
   const translate = (kind: string, id: number, ranges: readonly IdRange[]) => {
     const hostId = toHostId(ranges, id);
     if (hostId !== null) return hostId;
-    const reason = `the ${kind} ID ${id} does not exist in the container's user namespace, whose IDs end at ${findLastId(ranges)}`;
+    const reason = `the ${kind} ID ${id} does not exist in the container's user namespace, whose IDs end at ${findLastId(ranges)}; use a lower ID`;
     throw needsHostIds(container, reason);
   };
   return {
