@@ -75,6 +75,14 @@ test("names, published ports and logs work", async () => {
   expect(await node.docker("service", "logs", "--raw", "shop_web")).toBe("started");
 });
 
+test("a later container with the host's IDs still resolves names without connection tracking", async () => {
+  await node.docker("network", "create", "plain");
+  const script =
+    "busybox ping -c1 probe >/dev/null; cat /proc/sys/net/netfilter/nf_conntrack_count";
+  const flags = words("--rm --name probe --network plain busybox sh -ec");
+  expect(await node.docker("run", ...flags, script)).toBe("0");
+});
+
 test.each(["/tmp", "/data", "/scratch"])("cp keeps the owners in %s", async (path) => {
   const id = await containerOf("shop_db");
   await writeFile(at("copied"), path);

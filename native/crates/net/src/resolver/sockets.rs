@@ -14,12 +14,14 @@ use crate::netfilter::{Filter, flows};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::operations::Protocol;
+use rustix::fs::{fstat, stat};
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The resolver's address inside each container.
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
@@ -42,16 +44,37 @@ pub fn listen(namespace: &OwnedFd) -> io::Result<(UdpSocket, TcpListener)> {
         let udp = UdpSocket::bind((ADDRESS, 0))?;
         let tcp = TcpListener::bind((ADDRESS, 0))?;
         let ports = (udp.local_addr()?.port(), tcp.local_addr()?.port());
-        let mut filter = Filter::open();
-        let redirected = match filter.commit(AF_INET, |change| redirect_queries(change, ports)) {
-            Err(error) if error.errno == libc::EPERM => redirect_with_nat(&mut filter, ports),
-            other => other,
-        };
-        redirected.map_err(to_io_error)?;
+        redirect(namespace, ports).map_err(to_io_error)?;
         udp.set_nonblocking(true)?;
         tcp.set_nonblocking(true)?;
         Ok((udp, tcp))
     })
+}
+
+/// Redirects the queries of the calling thread's namespace, statelessly if the kernel allows it.
+fn redirect(namespace: &OwnedFd, ports: (u16, u16)) -> Result<(), NetlinkError> {
+    // A refused transaction waits for an RCU grace period, which would delay every start.
+    static WAS_REFUSED: AtomicBool = AtomicBool::new(false);
+    let mut filter = Filter::open();
+    if !(WAS_REFUSED.load(Ordering::Relaxed) && has_other_owner(namespace).unwrap_or(false)) {
+        match filter.commit(AF_INET, |change| redirect_queries(change, ports)) {
+            Err(error) if error.errno == libc::EPERM => WAS_REFUSED.store(true, Ordering::Relaxed),
+            other => return other,
+        }
+    }
+    redirect_with_nat(&mut filter, ports)
+}
+
+/// Returns whether a network namespace belongs to another user namespace than the core's.
+fn has_other_owner(namespace: &OwnedFd) -> io::Result<bool> {
+    // SAFETY: The descriptor is open, and the request takes no argument.
+    let owner = unsafe { libc::ioctl(namespace.as_raw_fd(), libc::NS_GET_USERNS) };
+    if owner < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: The call has returned a new descriptor, which nothing else owns.
+    let owner = unsafe { OwnedFd::from_raw_fd(owner) };
+    Ok(fstat(owner)?.st_ino != stat("/proc/self/ns/user")?.st_ino)
 }
 
 fn to_io_error(error: NetlinkError) -> io::Error {
