@@ -122,3 +122,25 @@ describe("into a container", () => {
     expect(answer).toMatchObject({ status: 200 });
   });
 });
+
+test.each(["/mounted", "/read-only", "/etc/hosts"])(
+  "a copy onto %s leaves the mount",
+  async (path) => {
+    const folder = await scratch();
+    const [source, other] = [join(folder, "source"), join(folder, "other")];
+    await Promise.all([writeFile(source, "old"), writeFile(other, "new")]);
+    const mounts = ["-v", `${source}:/mounted`, "-v", `${source}:/read-only:ro`];
+    const id = await node.docker(
+      "run",
+      "-d",
+      "--network=none",
+      ...mounts,
+      "busybox",
+      "sleep",
+      "1d",
+    );
+    await expect(node.docker("cp", other, `${id}:${path}`)).rejects.toThrow(/resource busy/);
+    expect(await node.docker("exec", id, "grep", "-c", ` ${path} `, "/proc/mounts")).toBe("1");
+    expect(await readFile(source, "utf8")).toBe("old");
+  },
+);

@@ -366,6 +366,11 @@ impl Tree {
     fn clear(&mut self, parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<()> {
         // The removed name may be a symlink through which cached directories were resolved.
         self.parents.clear();
+        // The kernel refuses this itself only for a mount in the caller's mount namespace. In a
+        // container's namespace, it would detach the mount.
+        if self.is_merging && sys::is_mount_point(parent, name)? {
+            return Err(io::Error::from_raw_os_error(libc::EBUSY));
+        }
         match sys::status(parent, name)? {
             // An existing directory may hold a container's data or a mounted volume, so only an empty one is replaced.
             Some(existing) if has_type(&existing, libc::S_IFDIR) && self.is_merging => {

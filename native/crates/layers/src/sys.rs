@@ -137,6 +137,16 @@ pub fn status(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<Option<Stat>> {
     }
 }
 
+/// Returns whether a file system or a file is mounted at `name`.
+pub fn is_mount_point(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<bool> {
+    match fs::statx(parent, name, NO_FOLLOW, fs::StatxFlags::empty()) {
+        Err(Errno::NOENT) => Ok(false),
+        found => Ok(found?
+            .stx_attributes
+            .contains(fs::StatxAttributes::MOUNT_ROOT)),
+    }
+}
+
 pub fn remove_file(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<()> {
     Ok(fs::unlinkat(parent, name, AtFlags::empty())?)
 }
