@@ -15,6 +15,7 @@ import { hostFacts } from "../../src/engine/adapters/host/facts.ts";
 import { createUserNamespaceHost } from "../../src/engine/adapters/host/user-namespaces.ts";
 import { createEngine, type Engine } from "../../src/engine/engine.ts";
 import { noNetworks } from "../../src/engine/testing/no-networks.ts";
+import { showsHostIds } from "../../src/engine/user-namespaces/volume-mapping.ts";
 import { openImageStore } from "../../src/image/store/store.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { packArchive } from "../../src/io/native/archives.ts";
@@ -114,6 +115,8 @@ export async function open(root: string): Promise<EngineNode> {
     records,
     mountDirectory: join(root, "exec", "roots"),
     holdVolumes: (container) => engine.volumes.mountForCopy(container),
+    showsHostIds: (container, mount) => showsHostIds(engine, container, mount),
+    coreBinary: binary,
   });
   const commit = createCommit({
     native,

@@ -1,7 +1,7 @@
 /** Verifies that tasks work unchanged in a user namespace, and have none of the host's IDs. */
 import { chown, mkdir, readFile, rmdir, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { must, until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
@@ -11,6 +11,8 @@ const words = (text: string) => text.trim().split(/\s+/);
 const containerOf = (service: string) => node.docker("ps", "-qf", `name=${service}`);
 const shell = async (service: string, script: string, ...flags: string[]) =>
   await node.docker("exec", ...flags, await containerOf(service), "sh", "-ec", script);
+const listArchive = (source: string) =>
+  must("sh", ["-c", `docker -H unix://${node.socket} cp ${source} - | tar -tv --numeric-owner`]);
 
 async function create(name: string, flags = ""): Promise<void> {
   const options = `-d --no-resolve-image --name ${name} --network net --stop-signal KILL ${flags}
@@ -89,8 +91,7 @@ test.each(["/tmp", "/data", "/scratch"])("cp keeps the owners in %s", async (pat
   await chown(at("copied"), 11, 12);
   await node.docker("cp", at("copied"), `${id}:${path}`);
   expect(await shell("shop_db", `stat -c %u:%g ${path}/copied`)).toBe("11:12");
-  const script = `docker -H unix://${node.socket} cp ${id}:${path}/copied - | tar -tv --numeric-owner`;
-  expect(await must("sh", ["-c", script])).toContain(" 11/12 ");
+  expect(await listArchive(`${id}:${path}/copied`)).toContain(" 11/12 ");
   await node.docker("cp", `${id}:${path}/copied`, at("back"));
   expect(await readFile(at("back"), "utf8")).toBe(path);
 });
@@ -136,6 +137,60 @@ test("an ID beyond the range is refused, and the advice helps", async () => {
   await node.docker("service", "update", "-d", "--label-add", "shoal.userns=off", "blog_web");
   await until("the host's IDs", async () => (await hostUser("blog_web")) === 0 || null);
   expect(await readId()).toBe("70000");
+});
+
+describe("cp with a stopped container", () => {
+  let id = "";
+  let root = 0;
+
+  beforeAll(async () => {
+    root = await hostUser("shop_db");
+    await mkdir(at("host/own"));
+    await chown(at("host/own"), root, root);
+    await mkdir(at("memory"));
+    await node.inside("mount", "-t", "ramfs", "memory", at("memory"));
+    await create(
+      "shop_once",
+      `--restart-condition none --mount source=data,target=/data --mount source=bound,target=/bound
+      --mount type=bind,source=${at("host")},target=/bind
+      --mount type=bind,source=${at("memory")},target=/mnt/memory`,
+    );
+    await node.converged("shop_once", 1);
+    id = await containerOf("shop_once");
+    await node.docker("kill", id);
+    await node.docker("wait", id);
+    await chown(at("copied"), 11, 12);
+  });
+
+  test.each(["/bind", "/bound"])(
+    "does not open the files of the host's root in %s",
+    async (path) => {
+      const denied = /permission denied/i;
+      await expect(node.docker("cp", `${id}:${path}/key`, at("stolen"))).rejects.toThrow(denied);
+      await expect(node.docker("cp", at("copied"), `${id}:${path}`)).rejects.toThrow(denied);
+    },
+  );
+
+  test("translates the owners in a bind mount, and not in a volume", async () => {
+    for (const path of ["/bind/own/late", "/data/late"]) {
+      await node.docker("cp", at("copied"), `${id}:${path}`);
+      expect(await shell("shop_db", `stat -c %u:%g ${path}`)).toBe("11:12");
+      expect(await listArchive(`${id}:${path}`)).toContain(" 11/12 ");
+    }
+    expect(await stat(at("host/own/late"))).toMatchObject({ uid: root + 11, gid: root + 12 });
+  });
+
+  test("refuses only the paths that include a mount that cannot be mapped", async () => {
+    const refusal =
+      /mount at \/mnt\/memory .*does not support idmapped mounts.*start the container/;
+    await expect(node.docker("cp", `${id}:/mnt`, at("all"))).rejects.toThrow(refusal);
+    await expect(node.docker("cp", at("copied"), `${id}:/mnt/memory/a`)).rejects.toThrow(refusal);
+    await mkdir(at("tree/memory"), { recursive: true });
+    await writeFile(at("tree/memory/hidden"), "");
+    await expect(node.docker("cp", `${at("tree")}/.`, `${id}:/mnt`)).rejects.toThrow(/read-only/i);
+    await node.docker("cp", at("copied"), `${id}:/mnt`);
+    expect(await listArchive(`${id}:/mnt/copied`)).toContain(" 11/12 ");
+  });
 });
 
 test("a volume that cannot be mapped fails the task, and the advice helps", async () => {

@@ -32,7 +32,7 @@ import type { ContainerUser } from "../oci/user.ts";
 import { labelFiles } from "../selinux/relabel.ts";
 import { needsHostIds, requireMappedUser, toHostOwner } from "../user-namespaces/conflicts.ts";
 import type { UserNamespaces } from "../user-namespaces/user-namespaces.ts";
-import { isVolumeMapped } from "../user-namespaces/volume-mapping.ts";
+import { mapsVolume } from "../user-namespaces/volume-mapping.ts";
 import type { ProjectFiles } from "../volumes/project-files.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
@@ -297,14 +297,7 @@ async function prepareMounts(
         await host.requireResponsive(path);
         return path;
       });
-      const mapIds =
-        container.idMapping &&
-        isVolumeMapped(
-          container,
-          localVolume,
-          await userNamespaces.support(),
-          localVolume !== null && (await volumes.hasShiftedOwners(localVolume)),
-        );
+      const mapIds = await mapsVolume({ volumes, userNamespaces }, container, localVolume);
       preparedMounts.push({ ...mount, source, ...(mapIds && { mapIds }) });
     } else if (mount.kind === "bind") {
       const source = await waitFor(describePathWait(mount.source), async () => {

@@ -64,7 +64,7 @@ export function buildNamespaces(input: NamespaceInput): OciSpec["linux"]["namesp
 
 export function buildIdMappings({
   idMapping,
-}: NamespaceInput): Pick<OciSpec["linux"], "uidMappings" | "gidMappings"> {
+}: Pick<NamespaceInput, "idMapping">): Pick<OciSpec["linux"], "uidMappings" | "gidMappings"> {
   const convert = ({ containerId, hostId, size }: IdRange) => ({
     containerID: containerId,
     hostID: hostId,

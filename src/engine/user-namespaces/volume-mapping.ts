@@ -1,11 +1,41 @@
 /** Decides whether a container with a user namespace sees a volume through its ID mapping. */
 
 import { failure } from "../../lib/errors.ts";
-import type { Container } from "../../model/container.ts";
+import type { Container, MountPoint } from "../../model/container.ts";
 import { bindsHostPath, isRemoteFileSystem } from "../../model/task-volumes.ts";
 import type { UserNamespaceSupport } from "../../model/user-namespace.ts";
 import type { Volume } from "../../model/volume.ts";
+import type { Volumes } from "../volumes/volumes.ts";
 import { needsHostIds } from "./conflicts.ts";
+import type { UserNamespaces } from "./user-namespaces.ts";
+
+interface MappingContext {
+  readonly volumes: Pick<Volumes, "hasShiftedOwners" | "list">;
+  readonly userNamespaces: Pick<UserNamespaces, "support">;
+}
+
+/** Returns true if the container has a user namespace in which the mount is not mapped. */
+export async function showsHostIds(
+  context: MappingContext,
+  container: Container,
+  { kind, source, mapIds }: MountPoint,
+): Promise<boolean> {
+  if (container.idMapping === undefined || mapIds) return false;
+  if (kind !== "volume") return kind === "bind";
+  const volume = context.volumes.list().find(({ name }) => name === source) ?? null;
+  return !(await mapsVolume(context, container, volume));
+}
+
+/** Applies `isVolumeMapped` to the node's kernel and to the volume's files. */
+export async function mapsVolume(
+  { volumes, userNamespaces }: MappingContext,
+  container: Container,
+  volume: Volume | null,
+): Promise<boolean> {
+  if (container.idMapping === undefined) return false;
+  const hasShiftedOwners = volume !== null && (await volumes.hasShiftedOwners(volume));
+  return isVolumeMapped(container, volume, await userNamespaces.support(), hasShiftedOwners);
+}
 
 /**
  * A volume that shows a directory of the host is not mapped, because the container's root would own

@@ -13,6 +13,7 @@ mod init_command;
 mod layers;
 mod logs;
 mod mapped_archive;
+mod mapped_bind;
 mod monitor;
 mod probe;
 mod process_limit;
@@ -70,6 +71,7 @@ enum Mode {
     CheckStorage(PathBuf),
     CheckUserns(Vec<String>),
     MappedArchive(String),
+    MappedBind(String),
     Probe(probe::Options),
     ReadQueue(read_queue::Options),
     Connect(connect::Options),
@@ -95,6 +97,7 @@ fn main() -> ExitCode {
             "check-storage",
             "check-userns",
             "mapped-archive",
+            "mapped-bind",
             "probe",
             "read-queue",
             "connect",
@@ -125,6 +128,7 @@ fn main() -> ExitCode {
         Ok(Mode::CheckStorage(directory)) => exit_code(check_storage(&directory)),
         Ok(Mode::CheckUserns(directories)) => check_userns(&directories),
         Ok(Mode::MappedArchive(request)) => exit_code(mapped_archive::run(&request)),
+        Ok(Mode::MappedBind(request)) => exit_code(mapped_bind::run(&request)),
         Ok(Mode::Probe(options)) => print_reason(probe::run(&options)),
         Ok(Mode::ReadQueue(options)) => print_reason(read_queue::run(&options)),
         Ok(Mode::Connect(options)) => print_reason(connect::run(&options)),
@@ -212,6 +216,7 @@ fn parse(args: &[String]) -> Result<Mode, String> {
         "check-userns" if rest.is_empty() => Err("check-userns needs a directory".into()),
         "check-userns" => Ok(Mode::CheckUserns(rest.to_vec())),
         "mapped-archive" => Ok(Mode::MappedArchive(rest.concat())),
+        "mapped-bind" => Ok(Mode::MappedBind(rest.concat())),
         "probe" => probe::parse(rest)
             .map(Mode::Probe)
             .ok_or("invalid arguments for probe".into()),

@@ -4,7 +4,7 @@
  */
 
 import { mkdir, mkdtemp, readdir, rm, symlink } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
 import { followWithin, resolveWithin } from "../../../io/files/link-free-path.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { detachAllBelow, mountFileSystem } from "../../../io/files/mount.ts";
@@ -17,18 +17,27 @@ import {
   requireResponsive,
   stat,
 } from "../../../io/user-paths/user-paths.ts";
+import { failure } from "../../../lib/errors.ts";
 import type { Container, MountPoint } from "../../../model/container.ts";
 import { refuseSandbox } from "../../containers/runtimes.ts";
 import { type MountedImage, mountImage, unmountImages } from "./image-mounts.ts";
+import { type Bind, mountMappedBind } from "./mapped-bind.ts";
 import { volumeSubpath } from "./volume-store.ts";
 
 /** Next to a root, this directory holds the sources of its image mounts. */
 const imagesSuffix = "-images";
 
+export interface UnavailableMount {
+  /** The path in the container, with symlinks resolved. */
+  readonly target: string;
+  readonly reason: string;
+}
 export interface ContainerRoot {
   readonly path: string;
   /** Set if the files show the host's IDs of a user namespace. It is the PID of a process in there. */
   readonly asRootOf?: number;
+  /** The mounts that cannot be shown with the container's IDs. A read-only placeholder covers each. */
+  readonly unavailable: readonly UnavailableMount[];
   close(): Promise<void>;
 }
 export interface ContainerRootsOptions {
@@ -47,6 +56,9 @@ export interface ContainerRootsOptions {
    * them.
    */
   readonly holdVolumes: (container: Container) => Promise<() => Promise<void>>;
+  /** Returns true if the container's user namespace does not map the mount. */
+  readonly showsHostIds: (container: Container, mount: MountPoint) => Promise<boolean>;
+  readonly coreBinary: string;
   /** Returns the container with the host paths at which plugins have mounted its volumes. */
   readonly describeMounts?: ((container: Container) => Container) | undefined;
 }
@@ -67,6 +79,7 @@ export class ContainerRoots {
       return {
         path: `/proc/${container.pid}/root/.`,
         ...(container.idMapping && { asRootOf: container.pid }),
+        unavailable: [],
         close: () => Promise.resolve(),
       };
     }
@@ -87,15 +100,15 @@ export class ContainerRoots {
       target = await mkdtemp(join(this.#options.directory, "root-"));
       workDirectory = await this.#createWorkDirectory(container);
       const described = this.#options.describeMounts?.(container) ?? container;
-      await this.#mount(described, target, workDirectory);
-      return { path: target, close };
+      await this.#mountLayers(described, target, workDirectory);
+      return { path: target, unavailable: await this.#addMounts(described, target), close };
     } catch (error) {
       await close();
       throw error;
     }
   }
 
-  async #mount(container: Container, target: string, workDirectory: string): Promise<void> {
+  async #mountLayers(container: Container, target: string, workDirectory: string): Promise<void> {
     const { getLayers, getRootfs } = this.#options;
     // Use short symlink names, because all mount options must fit in one memory page.
     const layers = getLayers(container).toReversed();
@@ -107,8 +120,16 @@ export class ContainerRoots {
     const options = [lower, "upperdir=upper", "workdir=work", "private"];
     await mountFileSystem({ type: "overlay", source: "overlay", target, options }, workDirectory);
     if (container.startedAt === null) await createWorkingDirectory(target, container.workingDir);
+  }
+
+  async #addMounts(container: Container, target: string): Promise<readonly UnavailableMount[]> {
+    const unavailable: UnavailableMount[] = [];
     const mounts = container.mounts.toSorted((a, b) => a.target.length - b.target.length);
     for (const mount of mounts) {
+      if (unavailable.length > 0) {
+        const path = await pathInRoot(target, mount.target);
+        if (unavailable.some((outer) => isWithin(path, outer.target))) continue;
+      }
       const source =
         mount.kind === "image"
           ? (await mountImage(`${target}${imagesSuffix}`, this.#options.describeImage(mount)))
@@ -119,9 +140,28 @@ export class ContainerRoots {
       // Skip a source that does not exist yet. It is created when the container first starts.
       if (source === null || sourceStats === null) continue;
       const mountTarget = await ensureMountTarget(target, mount.target, sourceStats.isDirectory());
-      const bindOptions = [mount.nonRecursive ? "bind" : "rbind", "rprivate"];
-      await mountFileSystem({ type: "none", source, target: mountTarget, options: bindOptions });
+      const bind = { source, target: mountTarget, recursive: !mount.nonRecursive };
+      const reason = await this.#bind(container, mount, bind);
+      if (reason !== null)
+        unavailable.push({ target: await pathInRoot(target, mount.target), reason });
     }
+    return unavailable;
+  }
+
+  /** Returns null, or why it has mounted a placeholder. */
+  async #bind(container: Container, mount: MountPoint, bind: Bind): Promise<string | null> {
+    const { coreBinary, showsHostIds } = this.#options;
+    const { source, target, recursive } = bind;
+    if (container.idMapping === undefined || !(await showsHostIds(container, mount))) {
+      const options = [recursive ? "rbind" : "bind", "rprivate"];
+      await mountFileSystem({ type: "none", source, target, options });
+      return null;
+    }
+    const reason = await mountMappedBind(coreBinary, bind, container.idMapping);
+    // Without the placeholder, an archive could put files where the container never sees them.
+    if (reason !== null)
+      await mountFileSystem({ type: "none", source: target, target, options: ["bind", "ro"] });
+    return reason;
   }
 
   /**
@@ -142,6 +182,32 @@ export class ContainerRoots {
       if (/^root-[A-Za-z0-9]{6}$/.test(name)) await removeMountPoint(join(directory, name));
     }
   }
+}
+
+/** Resolves the symlinks in `path` as the container would. */
+export async function pathInRoot(root: string, path: string): Promise<string> {
+  const { resolved } = await followWithin(root, path, await PathView.open(root));
+  return `/${relative(root, resolved)}`;
+}
+
+/** Throws if `path` is in an unavailable mount or, with `includesContents`, contains one. */
+export function requireAvailable(
+  { unavailable }: ContainerRoot,
+  path: string,
+  includesContents = false,
+): void {
+  const mount = unavailable.find(
+    ({ target }) => isWithin(path, target) || (includesContents && isWithin(target, path)),
+  );
+  if (mount === undefined) return;
+  throw failure(
+    "conflict",
+    `cannot access the mount at ${mount.target} while the container is stopped, because the container has a user namespace (${mount.reason}); start the container, or copy the files on the host`,
+  );
+}
+
+function isWithin(path: string, directory: string): boolean {
+  return directory === "/" || `${path}/`.startsWith(`${directory}/`);
 }
 
 async function removeMountPoint(path: string): Promise<void> {

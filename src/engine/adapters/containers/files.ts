@@ -4,10 +4,10 @@
  */
 
 import { stat } from "node:fs/promises";
-import { join, posix, relative } from "node:path";
+import { join, posix } from "node:path";
 import type { ContainerFiles, CopiedFile } from "../../../backend/containers.ts";
 import { directorySize } from "../../../io/files/bytes-below.ts";
-import { followWithin, resolveWithin } from "../../../io/files/link-free-path.ts";
+import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
 import { toAbsolutePath } from "../../../io/tar/tar-filter.ts";
 import { peekFirstEntry } from "../../../io/tar/tar-header.ts";
@@ -22,7 +22,12 @@ import type { NativeCore } from "../../../wire/native-core.ts";
 import { describeMountedImage } from "../../containers/image-mounts.ts";
 import type { ContainerRecords } from "../../containers/records.ts";
 import { findUser } from "../../oci/user.ts";
-import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
+import {
+  ContainerRoots,
+  type ContainerRootsOptions,
+  pathInRoot,
+  requireAvailable,
+} from "./container-root.ts";
 import { computeChanges, type LayerEntry } from "./layer-changes.ts";
 import { listLogFiles } from "./logs/log-files.ts";
 import { readSmallFile } from "./small-file.ts";
@@ -34,7 +39,11 @@ import { findWriteError } from "./write-refusal.ts";
  */
 const kernelDirectories = ["proc", "sys", "dev"];
 
-export interface ContainerFilesOptions {
+export interface ContainerFilesOptions
+  extends Pick<
+    ContainerRootsOptions,
+    "coreBinary" | "describeMounts" | "holdVolumes" | "showsHostIds"
+  > {
   readonly native: NativeCore;
   readonly images: Pick<ImageStore, "find" | "layerDirectories">;
   readonly get: (reference: string) => Promise<Container>;
@@ -42,8 +51,6 @@ export interface ContainerFilesOptions {
   readonly records: Pick<ContainerRecords, "containerDirectory" | "baseLayer">;
   /** The directory in which container roots are mounted temporarily. It is not on a disk. */
   readonly mountDirectory: string;
-  readonly holdVolumes: ContainerRootsOptions["holdVolumes"];
-  readonly describeMounts?: ContainerRootsOptions["describeMounts"];
 }
 
 export function createContainerFiles(options: ContainerFilesOptions): ContainerFiles {
@@ -66,9 +73,11 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     getRootfs: (container) => getLayout(container).root,
     holdVolumes: options.holdVolumes,
     describeMounts: options.describeMounts,
+    showsHostIds: options.showsHostIds,
+    coreBinary: options.coreBinary,
   });
 
-  async function read(reference: string, path: string): Promise<CopiedFile> {
+  async function read(reference: string, path: string, needsContents = true): Promise<CopiedFile> {
     const container = await get(reference);
     const absolute = absolutePath(path);
     const name = posix.basename(absolute) || "/";
@@ -78,6 +87,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       // The kernel reports no sizes in these file systems, so an archive would hold empty files.
       if (/^\/(?:proc|sys)(?:\/|$)/.test(parent)) throw fileNotFoundError(path, reference);
       const target = await pathInRoot(root.path, absolute);
+      requireAvailable(root, target, needsContents);
       await requireResponsive(join(root.path, target), { includesSubmounts: true });
       const { archive } = await packArchive(native, "export", {
         layers: [root.path],
@@ -115,7 +125,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
   return {
     read,
     async status(reference, path) {
-      const file = await read(reference, path);
+      const file = await read(reference, path, false);
       await file.close();
       return file.status;
     },
@@ -125,6 +135,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         ownedByUser && container.user !== "" ? await findOwner({ read }, container) : null;
       const root = await roots.open(container);
       try {
+        if (root.unavailable.length > 0) requireAvailable(root, await pathInRoot(root.path, path));
         if ((await resolveWithin(root.path, path, await PathView.open(root.path))) === null)
           throw fileNotFoundError(path, reference);
         const target = await pathInRoot(root.path, path);
@@ -229,12 +240,6 @@ function absolutePath(path: string): string {
   const clean = posix.resolve("/", path);
   const suffix = `${/(?:^|\/)\.\/*$/.test(path) ? "/." : ""}${path.endsWith("/") ? "/" : ""}`;
   return `${clean}${suffix}`.replace("//", "/");
-}
-
-/** Resolves the symlinks in `path` as the container would. */
-async function pathInRoot(root: string, path: string): Promise<string> {
-  const { resolved } = await followWithin(root, path, await PathView.open(root));
-  return `/${relative(root, resolved)}`;
 }
 
 /** Converts an error to Docker's equivalent, if there is one. */
