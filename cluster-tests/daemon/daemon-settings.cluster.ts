@@ -164,6 +164,19 @@ test("containers reach each other over IPv6", async () => {
   expect(await run([], ping(await addressOf("web", "GlobalIPv6Address")))).toBe("yes");
 });
 
+test("host-gateway has both gateways of the bridge by default", async () => {
+  await restart({ ...settings, "host-gateway-ip": undefined });
+  const entries = await run(["--add-host", "h:host-gateway"], "grep -w h /etc/hosts");
+  expect(entries).toBe("10.91.0.254\th\nfd00:91::fe\th");
+});
+
+test("a signal right after the first response stops the daemon cleanly", async () => {
+  await restart(settings);
+  await node.stop();
+  expect(node.exitCode).toBe(0);
+  await restart(settings);
+});
+
 test("a published port listens only on the address of the ip setting", async () => {
   expect(await node.docker("port", "web")).toBe("80/tcp -> 10.199.0.1:8080");
   expect((await download("10.199.0.1:8080")).code).toBe(0);

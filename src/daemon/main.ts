@@ -50,7 +50,7 @@ async function main(): Promise<void> {
   process.on("uncaughtException", onFault);
   process.on("unhandledRejection", onFault);
   const notifyReady = takeReadyNotifier(process.env);
-  const daemon = await startDaemon(await withRemap(config, log), log, (error) => {
+  const starting = startDaemon(await withRemap(config, log), log, (error) => {
     log.error({ error: error.message }, "shoald is exiting because it cannot write the Raft log");
     process.exit(74);
   });
@@ -60,16 +60,18 @@ async function main(): Promise<void> {
     stopping = true;
     log.info({ signal }, "the daemon is stopping; running containers are not affected");
     const timer = setTimeout(() => process.exit(1), config.shutdownTimeoutMs);
-    daemon
-      .stop()
+    starting
+      .then((daemon) => daemon.stop())
       .then(() => {
         clearTimeout(timer);
         process.exit(0);
       })
       .catch(exitOnError);
   };
+  // The API answers before the start is complete, so a client may send a signal that early.
   process.on("SIGTERM", () => stop("SIGTERM"));
   process.on("SIGINT", () => stop("SIGINT"));
+  await starting;
   await notifyReady().catch((error: unknown) => {
     log.error({ error: errorMessage(error) }, "systemd could not be notified that shoald is ready");
   });

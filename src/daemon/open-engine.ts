@@ -21,6 +21,7 @@ import { createEngine, type Engine } from "../engine/engine.ts";
 import type { EventLog } from "../engine/event-log.ts";
 import { retryingCore } from "../engine/retrying-core.ts";
 import type { Selinux } from "../engine/selinux/selinux.ts";
+import { showsHostIds } from "../engine/user-namespaces/volume-mapping.ts";
 import { Repositories } from "../image/registry-server/repositories.ts";
 import { openImageStore } from "../image/store/store.ts";
 import { inspectDataPath } from "../io/host/data-path.ts";
@@ -168,7 +169,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const host = {
     ...createHostFacts({ apiSocket, dataRoot }),
     resolvConf,
-    gateway: networks.hostGateway,
+    gateways: networks.hostGateways,
     appArmorProfile,
     selinux,
   };
@@ -224,6 +225,8 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     mountDirectory: join(execRoot, "roots"),
     holdVolumes: (container) => engine.volumes.mountForCopy(container),
     describeMounts: (container) => engine.volumes.describeMounts(container),
+    showsHostIds: (container, mount) => showsHostIds(engine, container, mount),
+    coreBinary: config.coreBinary,
   });
 
   const commit = createCommit({

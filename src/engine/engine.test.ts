@@ -204,8 +204,8 @@ describe("files under /etc", () => {
   });
   test("hosts", () => {
     const extra = ["1.2.3.4 a b", "host-gateway node", "1.1.1.1 host-gateway"];
-    expect(hostsFile("h", ["10.0.0.2"], extra, "169.254.127.1")).toMatch(
-      /1\.2\.3\.4\ta b\n169\.254\.127\.1\tnode\n1\.1\.1\.1\thost-gateway\n10\.0\.0\.2\th\n$/,
+    expect(hostsFile("h", ["10.0.0.2"], extra, ["169.254.127.1", "fd00::1"])).toMatch(
+      /1\.2\.3\.4\ta b\n169\.254\.127\.1\tnode\nfd00::1\tnode\n1\.1\.1\.1\thost-gateway\n10\.0\.0\.2\th\n$/,
     );
   });
   const own = { nameservers: ["9.9.9.9"], search: ["corp"], options: ["edns0"] };

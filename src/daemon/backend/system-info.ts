@@ -11,7 +11,7 @@ import type { Config } from "../config/config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
 export interface SystemInfoSources {
-  readonly networks: { hostGateway(): string };
+  readonly networks: { hostGateways(): readonly string[] };
   readonly engineId: string;
   readonly config: Config;
   readonly host: HostInfo;
@@ -74,7 +74,7 @@ export function systemInfo({
     proxies: config.proxies,
     hostGatewayIps: config.containerDefaults.hostGatewayIps?.length
       ? config.containerDefaults.hostGatewayIps
-      : [networks.hostGateway()],
+      : networks.hostGateways(),
     debug: config.logLevel === "debug",
     startedAtMs,
     // The value has the form "shoal-core 0.1.0".

@@ -74,16 +74,3 @@ export function defaultsFor(
   );
   return hasOverride ? { ...defaults, noNewPrivileges: false } : defaults;
 }
-
-/** Replaces each `host-gateway` entry with one entry for each configured address. */
-export function withHostGateways(
-  extraHosts: readonly string[],
-  defaults?: ContainerDefaults,
-): readonly string[] {
-  const addresses = defaults?.hostGatewayIps ?? [];
-  return extraHosts.flatMap((line) => {
-    const names = /^\s*host-gateway(\s.*)$/s.exec(line)?.[1];
-    if (names === undefined || addresses.length === 0) return line;
-    return addresses.map((address) => `${address}${names}`);
-  });
-}

@@ -27,7 +27,7 @@ test.each(["\n", "\r", "\0", "\x1b", "\x85"])(
       hostNames(bad("h"), bad("d")),
       ["10.0.0.2"],
       [bad("1.2.3.4 a")],
-      "",
+      [],
       false,
     );
     expect(hosts).toBe("127.0.0.1\tlocalhost\n1.2.3.4\ta\n10.0.0.2\th.d h\n");
@@ -49,6 +49,6 @@ test.for([["127.0.0.1"], ["::1"], ["9.9.9.9", "127.0.0.53"]])(
 );
 
 test("the names of container-address follow the host name on each of its addresses", () => {
-  const hosts = hostsFile("h", ["10.0.0.2", "10.0.1.2"], ["container-address web www"], "", false);
+  const hosts = hostsFile("h", ["10.0.0.2", "10.0.1.2"], ["container-address web www"], [], false);
   expect(hosts).toBe("127.0.0.1\tlocalhost\n10.0.0.2\th web www\n10.0.1.2\th web www\n");
 });

@@ -32,14 +32,14 @@ export function hostNames(hostname: string, domain: string): string {
 
 /**
  * Returns the contents of /etc/hosts: Docker's standard entries, the extra hosts, and one entry
- * with the hostname for each address. `gateway` is the node's address, which replaces
- * `host-gateway`.
+ * with the hostname for each address. An entry for `host-gateway` is repeated for each of
+ * the node's `gateways`.
  */
 export function hostsFile(
   hostname: string,
   addresses: readonly string[],
   extraHosts: readonly string[],
-  gateway: string,
+  gateways: readonly string[],
   hasIpv6 = true,
 ): string {
   const ownNames = extraHosts.flatMap((line) => readOwnNames(line) ?? []);
@@ -49,10 +49,11 @@ export function hostsFile(
     ...(hasIpv6 ? ipv6Hosts : []),
     ...extraHosts
       .filter((line) => readOwnNames(line) === null)
-      .map((line) =>
-        truncateAtControlChar(line.trim())
-          .replace(hostGatewayPattern, gateway)
-          .replace(/\s+/, "\t"),
+      .map((line) => truncateAtControlChar(line.trim()).replace(/\s+/, "\t"))
+      .flatMap((line) =>
+        hostGatewayPattern.test(line)
+          ? gateways.map((gateway) => line.replace(hostGatewayPattern, gateway))
+          : line,
       ),
     ...addresses.map((address) => `${address}\t${names}`),
   ]);

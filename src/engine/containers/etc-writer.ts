@@ -6,7 +6,7 @@ import { disablesIpv6 } from "../../model/endpoint-options.ts";
 import { legacyLinks } from "../../model/links.ts";
 import { getHostConfig } from "../../model/task-options.ts";
 import type { OciInput } from "../oci/input.ts";
-import { type ContainerDefaults, withHostGateways } from "./defaults.ts";
+import type { ContainerDefaults } from "./defaults.ts";
 import {
   canQueryDirectly,
   hostNames,
@@ -98,22 +98,19 @@ async function renderEtcFiles(
     address,
     ...(ipv6 ? [ipv6.address] : []),
   ]);
-  const gateway = host.gateway?.() ?? uplinkHostAddress;
+  const gateways = defaults?.hostGatewayIps?.length
+    ? defaults.hostGatewayIps
+    : (host.gateways?.() ?? [uplinkHostAddress]).map((address) =>
+        hostNetwork && address === uplinkHostAddress ? "127.0.0.1" : address,
+      );
   const hasIpv6 = !disablesIpv6(spec.sysctls);
   const isOnlyOnDefaultBridge = networks.every(({ networkName }) => networkName === "bridge");
   const hasOwnServers = (spec.dns?.nameservers.length ?? 0) > 0;
   const names = hostNames(hostname, getHostConfig(container)?.domainname ?? "");
-  const extraHosts = withHostGateways(spec.hosts, defaults);
   return {
     hosts: usesNodeHostsFile
       ? await host.hostsFile()
-      : hostsFile(
-          names,
-          addresses,
-          extraHosts,
-          hostNetwork && gateway === uplinkHostAddress ? "127.0.0.1" : gateway,
-          hasIpv6,
-        ),
+      : hostsFile(names, addresses, spec.hosts, gateways, hasIpv6),
     hostname: hostnameFile(hostname),
     "resolv.conf": resolvConfFile(
       networks.length > 0 &&

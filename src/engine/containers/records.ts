@@ -107,10 +107,10 @@ export interface HostFacts {
   hostsFile(): Promise<string>;
   hostname(): string;
   /**
-   * Returns the address at which containers reach the host. If absent, the host's address on the
+   * Returns the addresses at which containers reach the host. If absent, the host's address on the
    * uplink interfaces is used.
    */
-  gateway?(): string;
+  gateways?(): readonly string[];
   /** Like all methods that take a path, it throws "unavailable" if the file system does not respond. */
   exists(path: string): Promise<boolean>;
   /** Checks that the file system of a path responds, before the path is passed to the core. */

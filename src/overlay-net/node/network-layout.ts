@@ -13,20 +13,21 @@ export const ingressUserId = "ingress-sbox";
 /** The maximum number of networks that one warning lists. */
 const namesMax = 5;
 
-/** Returns the address of `host-gateway`: the gateway of the default bridge network, if the host has that address. */
-export function hostGatewayAddress(
+/** Returns the addresses of `host-gateway`: the gateways of the default bridge network, if the host has them. */
+export function hostGatewayAddresses(
   localNetworks: readonly LocalNetwork[],
   state: NetworkState | null,
-): string {
+): readonly string[] {
   // Without that network, the host's address on any other bridge serves.
   const bridge =
     findDefaultBridge(localNetworks) ??
     localNetworks.find(
       ({ inhibitIpv4, macvlan, overlapsHost }) => !inhibitIpv4 && !macvlan && !overlapsHost,
     );
-  if (bridge === undefined) return uplinkHostAddress;
+  if (bridge === undefined) return [uplinkHostAddress];
   const isOnHost = !bridge.overlapsHost && !state?.sandboxes.has(localSandboxName(bridge));
-  return isOnHost ? bridge.gateway : uplinkHostAddress;
+  if (!isOnHost) return [uplinkHostAddress];
+  return bridge.ipv6 ? [bridge.gateway, bridge.ipv6.gateway] : [bridge.gateway];
 }
 
 /** Returns the `docker info` warnings about networks whose gateway is not on the host. */

@@ -12,7 +12,7 @@ import type { LocalNetwork } from "../plan/local-network.ts";
 import { UserContainerNetworks } from "./container-networks.ts";
 import type { HostFirewall } from "./host-firewall.ts";
 import { checkNetworks } from "./network-check.ts";
-import { hostGatewayAddress, ingressUserId, layoutWarnings } from "./network-layout.ts";
+import { hostGatewayAddresses, ingressUserId, layoutWarnings } from "./network-layout.ts";
 import { NetworkReconciler } from "./network-reconciler.ts";
 import { NetworkUsers } from "./network-users.ts";
 import type { Networks } from "./networks.ts";
@@ -32,8 +32,8 @@ export interface NodeNetworks {
   applyLocal(networkId: string): Promise<string | null>;
   /** Resolves when the latest assignment has been applied, or after a timeout. */
   applyPending(): Promise<void>;
-  /** Returns the address at which containers reach the host. */
-  hostGateway(): string;
+  /** Returns the addresses at which containers reach the host. */
+  hostGateways(): readonly string[];
   /** Returns why the connections to sleeping services cannot be held, or null. */
   holdProblem(): string | null;
   /** Returns warnings for `docker info`. */
@@ -105,7 +105,7 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
     },
     applyLocal: (networkId) => reconciler.applyLocal(networkId),
     applyPending: () => reconciler.applyRelease(),
-    hostGateway: () => hostGatewayAddress(options.locals(), reconciler.current),
+    hostGateways: () => hostGatewayAddresses(options.locals(), reconciler.current),
     holdProblem: () => reconciler.holds.problem,
     warnings: () => [
       ...layoutWarnings(options.locals(), reconciler),
