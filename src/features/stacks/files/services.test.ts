@@ -48,16 +48,15 @@ test.each([
   ["volumes: [{type: image, target: /d}]", "source cannot be empty"],
   ["network_mode: 'service:b'", 'services.a.network_mode: "service:b" is not supported in a stack'],
   ["network_mode: 'container:b'", "cannot share the network namespace"],
-  ["network_mode: none", "name: none"],
+  ["network_mode: none", "internal: true"],
 ])("refuses %s", (keys, message) => {
   expect(() => convert(keys)).toThrow(message);
 });
 
-test("the advice for network_mode: none attaches the service to that network", () => {
-  const [own, topLevel] = [
-    "networks: [outside]",
-    "networks: {outside: {external: true, name: none}}",
-  ];
+test("the advice for network_mode: none gives the service a network of its own", () => {
+  const [own, topLevel] = ["networks: [own]", "networks: {own: {internal: true}}"];
   expect(() => convert("network_mode: none")).toThrow(`"${own}" and the top-level "${topLevel}"`);
-  expect(convert(own, topLevel).TaskTemplate?.Networks).toEqual([{ Target: "none" }]);
+  expect(convert(own, topLevel).TaskTemplate?.Networks).toMatchObject([
+    { Target: expect.stringMatching(/_own$/) },
+  ]);
 });
