@@ -1,12 +1,15 @@
 /** Warns about services whose tasks have the host's IDs although a user may expect a user namespace. */
 
 import { getStack } from "../features/access/model/user.ts";
-import type { ServiceSpec } from "../model/service.ts";
+import type { Service, ServiceSpec } from "../model/service.ts";
 import {
+  describeUserNamespaceSource,
   findNodeProblem,
   getMappingNeed,
   hasUserNamespace,
   readUserNamespaceMode,
+  readUserNamespaceSource,
+  userNamespaceOfTask,
   userNamespaceWarningPrefix,
   withUserNamespaceSource,
 } from "../model/task-user-namespace.ts";
@@ -14,9 +17,10 @@ import { listRestrictedSettings } from "../model/user-namespace-conflicts.ts";
 import type { View } from "../store/types.ts";
 import { meetsConstraints } from "./common/constraints.ts";
 import { nodeName } from "./common/lookup.ts";
+import { isLive } from "./common/slots.ts";
 import {
-  adviseOnUnappliedPolicy,
   findUnappliedPolicy,
+  findUserNamespacePolicy,
   readRequirements,
 } from "./common/user-namespace-policy.ts";
 import { findUserNamespaceRefusal } from "./common/user-namespace-refusal.ts";
@@ -32,7 +36,12 @@ export function userNamespaceWarnings(
 ): string[] {
   const unapplied = describeUnapplied(view, spec);
   if (hasUserNamespace(spec.labels)) {
-    return [...unapplied, ...describeNodes(view, spec), ...listRestrictedSettings(spec)];
+    return [
+      ...unapplied,
+      ...describeGain(spec, before),
+      ...describeNodes(view, spec),
+      ...listRestrictedSettings(spec),
+    ];
   }
   const isLost =
     hasUserNamespace(before?.labels ?? {}) && readUserNamespaceMode(spec.labels) === "unset";
@@ -40,16 +49,24 @@ export function userNamespaceWarnings(
   return isLost ? [loss] : unapplied;
 }
 
-/** Returns lines for `docker info` about the services that a default or a requirement does not cover yet. */
+/** The request itself may change nothing that replaces a task. */
+function describeGain({ labels }: ServiceSpec, before: ServiceSpec | undefined): string[] {
+  const source = readUserNamespaceSource(labels);
+  if (source === null || before === undefined || hasUserNamespace(before.labels)) return [];
+  const cause = describeUserNamespaceSource(source);
+  return [`the update replaces the tasks to give them a user namespace, because ${cause}`];
+}
+
+/** Returns lines for `docker info` about the services that have not followed the swarm's settings yet. */
 export function uncoveredServiceWarnings(view: View): string[] {
   const uncovered = [...view.table("services").all()].filter(
-    ({ spec }) => findUnappliedPolicy(view, spec.labels) !== null,
+    ({ spec }) => findUnappliedPolicy(view, spec.labels) !== null || hasLapsed(view, spec),
   );
   const lines = uncovered
     .slice(0, listedServicesMax)
-    .flatMap(({ spec }) => describeUnapplied(view, spec));
+    .flatMap(({ spec }) => [...describeUnapplied(view, spec), ...describeLapsed(view, spec)]);
   const rest = uncovered.length - lines.length;
-  if (rest > 0) lines.push(`${rest} more services are not covered yet`);
+  if (rest > 0) lines.push(`${rest} more services have not followed these settings yet`);
   return [...lines, ...describeMistakenRequirements(view)].map(
     (line) => `${userNamespaceWarningPrefix}${line}`,
   );
@@ -73,16 +90,43 @@ function describeMistakenRequirements(view: View): string[] {
     });
 }
 
+/** Returns true if the default or the requirement that gave the service its namespace has ended. */
+function hasLapsed(view: View, { labels }: ServiceSpec): boolean {
+  const source = readUserNamespaceSource(labels);
+  if (source === null || source === "expiry") return false;
+  return findUserNamespacePolicy(view, getStack(labels)) === null;
+}
+
+export function describeLapsed(view: View, spec: ServiceSpec): string[] {
+  if (!hasLapsed(view, spec)) return [];
+  return [
+    `service ${spec.name} loses its user namespace with its next update, because that is no longer a default or a requirement; to keep it, add the label shoal.userns=on`,
+  ];
+}
+
 export function describeUnapplied(view: View, spec: ServiceSpec): string[] {
   const policy = findUnappliedPolicy(view, spec.labels);
   if (policy === null) return [];
   const [current = null] = view.table("services").by("name", spec.name.toLowerCase());
   const refusal = findUserNamespaceRefusal(view, withUserNamespaceSource(spec, policy), current);
-  return [
-    refusal === null
-      ? adviseOnUnappliedPolicy(policy, spec.name)
-      : `service ${spec.name} keeps its IDs, and can be scaled and restarted, but other updates are refused: ${refusal}`,
-  ];
+  if (refusal !== null)
+    return [`${refusal}; until then, it keeps its IDs, and can only be scaled and restarted`];
+  const setting = `the ${policy === "required" ? "requirement" : "default"} of a user namespace`;
+  if (current !== null && isMappedEverywhere(view, current)) {
+    return [
+      `${setting} applies to service ${spec.name} from its next deployment; its tasks need no restart, because they have one already`,
+    ];
+  }
+  const advice = `${setting} does not cover service ${spec.name} yet; deploy it again, or run "docker service update --force ${spec.name}"`;
+  const [restriction] = listRestrictedSettings(spec);
+  return [restriction === undefined ? advice : `${advice}, but first note that ${restriction}`];
+}
+
+/** Returns true if the service only prefers a user namespace, and no task has had to do without one. */
+function isMappedEverywhere(view: View, { id, spec }: Service): boolean {
+  if (readUserNamespaceMode(spec.labels) !== "preferred") return false;
+  const tasks = [...view.table("tasks").by("service", id)].filter(isLive);
+  return tasks.every((task) => userNamespaceOfTask(task)?.kind === "private");
 }
 
 function describeNodes(view: View, { labels, task, mode }: ServiceSpec): string[] {

@@ -16,7 +16,11 @@ const hostCapabilities: readonly string[] =
     " ",
   );
 /** In a user namespace, these no longer let a process exceed its ulimits. */
-const ulimitCapabilities: readonly string[] = ["IPC_LOCK", "SYS_NICE", "SYS_RESOURCE"];
+const ulimitCapabilities = [
+  { name: "IPC_LOCK", ulimit: "memlock" },
+  { name: "SYS_NICE", ulimit: "nice" },
+  { name: "SYS_RESOURCE", ulimit: "nofile" },
+] as const;
 const daemonSocketPattern = /\/(docker|shoal)\.sock$|^(\/var)?\/run\/shoal$/;
 
 export interface HostSetting {
@@ -56,7 +60,7 @@ function* listHostSettings({ labels, task }: ServiceSpec): Generator<HostSetting
   }
   for (const mount of container.mounts) {
     if (daemonSocketPattern.test(cleanPath(getHostPath(mount) ?? "/"))) {
-      const remedy = `use the label ${shoalLabels.api.key} instead`;
+      const remedy = `use the label ${shoalLabels.api.key}=discover instead`;
       yield { setting: `the mount of the daemon's socket at ${quote(mount.target)}`, remedy };
     }
     const type = mount.volume?.driver?.options["type"] ?? "";
@@ -97,13 +101,14 @@ export function listRestrictedSettings({ task: { container } }: ServiceSpec): st
   return [
     ...binds.map(
       ({ target }) =>
-        `the bind mount at ${quote(target)} is not mapped into the user namespace, so the tasks can write only where every user of the host can; use a volume, or mount it read-only`,
+        `the bind mount at ${quote(target)} is not mapped into the user namespace, so the tasks can write only where every user of the host can; use a volume, mount it read-only, or give the service the label shoal.userns=off`,
     ),
     ...ulimitCapabilities
-      .filter((name) => added.includes(name))
+      .filter(({ name }) => added.includes(name))
+      .filter(({ ulimit }) => !container.ulimits.some(({ name }) => name === ulimit))
       .map(
-        (name) =>
-          `in a user namespace, the capability ${name} does not let a process exceed its ulimits; raise the ulimits that the service needs`,
+        ({ name, ulimit }) =>
+          `in a user namespace, the capability ${name} does not let a process exceed its ulimits; raise the ulimits that the service needs, such as ${ulimit}`,
       ),
   ];
 }

@@ -66,8 +66,3 @@ export function findUnappliedPolicy(view: View, labels: Labels): UserNamespaceSo
 export function lacksRequiredUserNamespace(view: View, labels: Labels): boolean {
   return findUnappliedPolicy(view, labels) === "required";
 }
-
-export function adviseOnUnappliedPolicy(policy: UserNamespaceSource, serviceName: string): string {
-  const setting = policy === "required" ? "requirement" : "default";
-  return `the ${setting} of a user namespace does not cover service ${serviceName} yet; deploy it again, or run "docker service update --force ${serviceName}"`;
-}

@@ -45,7 +45,7 @@ export function findUserNamespaceRefusal(
   const cause = describeUserNamespaceSource(
     isRequired ? "required" : readUserNamespaceSource(labels),
   );
-  return `service ${name} gets a user namespace because ${cause}, but ${problem}, or ${alternative}`;
+  return `service ${name} would get a user namespace because ${cause}, but ${problem}, or ${alternative}`;
 }
 
 /** Returns the spec with the user namespace that an admin requires, whether or not it can have one. */

@@ -7,10 +7,12 @@ import { getStack } from "../../features/access/model/user.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { failure } from "../../lib/errors.ts";
 import { usedLabels } from "../../model/label-effects.ts";
+import { findIntendedLabels } from "../../model/label-warnings.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import {
+  readUserNamespaceMode,
   readUserNamespaceSource,
   type UserNamespaceSource,
   userNamespaceKey,
@@ -36,6 +38,7 @@ export function decideUserNamespace(
 ): ServiceSpec {
   const source = current && readUserNamespaceSource(current.spec.labels);
   const spec = withUserNamespaceSource(requested, selectSource(view, requested, source));
+  refuseIneffectiveLabel(spec, current);
   const refusal = findUserNamespaceRefusal(view, spec, current);
   if (refusal === null && readUserNamespaceSource(spec.labels) === source) return spec;
   const kept = withUserNamespaceSource(requested, source);
@@ -79,6 +82,33 @@ export function checkUserNamespaceSettings(view: View, before: Labels, labels: L
       : 'no such user; see "shoal user ls"';
     throw failure("invalid", `cannot require user namespaces for user ${name}: ${reason}`);
   }
+}
+
+/** `docker stack deploy` prints no warning, so a slip in the label would leave the host's IDs unnoticed. */
+function refuseIneffectiveLabel(spec: ServiceSpec, current: Service | null): void {
+  if (readUserNamespaceMode(spec.labels) !== "unset") return;
+  const slip = findIneffectiveLabel(spec);
+  if (slip === null || (current !== null && findIneffectiveLabel(current.spec) !== null)) return;
+  throw failure(
+    "invalid",
+    `service ${spec.name} would have the host's IDs, because ${slip} has no effect; replace it with the service label ${userNamespaceKey}=on (--label, or deploy.labels in a stack file)`,
+  );
+}
+
+function findIneffectiveLabel({ labels, task }: ServiceSpec): string | null {
+  const { userNamespace } = shoalLabels;
+  const places = [
+    ["label", labels],
+    ["container label", task.container.labels],
+  ] as const;
+  for (const [noun, all] of places) {
+    const misspelled = [...findIntendedLabels(all)].filter(([, one]) => one === userNamespace);
+    const key = [userNamespaceKey, ...misspelled.map(([one]) => one)].find(
+      (one) => one in all && userNamespace.parser.parse(all[one] ?? "") !== false,
+    );
+    if (key !== undefined) return `the ${noun} ${JSON.stringify(key.slice(0, 64))}`;
+  }
+  return null;
 }
 
 function selectSource(

@@ -14,7 +14,7 @@ import {
 import type { View } from "../../store/types.ts";
 import { getTaskLabels } from "../common/lookup.ts";
 import { findUnappliedPolicy } from "../common/user-namespace-policy.ts";
-import { describeUnapplied } from "../user-namespace-warnings.ts";
+import { describeLapsed, describeUnapplied } from "../user-namespace-warnings.ts";
 
 /** Returns why a task that only prefers a user namespace gets none on the node, or null. */
 export function findFallbackReason(view: View, task: Task, nodeId: string): string | null {
@@ -27,8 +27,10 @@ export function findFallbackReason(view: View, task: Task, nodeId: string): stri
 export function explainUserNamespace(view: View, task: Task): string[] {
   if (isTerminal(task.status.state)) {
     const wasMapped = userNamespaceOfTask(task)?.kind === "private";
-    if (task.status.state !== "failed" || !wasMapped) return [];
     const hasBinds = task.spec.container.mounts.some(({ kind }) => kind === "bind");
+    // A program may also exit with 0 after a denied write.
+    const { state } = task.status;
+    if (!wasMapped || (state !== "failed" && !(state === "complete" && hasBinds))) return [];
     return [
       `it had a user namespace${hasBinds ? ", in which it owns no file of its bind mounts" : ""}`,
     ];
@@ -37,7 +39,9 @@ export function explainUserNamespace(view: View, task: Task): string[] {
   const policy = findUnappliedPolicy(view, labels);
   const service = view.table("services").get(task.serviceId);
   const advice =
-    policy === null || service === undefined ? [] : describeUnapplied(view, service.spec);
+    service === undefined
+      ? []
+      : (policy === null ? describeLapsed : describeUnapplied)(view, service.spec);
   if (hasUserNamespace(task.serviceLabels)) {
     const fallback = task.hostIdsReason ?? null;
     const verb = task.status.state === "running" ? "has" : "asks for";

@@ -38,7 +38,7 @@ const taskPart = (_value: unknown, labels: Labels) =>
 export const userNamespace: LabelDefinition<boolean | null> = label({
   ...common,
   key: userNamespaceKey,
-  parser: parse.boolean,
+  parser: { ...parse.boolean, expected: "on or off" },
   targets: ["service", "swarm"],
   change: "replaces-task",
   taskPart,

@@ -4,6 +4,7 @@ import {
   findUserNamespacePolicy,
   lacksRequiredUserNamespace,
 } from "../../../manager/common/user-namespace-policy.ts";
+import { describeUnapplied } from "../../../manager/user-namespace-warnings.ts";
 import { shoalLabels } from "../../../model/labels.ts";
 import type { Task } from "../../../model/task.ts";
 import { userNamespaceOfTask } from "../../../model/task-user-namespace.ts";
@@ -30,9 +31,13 @@ export function checkUserNamespaceLabel(text: string, context: RuleContext): voi
 export function checkTaskUserNamespace(task: Task, { user, view, name, stack }: RuleContext): void {
   if (task.status.state === "running" && userNamespaceOfTask(task)?.kind === "private") return;
   if (!lacksRequiredUserNamespace(view, { ...task.serviceLabels, [stackLabel]: stack })) return;
+  const service = view.table("services").get(task.serviceId);
+  const [advice = "wait until the update has replaced them"] = service
+    ? describeUnapplied(view, service.spec)
+    : [];
   throw deny(
     user,
     "user namespace",
-    `access the containers of ${name}: an admin requires a user namespace, which does not cover them yet; deploy the service again, or run "docker service update --force ${name}"`,
+    `access the containers of ${name}: an admin requires a user namespace, and they have none: ${advice}`,
   );
 }

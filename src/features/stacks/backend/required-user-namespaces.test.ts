@@ -136,7 +136,7 @@ test("a deployer starts no one-off task in a service that needs the host", async
   const { swarm } = await start(web("user: '70000'"));
   const [view, now] = [swarm.cluster.store.view(), swarm.cluster.clock.now()];
   const { group } = createRun(view, swarm.service("st_web"), run, now, createTestRandom(77));
-  expect(() => checkActions(ci, view, group)).toThrow("an admin requires");
+  expect(() => checkActions(ci, view, group)).toThrow(/an admin requires.*use an ID below 65536/);
 });
 
 test("new content of a config applies the requirement", async () => {
@@ -165,6 +165,7 @@ test("a deployer can enter a preview that had a user namespace before the requir
   swarm.setSwarmLabels({ "shoal.userns.required": "st" });
   const view = swarm.cluster.store.view();
   expect(swarm.liveTasks().map((task) => checkTaskAccess(ci, view, task))).toEqual([undefined]);
+  expect(swarm.uncovered()).toContain("its tasks need no restart");
 });
 
 test("explain advises no update that would leave a service as it is", async () => {

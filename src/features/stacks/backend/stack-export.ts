@@ -6,6 +6,7 @@ import type { Steps } from "../../../lib/steps.ts";
 import { formatYamlLines } from "../../../lib/yaml-writer.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { normalizeSpec } from "../../../model/spec-comparison.ts";
+import { readUserNamespaceSource } from "../../../model/task-user-namespace.ts";
 import type { View } from "../../../store/types.ts";
 import { archiveSpec } from "../control/service-revisions.ts";
 import { StackExport } from "../files/export.ts";
@@ -14,7 +15,8 @@ import { createStack } from "../files/stack.ts";
 import { readStack } from "../files/stack-file.ts";
 
 /** The fields that a deployment fills in. */
-const deployedField = /\.(ForceUpdate|Platforms|SecretID|ConfigID|shoal\.volume\.stacks)$/;
+const deployedField =
+  /\.(ForceUpdate|Platforms|SecretID|ConfigID|shoal\.volume\.stacks|shoal\.userns\.source)$/;
 
 export function* exportStack(
   view: View,
@@ -36,6 +38,11 @@ export function* exportStack(
     document.addService(spec);
     const lost = findLostSettings(stack, spec, new StackExport(stack, findNetwork));
     if (lost !== "") warnings.push(`service ${spec.name}: a stack file cannot express ${lost}`);
+    if (readUserNamespaceSource(spec.labels) !== null) {
+      warnings.push(
+        `service ${spec.name}: its user namespace does not come from a label; to keep it on any swarm, add shoal.userns=on`,
+      );
+    }
     yield;
   }
   const comments = warnings.map(

@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { exportStack } from "./stack-export.ts";
 import { defineStack, noOptions } from "./testing/stack-fixture.ts";
 import { capable, oldKernel, UserNamespaceFixture, web } from "./testing/user-namespace-fixture.ts";
 
@@ -21,6 +23,28 @@ test("the label is a rolling update, and a rollback switches back", async () => 
   expect(swarm.owners()).toEqual(["unset"]);
 });
 
+test.each([
+  [label, 'the container label "shoal.userns"'],
+  ["deploy: {labels: {shoal.usersns: 'on'}}", 'the label "shoal.usersns"'],
+  ["labels: {shoal.user-ns: 'true'}", 'the container label "shoal.user-ns"'],
+])("the slip %s is refused, unless the service gets a namespace anyway", async (keys, slip) => {
+  const swarm = await start();
+  await expect(swarm.deploy(web(keys))).rejects.toThrow(`${slip} has no effect`);
+  swarm.setSwarmLabels(byDefault);
+  await swarm.deploy(web(keys));
+  expect(swarm.owners()).toEqual(["stack:st"]);
+});
+
+test("a wrong value is answered with the values of the manual", async () => {
+  await expect(start(web(on.replace("'on'", "'yes'")))).rejects.toThrow("expected on or off");
+});
+
+test("the advice to apply the default names a bind mount that the service could not write", async () => {
+  const swarm = await start(web("volumes: ['/srv/data:/data']"));
+  swarm.setSwarmLabels(byDefault);
+  expect(swarm.uncovered()).toMatch(/--force st_web", but first .* "\/data" .*shoal.userns=off/);
+});
+
 test.each(["deploy", "force"] as const)("the default waits for a %s", async (action) => {
   const swarm = await start();
   swarm.setSwarmLabels(byDefault);
@@ -40,6 +64,14 @@ test.each(["deploy", "force"] as const)("the default waits for a %s", async (act
   expect((await swarm.plan(file)).Services).toMatchObject([{ Action: "none" }]);
 });
 
+test("an unchanged file is told that the default replaces its tasks, and its export omits it", async () => {
+  const swarm = await start();
+  swarm.setSwarmLabels(byDefault);
+  expect((await swarm.deploy(web())).Warnings.join()).toContain("the update replaces the tasks");
+  const { warnings } = runToCompletion(exportStack(swarm.cluster.store.view(), "st"));
+  expect(warnings).toEqual([expect.stringContaining("add shoal.userns=on")]);
+});
+
 test("the end of the default causes a warning, and the label keeps the tasks", async () => {
   const swarm = new UserNamespaceFixture();
   swarm.setSwarmLabels(byDefault);
@@ -47,7 +79,11 @@ test("the end of the default causes a warning, and the label keeps the tasks", a
   const ids = swarm.taskIds();
   swarm.setSwarmLabels({});
   expect(JSON.stringify(await swarm.plan(web()))).toContain("loses its user namespace");
+  for (const text of [swarm.uncovered(), swarm.explain()]) {
+    expect(text).toContain("st_web loses its user namespace with its next update");
+  }
   await swarm.deploy(web(on));
+  expect(swarm.uncovered()).toBe("");
   expect(swarm.taskIds()).toEqual(ids);
 });
 

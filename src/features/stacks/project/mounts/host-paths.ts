@@ -26,7 +26,7 @@ export function translateHostPath(mount: DeclaredMount, translation: Translation
     const access = labelText(shoalLabels.api, getServiceLabels(translation, service));
     const message =
       access === undefined
-        ? `${target} is a limited socket (shoal.api=discover) that shows services and containers, but changes nothing; for more, set the label shoal.api=user:NAME under deploy, or mount /run/shoal/shoal.sock, which gives root access`
+        ? `${target} is a limited socket (shoal.api=discover) that shows services and containers, but changes nothing; for more, set the label shoal.api=user:NAME under deploy, or mount /run/shoal/shoal.sock, which gives root access and needs the host's IDs`
         : `${target} is a limited socket (shoal.api=${access})`;
     const note = { kind: access === undefined ? "warning" : "mount", message } as const;
     return { service, value: null, labels: { [shoalLabels.api.key]: "discover" }, note };
