@@ -11,7 +11,7 @@ export function userNamespaceFinding(support: HostFacts["userNamespaces"]): Find
   return {
     check,
     status: "note",
-    message: `This node gets no task with shoal.userns=on: ${support.problem}.`,
+    message: `This node gets no task that must have a user namespace: ${support.problem}.`,
     advice:
       "Use Linux 5.19 or later and the built-in runtime, allow user namespaces, and keep the data root on ext4, XFS or Btrfs.",
   };

@@ -68,7 +68,7 @@ export function findMappingProblem(
   need: MappingNeed,
   support: UserNamespaceSupport | undefined,
 ): string | null {
-  if (support === undefined) return "the node runs an earlier release";
+  if (support === undefined) return "the node runs an earlier release, and needs an upgrade";
   if (support.problem !== null || need !== "tmpfs" || support.mapsTmpfs) return support.problem;
   return "a volume of the type tmpfs needs Linux 6.3 or later";
 }

@@ -82,7 +82,7 @@ function findStrandedTask(view: View, spec: ServiceSpec, current: Service): stri
     if (nodeId === null || problem == null) continue;
     if (!isLive(task) && !(task.stopReason === "sleep" && isAsleep(current))) continue;
     const describe = (tie: string) =>
-      `node ${nodeName(view, nodeId)} cannot create one (${problem}), and ${tie}; upgrade the node or run "shoal doctor" there`;
+      `node ${nodeName(view, nodeId)} cannot create one (${problem}), and ${tie}; follow the advice of "shoal doctor" on that node`;
     if (slot === 0 || isSticky(spec)) return describe("its task cannot move to another node");
     const dataNodeId = findVolumeNodeId(next, slot, view) ?? dataLocation(next, slot, view)?.nodeId;
     if (dataNodeId === nodeId) return describe("it has the service's volumes");

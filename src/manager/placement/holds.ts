@@ -127,7 +127,7 @@ function holdForData(
   const problem = findNodeProblem(findMandatoryNeed(task.serviceLabels, task.spec), node);
   if (problem !== null) {
     return waitHold(
-      `waiting for node ${name}, which has ${volumes}, but cannot create a user namespace (${problem}); upgrade the node, or give the service the label shoal.userns=off`,
+      `waiting for node ${name}, which has ${volumes}, but cannot create a user namespace (${problem}); follow the advice of "shoal doctor" on that node, or give the service the label shoal.userns=off`,
     );
   }
   const predecessorOnNode = predecessors.find(({ nodeId }) => nodeId === node.id);
