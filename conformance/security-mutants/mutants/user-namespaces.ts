@@ -98,4 +98,17 @@ export const userNamespaceMutants: readonly SecurityMutant[] = [
     ],
     test: named("a_copy_reads_only_what_the_container_may_read"),
   },
+  {
+    name: "stopped-copy-unmapped",
+    item,
+    what: "docker cp reads a file of the host's root through a bind mount of a stopped container",
+    removals: [
+      {
+        file: "core/src/mapped_bind.rs",
+        find: "..MountAttr::mapped(id_mapping.as_fd())",
+        replace: "id_mapping: Some(id_mapping.as_fd()).filter(|_| false), ..MountAttr::default()",
+      },
+    ],
+    test: named("a_mapped_bind_is_closed_even_to_the_hosts_root"),
+  },
 ];

@@ -5,7 +5,7 @@ use crate::support::{Core, binary, requires_root};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::process::Command;
 
 const FIRST_ID: u32 = 0x7000_0000;
@@ -140,4 +140,27 @@ fn no_mapped_mount_reaches_the_host() {
     let (_, ordinary) = core.run_script("b", script, |_| {});
     assert_eq!([mapped, ordinary], ["0\n", "0\n"]);
     core.expect_clean();
+}
+
+#[test]
+fn a_mapped_bind_is_closed_even_to_the_hosts_root() {
+    let Some(core) = start(&[]) else { return };
+    let host = core.dir.join("host");
+    fs::write(host.join("own"), "").expect("a file");
+    chown(host.join("own"), Some(FIRST_ID + 5), Some(FIRST_ID + 6)).expect("its owner");
+    let ids = json!([{"containerID": 0, "hostID": FIRST_ID, "size": 65536}]);
+    let request = json!({"source": host, "target": host, "recursive": true, "uidMappings": ids, "gidMappings": ids});
+    let script = r#""$0" mapped-bind "$1"; cat "$2/key" || echo denied; stat -c %u:%g "$2/own""#;
+    let output = Command::new("unshare")
+        .args(["--mount", "sh", "-ec", script])
+        .arg(binary())
+        .arg(request.to_string())
+        .arg(&host)
+        .output();
+    let output = output.expect("a shell");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "denied\n5:6\n",
+        "{output:?}"
+    );
 }
