@@ -6,7 +6,7 @@ import { assert } from "../lib/assert.ts";
  * individually.
  */
 const individualChangesMax = 16;
-/** The maximum number of added IDs that are not sorted yet. */
+/** The maximum number of additions, and of removals, that are not applied yet. */
 const pendingMax = 8_192;
 /** A binary search takes about as long as this many lookups in a set. */
 const searchCost = 16;
@@ -33,6 +33,11 @@ export class SortedIds {
       this.#sorted = [id];
       return;
     }
+    // A snapshot's rows arrive in order.
+    if (this.#added === null && id > (this.#sorted.at(-1) as string)) {
+      this.#sorted.push(id);
+      return;
+    }
     this.#added ??= new Set();
     this.#added.add(id);
     // This limits the work of the next read.
@@ -46,6 +51,7 @@ export class SortedIds {
     const isPresent = this.#sorted[lowerBound(this.#sorted, id)] === id && !this.#removed.has(id);
     assert(isPresent, `the ID ${id} is in the set from which it is deleted`);
     this.#removed.add(id);
+    if (this.#removed.size >= pendingMax) this.read();
   }
 
   /**
@@ -109,9 +115,16 @@ export function mergeIds(many: readonly string[], few: readonly string[]): strin
 export function withoutIds(ids: readonly string[], removed: ReadonlySet<string>): string[] {
   if (ids.length <= removed.size * searchCost) return ids.filter((id) => !removed.has(id));
   const isRemoved = new Uint8Array(ids.length);
+  let count = ids.length;
   for (const id of removed) {
     const position = lowerBound(ids, id);
-    if (ids[position] === id) isRemoved[position] = 1;
+    if (ids[position] !== id) continue;
+    isRemoved[position] = 1;
+    count -= 1;
   }
-  return ids.filter((_, position) => isRemoved[position] === 0);
+  const kept = new Array<string>(count);
+  for (let from = 0, to = 0; to < count; from++) {
+    if (isRemoved[from] === 0) kept[to++] = ids[from] as string;
+  }
+  return kept;
 }

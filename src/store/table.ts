@@ -4,6 +4,7 @@
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
 import type { IndexDefinition } from "./indexes.ts";
+import { ShardedMap } from "./sharded-map.ts";
 import { SortedIds } from "./sorted-ids.ts";
 
 /** The part of a table that a view reads. */
@@ -16,7 +17,7 @@ type ChangeObserver<R> = (id: string, before: R | undefined) => void;
 export class Table<R extends Stored> {
   readonly #observers = new Set<ChangeObserver<R>>();
   readonly #definitions: Readonly<Record<string, IndexDefinition<R>>>;
-  readonly #rows = new Map<string, R>();
+  readonly #rows = new ShardedMap<R>();
   readonly #ids = new SortedIds();
   readonly #indexes: ReadonlyMap<string, Index<R>>;
   #writeCount = 0;
@@ -26,7 +27,7 @@ export class Table<R extends Stored> {
     this.#indexes = new Map(
       Object.entries(definitions).map(([name, definition]) => [
         name,
-        { definition, buckets: new Map() },
+        { definition, buckets: new ShardedMap() },
       ]),
     );
   }
@@ -136,7 +137,7 @@ const emptyStamp: object = {};
 
 interface Index<R> {
   readonly definition: IndexDefinition<R>;
-  readonly buckets: Map<string, Bucket>;
+  readonly buckets: ShardedMap<Bucket>;
 }
 /** The rows that have one index value. Most slots have one task, whose ID alone is stored. */
 type Bucket = string | LargeBucket;
@@ -172,6 +173,11 @@ function reindex<R extends Stored>(
   after: R | undefined,
   write: number,
 ): void {
+  if (before === undefined && after !== undefined) {
+    for (const value of unique(definition.indexValues(after)))
+      addId(buckets, value, after.id, write);
+    return;
+  }
   const oldValues = before === undefined ? [] : definition.indexValues(before);
   const newValues = after === undefined ? [] : definition.indexValues(after);
   if (oldValues.length + newValues.length === 0) return;
@@ -192,7 +198,7 @@ function unique(values: readonly string[]): Iterable<string> {
   return values.length <= 1 ? values : new Set(values);
 }
 
-function addId(buckets: Map<string, Bucket>, value: string, id: string, write: number): void {
+function addId(buckets: ShardedMap<Bucket>, value: string, id: string, write: number): void {
   let bucket = buckets.get(value);
   if (bucket === undefined) return void buckets.set(value, id);
   if (typeof bucket === "string") {
