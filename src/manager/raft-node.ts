@@ -21,10 +21,10 @@ import type {
   Storage,
   Transport,
 } from "../raft/types.ts";
-import { snapshotInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
-import { decodeBody, decodeStore, encodeStoreInSteps } from "../wire/codec.ts";
+import { decodeBody, decodeStore } from "../wire/codec.ts";
 import { requireTables } from "./common/feature-levels.ts";
+import { encodeSnapshotInSteps } from "./encode-snapshot.ts";
 import { diskCheckMs, snapshotSyncDecodeBytesMax, tickMs } from "./limits.ts";
 import { admitsRequest, admitsUpkeep } from "./raft-disk/admission.ts";
 import { fullHysteresisBytes } from "./raft-disk/limits.ts";
@@ -55,11 +55,6 @@ export interface RaftNodeOptions {
    * called before each check.
    */
   readonly snapshotPolicy: () => { readonly interval: number; readonly keep: number };
-  /**
-   * Returns a smaller stand-in for a snapshot, or null. The core keeps it instead of the snapshot, so
-   * the transport must restore it before it is sent.
-   */
-  readonly shrinkSnapshot?: (snapshot: Snapshot) => Promise<Snapshot | null>;
   /** Called once if the log has failed and cannot recover. The manager must then stop. */
   readonly onFatal: (error: Error) => void;
   /** The daemon's timeouts. If absent, the Raft node creates its own. */
@@ -366,18 +361,6 @@ class StoreRaftNode implements RaftNode {
     this.#lastSnapshotIndex = snapshot.index;
     this.#snapshotBytes = snapshot.data.byteLength;
     this.#logSize.reset();
-    this.#shrink(snapshot);
-  }
-
-  #shrink(snapshot: Snapshot): void {
-    const { core, shrinkSnapshot } = this.#options;
-    shrinkSnapshot?.(snapshot)
-      .then((standIn) => {
-        if (standIn === null || (this.#started && !this.#driver.running)) return;
-        // This discards no entries, and the core ignores it if it has a newer snapshot.
-        if (standIn.index <= core.status().applied) core.compact(standIn, 1);
-      })
-      .catch((error: unknown) => this.#driver.fail(error));
   }
 
   #onTurnEnd(): void {
@@ -428,9 +411,7 @@ class StoreRaftNode implements RaftNode {
     const keepFrom = Math.max(applied - keptCount, 0) + 1;
     this.#lastSnapshotIndex = applied;
     this.#logSize.reset();
-    const slices = (function* () {
-      return yield* encodeStoreInSteps(yield* snapshotInSteps(store));
-    })();
+    const slices = encodeSnapshotInSteps(store);
     const encodeSlice = (): void => {
       const { done, value: data } = slices.next();
       if (done === true) {
@@ -454,11 +435,8 @@ class StoreRaftNode implements RaftNode {
     this.#driver.compact(snapshot, keepFrom).then(
       (hasSpace) => {
         if (!this.#driver.running) return;
-        if (hasSpace) {
-          // The entries that arrived in the meantime can make the next snapshot due.
-          this.#driver.wake();
-          return this.#shrink(snapshot);
-        }
+        // The entries that arrived in the meantime can make the next snapshot due.
+        if (hasSpace) return this.#driver.wake();
         // The log is intact and still usable. The next attempt follows after another interval.
         log.warn(
           { index: snapshot.index },

@@ -1,10 +1,9 @@
 /** Runs two Raft nodes with real logs and sockets, and writes that are few but large. */
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { controlFeatures } from "../features/control-features.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openLogOn } from "../io/raft-log/raft-log.ts";
-import { CompressedSnapshots } from "../io/raft-transport/compressed-snapshots.ts";
 import { LoopbackManagers } from "../io/testing/loopback-managers.ts";
 import { MemoryKeyFile } from "../io/testing/memory-key-file.ts";
 import { MemoryLogDisk } from "../io/testing/memory-log-disk.ts";
@@ -12,7 +11,7 @@ import { silentLog as log } from "../lib/log.ts";
 import { snapshotLogBytesMin } from "../manager/limits.ts";
 import { createRaftNode } from "../manager/raft-node.ts";
 import { createTestRandom } from "../manager/testing/random.ts";
-import { testNode } from "../manager/testing/rows.ts";
+import { testService, testServiceSpec, testTask, testTaskSpec } from "../manager/testing/rows.ts";
 import { bootstrap } from "../raft/bootstrap.ts";
 import { createRaft } from "../raft/core.ts";
 import { RAFT_DEFAULTS } from "../raft/limits.ts";
@@ -20,6 +19,10 @@ import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
 
 const rowBytes = 1024 * 1024;
+
+function specWithLabel(value: string) {
+  return testTaskSpec({ container: { ...testTaskSpec().container, labels: { value } } });
+}
 
 async function startNode(network: LoopbackManagers, id: string, isFirst: boolean) {
   const [disk, keyFile] = [new MemoryLogDisk(), new MemoryKeyFile()];
@@ -29,14 +32,12 @@ async function startNode(network: LoopbackManagers, id: string, isFirst: boolean
   if (isFirst) await storage.save(saved);
   const random = createTestRandom();
   const core = createRaft({ ...RAFT_DEFAULTS, id, asyncStorageWrites: true, random }, saved);
-  const compact = vi.spyOn(core, "compact");
-  const [store, snapshots] = [createStore(controlFeatures), new CompressedSnapshots(log)];
+  const store = createStore(controlFeatures);
   const raft = createRaftNode({
     core,
     snapshot: saved.snapshot,
     storage,
-    transport: snapshots.wrap(await network.open(id)),
-    shrinkSnapshot: (snapshot) => snapshots.compress(snapshot),
+    transport: await network.open(id),
     store,
     clock: systemClock,
     random,
@@ -46,29 +47,31 @@ async function startNode(network: LoopbackManagers, id: string, isFirst: boolean
     onFatal: (error) => expect.unreachable(error.message),
   });
   raft.start();
-  const keptBytes = () => compact.mock.lastCall?.[0].data.length ?? Number.POSITIVE_INFINITY;
-  return { raft, store, openLog, keptBytes };
+  return { raft, store, openLog };
 }
 
-test("large entries cause a snapshot, which is kept compressed and reaches a new manager", async () => {
+test("large entries cause a snapshot, whose packed tasks reach a new manager", async () => {
   const network = new LoopbackManagers();
   onTestFinished(() => network.remove());
   const [a, b] = [await startNode(network, "a", true), await startNode(network, "b", false)];
   await network.until(() => a.raft.isLeader(), "the election");
-  const stateMessage = "x".repeat(rowBytes);
-  // Only the first write of each row succeeds, so the snapshot is smaller than the entries.
-  for (let count = 0; count < snapshotLogBytesMin / rowBytes; count++) {
-    await a.raft.propose([[insertRow("nodes", testNode(`n${count % 5}`, { stateMessage }))]]);
+  const service = testService(
+    "web",
+    testServiceSpec({ task: specWithLabel("x".repeat(rowBytes)) }),
+  );
+  await a.raft.propose([[insertRow("services", service)]]);
+  for (let count = 1; count < snapshotLogBytesMin / rowBytes; count++) {
+    await a.raft.propose([[insertRow("tasks", testTask(`t${count}`, service))]]);
   }
-  await network.until(() => a.keptBytes() < rowBytes, "the compressed snapshot");
+  await network.until(() => a.raft.status().firstIndex > 2, "the snapshot");
   const { firstIndex, lastIndex } = a.raft.status();
   expect(lastIndex - firstIndex + 1).toBe(15);
 
   a.raft.proposeMembership({ changes: [{ kind: "add-learner", id: "b" }], transition: "auto" });
-  await network.until(() => b.keptBytes() < rowBytes, "the snapshot on the new manager");
+  await network.until(() => b.store.view().index > lastIndex, "the snapshot on the new manager");
   expect(b.store.digest()).toBe(a.store.digest());
   await Promise.all([a.raft.stop(), b.raft.stop()]);
   const reopened = await b.openLog();
-  expect((await reopened.load()).snapshot?.data.length).toBeGreaterThan(5 * rowBytes);
+  expect((await reopened.load()).snapshot?.data.length).toBeLessThan(3 * rowBytes);
   await reopened.close();
 }, 60_000);

@@ -9,7 +9,6 @@ import { makeDirectories } from "../io/files/make-directories.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openRecoveringRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";
-import { CompressedSnapshots } from "../io/raft-transport/compressed-snapshots.ts";
 import { createCertificateValidator } from "../io/raft-transport/identity.ts";
 import { scaledLimits } from "../io/raft-transport/limits.ts";
 import {
@@ -140,14 +139,12 @@ async function assembleManager(options: OpenManagerOptions): Promise<OpenedManag
       // Only voters detect a lost leader promptly, and a log that has failed receives no entries.
       return leader !== null && membership.voters.includes(id) && storage.writeError() === null;
     };
-    const snapshots = new CompressedSnapshots(log);
     const raft = createRaftNode({
       core,
       snapshot: saved.snapshot,
       storage,
-      shrinkSnapshot: (snapshot) => snapshots.compress(snapshot),
       transport: watchForOutdatedLog(
-        snapshots.wrap(transport),
+        transport,
         () => core.status().lastIndex,
         options.onOutdatedLog,
       ),

@@ -64,6 +64,8 @@ export const featureLevels = {
   history: 16,
   /** A user namespace for each stack. */
   userNamespaces: 16,
+  /** Snapshots and backups in which the tasks are packed. */
+  packedSnapshots: 16,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 

@@ -4,51 +4,75 @@
  */
 import type { Service } from "../model/service.ts";
 import type { Stored } from "../model/stored.ts";
-import type { Task } from "../model/task.ts";
+import type { Task, TaskStatus } from "../model/task.ts";
 import { type TaskState, taskStates } from "../model/task-state.ts";
 import type { TableSet } from "./tables.ts";
 import type { TableName } from "./types.ts";
 
 type ServiceFields = Pick<Task, "serviceId" | "serviceName" | "serviceLabels" | "spec">;
 
-/** The last task that was stored, by service row and spec version. */
-const lastTasks = new WeakMap<Service, Map<number, Task>>();
+/** A task that was stored recently, by service row and spec version. */
+const lastTasks = new WeakMap<Service, Map<number, Sibling>>();
 const emptyList: readonly never[] = [];
+
+/** Packed tasks are decoded with the same objects, which then need no comparison. */
+interface Sibling {
+  readonly task: Task;
+  readonly decodedSpec: Task["spec"];
+  readonly decodedLabels: Task["serviceLabels"];
+}
+type Writable<T> = { -readonly [Field in keyof T]: T[Field] };
 
 /** Returns a row that is equal to `row`. */
 export function withSharedValues(tables: TableSet, name: TableName, row: Stored): Stored {
-  return name === "tasks" ? shareTask(tables, row as Task) : row;
+  if (name !== "tasks") return row;
+  const task = row as Task;
+  // Such a row was not decoded, so it has no copies.
+  if (tables.services.get(task.serviceId)?.spec.task === task.spec) return task;
+  // With object spread, V8 would create a separate hidden class for every row.
+  const copy = Object.assign({}, task, { status: Object.assign({}, task.status) });
+  return shareInPlace(tables, copy, tables.tasks.get(task.id));
 }
 
-function shareTask(tables: TableSet, task: Task): Task {
+/** Shares the values of a task that nothing else refers to. `previous` is its stored version. */
+export function shareInPlace(tables: TableSet, task: Writable<Task>, previous?: Task): Task {
   const service = tables.services.get(task.serviceId);
-  // Such a row was not decoded, so it has no copies.
-  if (service?.spec.task === task.spec) return task;
-  const previous = tables.tasks.get(task.id);
-  const siblings = service && (lastTasks.get(service) ?? new Map<number, Task>());
+  const siblings = service && findSiblings(service);
   const sibling = siblings?.get(task.specVersion);
-  const model = previous ?? sibling ?? (service && toServiceFields(service));
-  const { status } = task;
-  // With object spread, V8 would create a separate hidden class for every row.
-  const shared: Task = Object.assign({}, task, {
-    id: share(previous?.id, task.id),
-    serviceId: share(model?.serviceId, task.serviceId),
-    serviceName: share(model?.serviceName, task.serviceName),
-    serviceLabels: share(model?.serviceLabels, task.serviceLabels),
-    spec:
-      [model?.spec, service?.spec.task].find((spec) => isIdentical(spec, task.spec)) ?? task.spec,
-    nodeId: tables.nodes.get(task.nodeId ?? "")?.id ?? task.nodeId,
-    desired: shareState(task.desired),
-    status: Object.assign({}, status, {
-      state: shareState(status.state),
-      message: share(sibling?.status.message, status.message),
-    }),
-    attachments: share(previous?.attachments ?? emptyList, task.attachments),
-    hostPorts: share(emptyList, task.hostPorts),
-    genericResources: share(emptyList, task.genericResources),
-  });
-  if (service && siblings) lastTasks.set(service, siblings.set(task.specVersion, shared));
-  return shared;
+  const model = previous ?? sibling?.task ?? (service && toServiceFields(service));
+  const { spec, serviceLabels } = task;
+  const status: Writable<TaskStatus> = task.status;
+  task.id = share(previous?.id, task.id);
+  task.serviceId = share(model?.serviceId, task.serviceId);
+  task.serviceName = share(model?.serviceName, task.serviceName);
+  task.serviceLabels =
+    sibling?.decodedLabels === serviceLabels
+      ? sibling.task.serviceLabels
+      : share(model?.serviceLabels, serviceLabels);
+  task.spec =
+    sibling?.decodedSpec === spec
+      ? sibling.task.spec
+      : ([model?.spec, service?.spec.task].find((known) => isIdentical(known, spec)) ?? spec);
+  task.nodeId = tables.nodes.get(task.nodeId ?? "")?.id ?? task.nodeId;
+  task.desired = shareState(task.desired);
+  task.attachments = share(previous?.attachments ?? emptyList, task.attachments);
+  task.hostPorts = share(emptyList, task.hostPorts);
+  task.genericResources = share(emptyList, task.genericResources);
+  status.state = shareState(status.state);
+  status.message = share(sibling?.task.status.message, status.message);
+  // Replacing the sibling with each task of a snapshot would only make work for the collector.
+  if (sibling?.decodedSpec !== spec || sibling.task.status.message !== status.message) {
+    siblings?.set(task.specVersion, { task, decodedSpec: spec, decodedLabels: serviceLabels });
+  }
+  return task;
+}
+
+function findSiblings(service: Service): Map<number, Sibling> {
+  const known = lastTasks.get(service);
+  if (known !== undefined) return known;
+  const siblings = new Map<number, Sibling>();
+  lastTasks.set(service, siblings);
+  return siblings;
 }
 
 function toServiceFields({ id, spec }: Service): ServiceFields {

@@ -6,11 +6,12 @@
 import { assert } from "../lib/assert.ts";
 import { eachInSteps, runToCompletion, type Steps } from "../lib/steps.ts";
 import type { Stored } from "../model/stored.ts";
+import type { Task } from "../model/task.ts";
 import { applyEntry } from "./apply.ts";
 import { mapTables, tableNames } from "./definitions.ts";
 import { RowDigest } from "./digest.ts";
 import { PinnedTable } from "./pinned-table.ts";
-import { withSharedValues } from "./shared-values.ts";
+import { shareInPlace, withSharedValues } from "./shared-values.ts";
 import { completeRow, emptyTables, genericTable, type TableSet } from "./tables.ts";
 import type {
   Change,
@@ -18,6 +19,7 @@ import type {
   EntryBody,
   Feature,
   PinnedView,
+  SnapshotBatch,
   SnapshotBatches,
   Store,
   StoreSnapshot,
@@ -111,7 +113,7 @@ class ReplicatedStore implements Store {
       const { done, value } = batches.next();
       if (done === true) return () => this.#replaceTables(value, tables);
       const name = tableNames.find((known) => known === value.table);
-      if (name !== undefined) yield* loadRows(tables, name, value.rows as readonly Stored[]);
+      if (name !== undefined) yield* loadRows(tables, name, value);
       yield;
     }
   }
@@ -182,11 +184,16 @@ function* toBatches({ index, tables }: StoreSnapshot): SnapshotBatches {
   return index;
 }
 
-function* loadRows(tables: TableSet, name: TableName, rows: readonly Stored[]): Steps {
+function* loadRows(tables: TableSet, name: TableName, batch: SnapshotBatch): Steps {
   const table = genericTable(tables, name);
-  yield* eachInSteps(rows, (row) => {
-    assert(table.get(row.id) === undefined, `a snapshot holds ${name} row ${row.id} once`);
-    table.replace(undefined, withSharedValues(tables, name, completeRow<Stored>(name, row)));
+  yield* eachInSteps(batch.rows as readonly Stored[], (decoded) => {
+    const row = completeRow(name, decoded);
+    const { size } = table;
+    table.replace(
+      undefined,
+      batch.isUnpacked ? shareInPlace(tables, row as Task) : withSharedValues(tables, name, row),
+    );
+    assert(table.size > size, `a snapshot holds ${name} row ${row.id} once`);
   });
 }
 

@@ -223,11 +223,13 @@ export interface StoreSnapshot {
  * A snapshot that is decoded while it is loaded, because all its decoded rows together would take
  * several times the memory of the store. It returns the snapshot's index.
  */
-export type SnapshotBatches = Generator<
-  { readonly table: string; readonly rows: readonly unknown[] },
-  number,
-  undefined
->;
+export type SnapshotBatches = Generator<SnapshotBatch, number, undefined>;
+export interface SnapshotBatch {
+  readonly table: string;
+  readonly rows: readonly unknown[];
+  /** True for unpacked tasks. The store adopts these objects instead of copying them. */
+  readonly isUnpacked?: boolean;
+}
 /** A view that stays at its index while later entries are applied. */
 export interface PinnedView {
   readonly view: View;

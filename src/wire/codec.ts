@@ -9,8 +9,10 @@ import type { Packr as TypedPackr } from "msgpackr";
 import { Packr } from "msgpackr/pack";
 import { failure } from "../lib/errors.ts";
 import type { Steps } from "../lib/steps.ts";
-import type { EntryBody, SnapshotBatches, StoreSnapshot } from "../store/types.ts";
-import { snapshotRowsPerSliceMax } from "./limits.ts";
+import type { Task } from "../model/task.ts";
+import type { EntryBody, SnapshotBatch, SnapshotBatches, StoreSnapshot } from "../store/types.ts";
+import { packedTasksPerBatch, plainTasksBytesMax, snapshotRowsPerSliceMax } from "./limits.ts";
+import { type PackedBatch, TaskPacker, TaskUnpacker } from "./packed-tasks.ts";
 
 /** Format bytes from the msgpack specification. */
 const fixMap = 0x80;
@@ -73,8 +75,14 @@ export function encodeStore(snapshot: StoreSnapshot): Uint8Array {
   return encode(snapshot);
 }
 
-/** Encodes a snapshot of the store, yielding after every `snapshotRowsPerSliceMax` rows. */
-export function* encodeStoreInSteps({ index, tables }: StoreSnapshot): Steps<Uint8Array> {
+/**
+ * Encodes a snapshot of the store, yielding after each batch of rows. With `canPack`, tasks that
+ * exceed `plainTasksBytesMax` are packed, which needs the feature level `packedSnapshots`.
+ */
+export function* encodeStoreInSteps(
+  { index, tables }: StoreSnapshot,
+  { canPack } = { canPack: false },
+): Steps<Uint8Array> {
   const tableEntries = Object.entries<readonly unknown[]>(tables);
   const slices = [
     header(map32, 2),
@@ -82,15 +90,43 @@ export function* encodeStoreInSteps({ index, tables }: StoreSnapshot): Steps<Uin
     header(map32, tableEntries.length),
   ];
   for (const [name, rows] of tableEntries) {
-    slices.push(encode(name), header(array32, rows.length));
-    for (let start = 0; start < rows.length; start += snapshotRowsPerSliceMax) {
-      if (start > 0) yield;
-      const batch = rows.slice(start, start + snapshotRowsPerSliceMax);
-      // The header of the batch's own array is left out.
-      slices.push(encode(batch).subarray(batch.length < 16 ? 1 : 3));
-    }
+    const bytesMax = name === "tasks" && canPack ? plainTasksBytesMax : Number.POSITIVE_INFINITY;
+    const table = (yield* encodeRows(rows, bytesMax)) ?? (yield* packTasks(rows as Task[]));
+    slices.push(encode(name));
+    for (const slice of table) slices.push(slice);
   }
   return yield* joinInSteps(slices);
+}
+
+/** Returns null as soon as the rows take more than `bytesMax`. */
+function* encodeRows(rows: readonly unknown[], bytesMax: number): Steps<Uint8Array[] | null> {
+  const slices = [header(array32, rows.length)];
+  let bytes = 0;
+  for (let start = 0; start < rows.length; start += snapshotRowsPerSliceMax) {
+    if (start > 0) yield;
+    const batch = rows.slice(start, start + snapshotRowsPerSliceMax);
+    // The header of the batch's own array is left out.
+    const slice = encode(batch).subarray(batch.length < 16 ? 1 : 3);
+    slices.push(slice);
+    bytes += slice.length;
+    if (bytes > bytesMax) return null;
+  }
+  return slices;
+}
+
+/**
+ * The batches are wrapped in a map. An earlier release expects an array, so it refuses the snapshot
+ * instead of loading it without tasks.
+ */
+function* packTasks(tasks: readonly Task[]): Steps<Uint8Array[]> {
+  const batchCount = Math.ceil(tasks.length / packedTasksPerBatch);
+  const slices = [header(map32, 1), encode("packed"), header(array32, batchCount)];
+  const packer = new TaskPacker();
+  for (let start = 0; start < tasks.length; start += packedTasksPerBatch) {
+    yield;
+    slices.push(encode(packer.pack(tasks.slice(start, start + packedTasksPerBatch))));
+  }
+  return slices;
 }
 
 /** Encodes `record` with one more member, whose bytes are copied in steps. */
@@ -126,7 +162,7 @@ function header(format: number, count: number): Uint8Array {
   return Uint8Array.of(format, count >>> 24, count >>> 16, count >>> 8, count);
 }
 
-/** Decodes a snapshot of the store, in batches of at most `snapshotRowsPerSliceMax` rows. */
+/** Decodes a snapshot of the store, in batches of rows. */
 export function* decodeStore(data: Uint8Array): SnapshotBatches {
   const reader = new SnapshotReader(data);
   let index: unknown;
@@ -143,13 +179,34 @@ export function* decodeStore(data: Uint8Array): SnapshotBatches {
   return index;
 }
 
-function* readTables(reader: SnapshotReader): Generator<{ table: string; rows: unknown[] }> {
+function* readTables(reader: SnapshotReader): Generator<SnapshotBatch> {
   for (let count = reader.header("map"); count > 0; count--) {
     const table = String(reader.values(1)[0]);
-    for (let left = reader.header("array"); left > 0; left -= snapshotRowsPerSliceMax) {
-      yield { table, rows: reader.values(Math.min(left, snapshotRowsPerSliceMax)) };
-    }
+    if (table === "tasks" && reader.isAt(map32)) {
+      for (const rows of readPackedTasks(reader)) yield { table, rows, isUnpacked: true };
+    } else for (const rows of readRows(reader)) yield { table, rows };
   }
+}
+
+function* readRows(reader: SnapshotReader): Generator<unknown[]> {
+  for (let left = reader.header("array"); left > 0; left -= snapshotRowsPerSliceMax) {
+    yield reader.values(Math.min(left, snapshotRowsPerSliceMax));
+  }
+}
+
+function* readPackedTasks(reader: SnapshotReader): Generator<unknown[]> {
+  if (reader.header("map") !== 1 || reader.values(1)[0] !== "packed") {
+    throw reader.invalid("its tasks have a form that this release does not support");
+  }
+  const unpacker = new TaskUnpacker();
+  const unpack = (batch: unknown): unknown[] => {
+    try {
+      return unpacker.unpack(batch as PackedBatch);
+    } catch (error) {
+      throw reader.invalid(String(error));
+    }
+  };
+  for (let left = reader.header("array"); left > 0; left--) yield unpack(reader.values(1)[0]);
 }
 
 /**
@@ -189,6 +246,10 @@ class SnapshotReader {
     }
     if (values.length < count) throw this.invalid("it is truncated");
     return values;
+  }
+
+  isAt(format: number): boolean {
+    return this.#data[this.#offset] === format;
   }
 
   isAtEnd(): boolean {

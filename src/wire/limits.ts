@@ -80,6 +80,10 @@ export const raftSilentPingsMax = 3;
  * delayed.
  */
 export const snapshotRowsPerSliceMax = 250;
+/** The same for packed tasks, which are quicker to encode. */
+export const packedTasksPerBatch = 500;
+/** Up to this size, the tasks of a snapshot keep the plain form that every release can read. */
+export const plainTasksBytesMax: number = 2 * 1024 * 1024;
 /** Maximum size of one snapshot chunk. */
 export const raftSnapshotChunkBytesMax: number = 256 * 1024;
 /**

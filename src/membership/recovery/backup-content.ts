@@ -7,15 +7,10 @@ import { failure } from "../../lib/errors.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { requireCluster } from "../../manager/common/lookup.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
-import { snapshotInSteps } from "../../store/pinned-reads.ts";
+import { encodeSnapshotInSteps } from "../../manager/encode-snapshot.ts";
 import { createStore } from "../../store/store.ts";
 import type { Feature, Store } from "../../store/types.ts";
-import {
-  decode,
-  decodeStore,
-  encodeStoreInSteps,
-  encodeWithBytesInSteps,
-} from "../../wire/codec.ts";
+import { decode, decodeStore, encodeWithBytesInSteps } from "../../wire/codec.ts";
 
 /**
  * @limit Services and the swarm: State in a swarm backup, in bytes. The backup fails.
@@ -55,7 +50,7 @@ export interface BackupSummary {
 }
 
 export function* encodeBackup({ store, ...metadata }: BackupContent): Steps<Uint8Array> {
-  const state = yield* encodeStoreInSteps(yield* snapshotInSteps(store));
+  const state = yield* encodeSnapshotInSteps(store);
   const content = yield* encodeWithBytesInSteps(metadata, "state", state);
   if (content.length <= backupBytesMax) return content;
   throw failure(

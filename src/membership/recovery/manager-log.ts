@@ -14,11 +14,13 @@ import type { Clock } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
+import { runToCompletion } from "../../lib/steps.ts";
 import { issueNodeCertificate } from "../../manager/admission.ts";
 import { requireCluster } from "../../manager/common/lookup.ts";
 import { makeSoleManager, type SurvivingManager } from "../../manager/control/one-manager.ts";
 import { correctRestoredRows, type RestoredHosts } from "../../manager/control/restored-rows.ts";
 import { updateCluster } from "../../manager/control/swarm.ts";
+import { encodeSnapshotInSteps } from "../../manager/encode-snapshot.ts";
 import type { ControlFeature } from "../../manager/hooks.ts";
 import { hooksOf } from "../../manager/hooks.ts";
 import { loadSnapshot } from "../../manager/raft-node.ts";
@@ -26,7 +28,7 @@ import type { ClusterSpec } from "../../model/cluster.ts";
 import type { SavedState } from "../../raft/types.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Store, View } from "../../store/types.ts";
-import { decodeBody, encodeStore } from "../../wire/codec.ts";
+import { decodeBody } from "../../wire/codec.ts";
 import { requireLogFiles } from "../open-manager.ts";
 import type { SwarmFiles, SwarmState } from "../swarm-state.ts";
 
@@ -164,7 +166,7 @@ export function createOnlyManagerLog(
   };
   return {
     hardState: { term, vote: null, commit: index },
-    snapshot: { index, term, membership, data: encodeStore(store.save()) },
+    snapshot: { index, term, membership, data: runToCompletion(encodeSnapshotInSteps(store)) },
     entries: [],
   };
 }
