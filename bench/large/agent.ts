@@ -23,6 +23,7 @@ export const traffic = { sentBytes: 0, registrations: 0 };
 export class ScriptedAgent {
   readonly nodeId: string;
   readonly address: string;
+  clusterAddress: string;
   #deliver: ((message: ToManager) => void) | null = null;
   #heartbeatMs = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -30,6 +31,7 @@ export class ScriptedAgent {
   constructor(nodeId: string, number: number) {
     this.nodeId = nodeId;
     this.address = `198.18.${number >> 8}.${number & 255}`;
+    this.clusterAddress = `${this.address}:2377`;
   }
 
   connect(manager: Manager): void {
@@ -55,7 +57,7 @@ export class ScriptedAgent {
         dataPathAddress: address,
         featureLevel: currentLevel,
       }),
-      clusterAddress: `${address}:2377`,
+      clusterAddress: this.clusterAddress,
       statuses: [],
     });
   }

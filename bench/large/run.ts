@@ -39,6 +39,7 @@ const { values: flags } = parseArgs({
     replicas: { type: "string", default: "1000" },
     networks: { type: "boolean", default: false },
     preload: { type: "boolean", default: false },
+    followers: { type: "boolean", default: false },
     dir: { type: "string", default: "/var/tmp" },
   },
 });
@@ -196,17 +197,28 @@ async function run(swarm: LargeSwarm, directory: string): Promise<number> {
     );
   }
   await printMemory();
+  const readTerm = () => swarm.manager.raft.status().term;
+  let expectedTerm = readTerm();
+  if (flags.followers) {
+    await measure("two managers join", () => swarm.addFollowers(2));
+    await measure("the leader is elected again", () => swarm.leadAgain());
+    expectedTerm += 2;
+    await measure("all nodes reconnect", () => swarm.connect(swarm.agents));
+  }
   await measureChanges(swarm);
   await measureReads(swarm);
   await measure("a snapshot", () => takeSnapshot(swarm));
+  const elections = readTerm() - expectedTerm;
   await swarm.stop();
   for (const name of (await readdir(directory)).filter((name) => name.startsWith("snapshot"))) {
     print(`  its size: ${Math.round((await stat(join(directory, name))).size / 1e6)} MB`);
   }
-  if (!flags.preload) await restart().then(printMemory);
+  // The manager alone has no quorum.
+  if (!flags.preload && !flags.followers) await restart().then(printMemory);
   print(`peak RSS ${Math.round(process.resourceUsage().maxRSS / 1024)} MiB`);
   print(`nodes wrongly marked down: ${swarm.counts.downs - 1}`);
-  return swarm.counts.downs === 1 ? 0 : 1;
+  if (flags.followers) print(`unplanned elections: ${elections}`);
+  return swarm.counts.downs === 1 && elections === 0 ? 0 : 1;
 }
 
 runMain("bench large", async () => {

@@ -1,4 +1,5 @@
 /** One real manager, with its encrypted Raft log on disk, and scripted agents in the same process. */
+import { join } from "node:path";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { controlFeatures } from "../../src/features/control-features.ts";
 import { systemClock as clock } from "../../src/io/host/system-clock.ts";
@@ -29,6 +30,7 @@ import type { Task } from "../../src/model/task.ts";
 import type { ActionGroup, View } from "../../src/store/types.ts";
 import { encodeStoreInSteps } from "../../src/wire/codec.ts";
 import { buildStatus, ScriptedAgent, traffic } from "./agent.ts";
+import { dialFollower, Followers } from "./followers.ts";
 
 const raftId = "manager";
 const waitMsMax = 20 * 60_000;
@@ -60,6 +62,7 @@ export class LargeSwarm {
   /** The numbers of times that a task has reached the running state, and a node the down state. */
   readonly counts = { starts: 0, downs: 0 };
   readonly #directory: string;
+  readonly #followers = new Followers();
   readonly #keyFile = new MemoryKeyFile();
   readonly #timeouts = new Timeouts(clock);
   #opened: OpenedManager | null = null;
@@ -96,7 +99,7 @@ export class LargeSwarm {
   /** Reads the log and the snapshot, and waits until the manager leads. */
   async open(isNewCluster: boolean): Promise<void> {
     const refuse = (): never => {
-      throw new Error("the benchmark has only one manager");
+      throw new Error("the followers of the benchmark serve only Raft");
     };
     this.#opened = await openManager({
       features: controlFeatures,
@@ -105,8 +108,8 @@ export class LargeSwarm {
       raftId,
       isNewCluster,
       hasExistingLog: !isNewCluster,
-      dial: refuse,
-      dialRelay: refuse,
+      dial: dialFollower,
+      dialRelay: async () => refuse(),
       routeTo: (address) => address,
       identity: refuse,
       clock,
@@ -136,6 +139,43 @@ export class LargeSwarm {
     this.#stopWatching();
     await this.#opened?.stop();
     this.#opened = null;
+    await this.#followers.stop();
+  }
+
+  /** Adds managers that receive the snapshot, and waits until they vote. */
+  async addFollowers(count: number): Promise<void> {
+    for (let number = 1; number <= count; number++) {
+      const [node, id] = [this.#addAgent(), `${raftId}-${number}`];
+      const clusterAddress = await this.#followers.start(
+        join(this.#directory, id),
+        id,
+        raftId,
+        node.id,
+      );
+      const manager = {
+        ...node,
+        role: "manager",
+        availability: "drain",
+        raftId: id,
+        clusterAddress,
+      } as const;
+      await this.write(joinNode(manager, this.view.index));
+      await this.connect([
+        Object.assign(present(this.agents.at(-1), "its agent"), { clusterAddress }),
+      ]);
+    }
+    await until(
+      "the followers to vote",
+      () => this.manager.raft.status().membership.voters.length > count,
+    );
+  }
+
+  /** Hands the leadership to a follower, which returns it. All sessions end, and all controllers start again. */
+  async leadAgain(): Promise<void> {
+    const { raft } = this.manager;
+    const { term } = raft.status();
+    raft.transferLeadership(`${raftId}-1`);
+    await until("the leadership", () => raft.isLeader() && raft.status().term > term);
   }
 
   async write(group: ActionGroup): Promise<void> {
@@ -192,7 +232,7 @@ export class LargeSwarm {
     }
     tasks.sort((a, b) => (a.id < b.id ? -1 : 1));
     const snapshot = { index, tables: { ...tables, services, tasks } };
-    const data = runToCompletion(encodeStoreInSteps(snapshot));
+    const data = runToCompletion(encodeStoreInSteps(snapshot, { canPack: true }));
     const cipher = await openDataKeyCipher(this.#keyFile);
     const log = await openRaftLog({ directory: this.#directory, log: silentLog, cipher });
     await log.compact({ index, term, membership, data }, index + 1);
