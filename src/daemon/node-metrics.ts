@@ -10,6 +10,7 @@ import { loopDelay } from "../io/host/loop-delay.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import { Semaphore } from "../lib/semaphore.ts";
+import { encodeInChunks } from "../lib/text-chunks.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
@@ -24,7 +25,7 @@ import {
 } from "../metrics/recorder.ts";
 import { type MetricsServer, openMetrics } from "../metrics/server.ts";
 import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/swarm.ts";
-import { family, writeText } from "../metrics/text.ts";
+import { family, writeLines } from "../metrics/text.ts";
 import type { Container } from "../model/container.ts";
 import type { ImageStore } from "../specs/image/image-store.ts";
 import { readPinned } from "../store/pinned-reads.ts";
@@ -141,7 +142,7 @@ export class NodeMetrics {
     await this.#server?.close();
   }
 
-  async #collectMetrics(backend: Backend, lostAuditEntries: number): Promise<string> {
+  async #collectMetrics(backend: Backend, lostAuditEntries: number): Promise<readonly Buffer[]> {
     const { config, engine, clock, swarm } = this.#options;
     const [info, containers, images, volumes, { layersBytes }, disk] = await Promise.all([
       backend.system.info(),
@@ -159,7 +160,7 @@ export class NodeMetrics {
     const manager = node.managerOrNull();
     const managerMetrics =
       manager === null ? [] : await runInSlices(this.#collectManagerMetrics(manager, clock));
-    return writeText([
+    const lines = writeLines([
       ...engineFamilies(
         {
           info,
@@ -190,6 +191,7 @@ export class NodeMetrics {
       ...(await runInSlices(proxyFamilies(this.#options.proxy))),
       ...managerMetrics,
     ]);
+    return await runInSlices(encodeInChunks(lines));
   }
 
   #collectManagerMetrics(manager: Manager, clock: Clock) {

@@ -32,9 +32,9 @@ async function readOverview(user: string): Promise<Overview> {
     synchronize: async () => {},
   });
   return await new Promise((resolve) => {
-    const unwatch = feed.watch(({ text }) => {
+    const unwatch = feed.watch(({ chunks }) => {
       unwatch();
-      resolve(JSON.parse(text.slice("data: ".length)).overview);
+      resolve(JSON.parse(chunks.join("").slice("data: ".length)).overview);
     });
   });
 }

@@ -5,6 +5,7 @@
 
 import type { Backend } from "../backend/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
+import { encodeInChunks } from "../lib/text-chunks.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { NodeLoad } from "../model/node.ts";
 import { loadPollIntervalMs, pollIntervalMs } from "./limits.ts";
@@ -202,6 +203,10 @@ async function serializeInSlices(
   kind: "overview" | "change",
   rows: OverviewEntries,
 ): Promise<Message> {
-  const text = await runInSlices(overviewText(rows));
-  return await Message.compressed(`data: {"kind":"${kind}","${kind}":${text}}\n\n`);
+  function* parts(): Iterable<string> {
+    yield `data: {"kind":"${kind}","${kind}":`;
+    yield* overviewText(rows);
+    yield "}\n\n";
+  }
+  return await Message.compressed(await runInSlices(encodeInChunks(parts())));
 }

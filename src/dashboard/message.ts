@@ -9,17 +9,20 @@ const options = { level: 3, finishFlush: constants.Z_SYNC_FLUSH };
 export const gzipHeader: Buffer = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255]);
 
 export class Message {
-  readonly text: string;
-  #deflated: Buffer | null = null;
+  /** The text, in the order in which it is sent. */
+  readonly chunks: readonly (string | Buffer)[];
+  #deflated: readonly Buffer[] | null = null;
 
-  constructor(text: string) {
-    this.text = text;
+  constructor(...chunks: readonly (string | Buffer)[]) {
+    this.chunks = chunks;
   }
 
   /** Returns a message that was compressed off the event loop. */
-  static async compressed(text: string): Promise<Message> {
-    const message = new Message(text);
-    message.#deflated = await promisify(deflateRaw)(text, options);
+  static async compressed(chunks: readonly Buffer[]): Promise<Message> {
+    const message = new Message(...chunks);
+    const deflated: Buffer[] = [];
+    for (const chunk of chunks) deflated.push(await promisify(deflateRaw)(chunk, options));
+    message.#deflated = deflated;
     return message;
   }
 
@@ -27,8 +30,8 @@ export class Message {
    * Returns self-contained, byte-aligned deflate blocks. `gzipHeader` followed by any sequence of
    * such blocks forms a gzip stream.
    */
-  get deflated(): Buffer {
-    this.#deflated ??= deflateRawSync(this.text, options);
+  get deflated(): readonly Buffer[] {
+    this.#deflated ??= this.chunks.map((chunk) => deflateRawSync(chunk, options));
     return this.#deflated;
   }
 }

@@ -79,10 +79,10 @@ export class OverviewWriter {
   *write(rows: ClusterRows): Steps<OverviewMaps> {
     const managers = new Map(rows.managers.map((status) => [status.nodeId, status]));
     if (this.#loads?.source !== rows.loads) {
-      this.#loads = { source: rows.loads, rows: byId([...rows.loads].map(loadRow)) };
+      this.#loads = { source: rows.loads, rows: byId(yield* mapInSteps(rows.loads, loadRow)) };
     }
     return {
-      nodes: byId(rows.nodes.map((node) => nodeRow(node, managers.get(node.id)))),
+      nodes: byId(yield* mapInSteps(rows.nodes, (node) => nodeRow(node, managers.get(node.id)))),
       loads: this.#loads.rows,
       services: yield* this.#rowsById(rows.services, serviceRow),
       health: byId(
@@ -124,17 +124,19 @@ export class OverviewWriter {
 /** Rows keyed by kind and ID. Null represents a removed row. */
 export type OverviewEntries = ReadonlyMap<string, Iterable<readonly [id: string, row: unknown]>>;
 
-/** Returns the JSON text of an `Overview` or an `OverviewChange`. */
-export function* overviewText(entries: OverviewEntries): Steps<string> {
-  const parts: string[] = [];
-  for (const [kind, rows] of entries) {
-    const texts = yield* mapInSteps(
-      rows,
-      ([id, row]) => `${JSON.stringify(id)}:${JSON.stringify(row)}`,
-    );
-    parts.push(`"${kind}":{${texts.join(",")}}`);
+/** Yields the JSON text of an `Overview` or an `OverviewChange`, in parts of at most one row. */
+export function* overviewText(entries: OverviewEntries): Iterable<string> {
+  yield "{";
+  for (const [position, [kind, rows]] of [...entries].entries()) {
+    yield `${position === 0 ? "" : ","}"${kind}":{`;
+    let separator = "";
+    for (const [id, row] of rows) {
+      yield `${separator}${JSON.stringify(id)}:${JSON.stringify(row)}`;
+      separator = ",";
+    }
+    yield "}";
   }
-  return `{${parts.join(",")}}`;
+  yield "}";
 }
 
 /**

@@ -464,7 +464,8 @@ class DashboardHandler {
     if (acceptsGzip) response.write(gzipHeader);
     const send = (message: Message) => {
       if (response.writableLength > unsentBytesMax) response.destroy();
-      else response.write(acceptsGzip ? message.deflated : message.text);
+      else
+        for (const chunk of acceptsGzip ? message.deflated : message.chunks) response.write(chunk);
     };
     const repeatEvery = (ms: number, work: () => void) => {
       let cancel = () => {};

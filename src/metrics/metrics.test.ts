@@ -10,7 +10,10 @@ import type { Container } from "../model/container.ts";
 import { containerFamilies } from "./containers.ts";
 import { beginOperation, Recorder } from "./recorder.ts";
 import { openMetrics } from "./server.ts";
-import { family, histograms, writeLabels, writeText } from "./text.ts";
+import { family, histograms, writeLabels, writeLines } from "./text.ts";
+
+const writeText = (families: Parameters<typeof writeLines>[0]) =>
+  [...writeLines(families)].join("");
 
 test("escapes any string as a single label value", () => {
   const hostile = 'a"} 1\nevil{x="\\';
@@ -122,7 +125,7 @@ test("the server collects once for concurrent scrapes, supports gzip, and serves
   const read = async () => {
     reads += 1;
     await new Promise(setImmediate);
-    return "up 1\n";
+    return [Buffer.from("up "), Buffer.from("1\n")];
   };
   const port = 20_000 + (process.pid % 10_000);
   const server = await openMetrics({ host: "127.0.0.1", port, read, log });

@@ -1,8 +1,9 @@
 /** Serves this node's metrics at /metrics for Prometheus. */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { promisify } from "node:util";
-import { constants, gzip } from "node:zlib";
+import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
+import { constants, createGzip } from "node:zlib";
 import { errorMessage, failure } from "../lib/errors.ts";
 import { joinAddress } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
@@ -10,21 +11,20 @@ import type { Log } from "../lib/log.ts";
 export interface MetricsServer {
   close(): Promise<void>;
 }
-const compress = promisify(gzip);
 const contentType = "text/plain; version=0.0.4; charset=utf-8";
 
 /** Starts the metrics server. Throws ShoalError("unavailable") if the address cannot be bound. */
 export async function openMetrics(options: {
   readonly host: string;
   readonly port: number;
-  /** Collects all metrics in the Prometheus text format. */
-  readonly read: () => Promise<string>;
+  /** Collects all metrics, and returns the chunks of their text in the Prometheus format. */
+  readonly read: () => Promise<readonly Buffer[]>;
   /** Caps the connections of the server before it listens. */
   readonly limitConnections?: (server: Server) => void;
   readonly log: Log;
 }): Promise<MetricsServer> {
   const { host, port, log } = options;
-  let pendingRead: Promise<string> | null = null;
+  let pendingRead: Promise<readonly Buffer[]> | null = null;
   // Concurrent scrapes share one collection, so the containers are measured only once.
   const read = () => {
     pendingRead ??= options.read().finally(() => {
@@ -68,7 +68,7 @@ export async function openMetrics(options: {
 async function handleRequest(
   request: IncomingMessage,
   response: ServerResponse,
-  read: () => Promise<string>,
+  read: () => Promise<readonly Buffer[]>,
 ): Promise<void> {
   const [path] = (request.url ?? "/").split("?");
   const isRead = request.method === "GET" || request.method === "HEAD";
@@ -77,15 +77,19 @@ async function handleRequest(
     response.end("the metrics are at GET /metrics\n");
     return;
   }
-  const text = await read();
+  const chunks = await read();
   const acceptsGzip = /\bgzip\b/.test(String(request.headers["accept-encoding"] ?? ""));
-  // Labels are repetitive, so the fastest level compresses well.
-  const body = acceptsGzip ? await compress(text, { level: constants.Z_BEST_SPEED }) : text;
+  const body = acceptsGzip ? [await compress(chunks)] : chunks;
   response.writeHead(200, {
     "content-type": contentType,
-    "content-length": Buffer.byteLength(body),
+    "content-length": body.reduce((sum, { length }) => sum + length, 0),
     vary: "accept-encoding",
     ...(acceptsGzip && { "content-encoding": "gzip" }),
   });
-  response.end(body);
+  Readable.from(body).pipe(response);
+}
+
+/** Labels are repetitive, so the fastest level compresses well. */
+function compress(chunks: readonly Buffer[]): Promise<Buffer> {
+  return buffer(Readable.from(chunks).pipe(createGzip({ level: constants.Z_BEST_SPEED })));
 }

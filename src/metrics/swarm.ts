@@ -6,7 +6,7 @@
 import { present } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { Histogram } from "../lib/histogram.ts";
-import { eachInSteps, type Steps } from "../lib/steps.ts";
+import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import { assessServices } from "../manager/health/service-health.ts";
 import { proxyContainerId } from "../model/http-routes.ts";
 import { currentConditions } from "../model/node-conditions.ts";
@@ -17,7 +17,7 @@ import type { RaftStatus } from "../raft/types.ts";
 import type { Change, TableName, View } from "../store/types.ts";
 import { backupFamilies } from "./backups.ts";
 import { certificateFamilies } from "./http.ts";
-import { type Family, family, gauge, histograms, writeLabels } from "./text.ts";
+import { type Family, family, gauge, gaugesInSteps, histograms, writeLabels } from "./text.ts";
 import { volumeFamilies } from "./volumes.ts";
 
 export interface ManagerMetrics {
@@ -82,7 +82,7 @@ export function* managerFamilies(
   return [
     gauge("swarm_manager_leader", "Whether this manager is the leader.", Number(isLeader)),
     ...(["services", "networks", "secrets", "configs"] as const).map(total),
-    ...nodeFamilies(view),
+    ...(yield* nodeFamilies(view)),
     ...(yield* taskFamilies(view, metrics.now)),
     ...(yield* serviceFamilies(view, metrics.now)),
     yield* networkFamily(view),
@@ -123,38 +123,34 @@ function alertFamily(view: View): Family {
   );
 }
 
-function nodeFamilies(view: View): readonly Family[] {
-  const states = ["unknown", "down", "ready", "disconnected"] as const;
-  const nodes = [...view.table("nodes").all()];
+function* nodeFamilies(view: View): Steps<readonly Family[]> {
+  const counts = { unknown: 0, down: 0, ready: 0, disconnected: 0 };
+  const nodes = yield* mapInSteps(view.table("nodes").all(), (node) => {
+    counts[node.state] += 1;
+    return node;
+  });
   return [
     family(
       "gauge",
       "swarm_manager_nodes",
       "Number of nodes by state.",
-      states.map((state) => [
-        writeLabels({ state }),
-        nodes.filter((node) => node.state === state).length,
-      ]),
+      Object.entries(counts).map(([state, count]) => [writeLabels({ state }), count]),
     ),
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_node_ready",
       "Whether the node is in the ready state.",
-      nodes.map(({ id, description, spec, state }) => [
-        writeLabels({
-          node_id: id,
-          node_name: description?.hostname ?? "",
-          availability: spec.availability,
-        }),
-        Number(state === "ready"),
-      ]),
+      nodes,
+      ({ id, description, spec: { availability }, state }) => {
+        const labels = { node_id: id, node_name: description?.hostname ?? "", availability };
+        return [[writeLabels(labels), Number(state === "ready")]];
+      },
     ),
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_node_condition",
       "A condition that the node has. The cause is its largest consumer, if that is known.",
-      nodes.flatMap((node) =>
-        currentConditions(node).map(({ kind, effect, cause = "" }): [string, number] => [
+      nodes,
+      (node) =>
+        currentConditions(node).map(({ kind, effect, cause = "" }) => [
           writeLabels({
             node_id: node.id,
             node_name: node.description?.hostname ?? "",
@@ -165,7 +161,6 @@ function nodeFamilies(view: View): readonly Family[] {
           }),
           1,
         ]),
-      ),
     ),
   ];
 }
@@ -199,69 +194,68 @@ function* taskFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
 function* serviceFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
   const rows = [...view.table("services").all()];
   const verdicts = yield* assessServices(rows, view, now);
-  const services = rows.map((service) => ({
+  const services = yield* mapInSteps(rows, (service) => ({
     labels: serviceLabels(service),
     service,
     health: present(verdicts.get(service.id), `the verdict on service ${service.id}`),
     update: service.updateStatus?.state,
   }));
+  const scaleBound = (bound: "min" | "max") =>
+    gaugesInSteps(
+      `shoal_service_scale_${bound}`,
+      `The ${bound}imum replica count of a service with the label shoal.scale.`,
+      services,
+      ({ labels, service }) => {
+        const policy = readScalePolicy(service.spec);
+        return policy === null ? [] : [[labels, policy[bound]]];
+      },
+    );
   return [
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_service_tasks_wanted",
       "Number of tasks of a service that should be running. It is 0 for a job between runs.",
-      services.map(({ labels, health }) => [labels, health.wanted]),
+      services,
+      ({ labels, health }) => [[labels, health.wanted]],
     ),
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_service_tasks_running",
       "Number of running tasks of a service.",
-      services.map(({ labels, health }) => [labels, health.running]),
+      services,
+      ({ labels, health }) => [[labels, health.running]],
     ),
-    ...(["min", "max"] as const).map((bound) =>
-      family(
-        "gauge",
-        `shoal_service_scale_${bound}`,
-        `The ${bound}imum replica count of a service with the label shoal.scale.`,
-        services.flatMap(({ labels, service }) => {
-          const policy = readScalePolicy(service.spec);
-          return policy === null ? [] : [[labels, policy[bound]] as const];
-        }),
-      ),
-    ),
-    family(
-      "gauge",
+    yield* scaleBound("min"),
+    yield* scaleBound("max"),
+    yield* gaugesInSteps(
       "shoal_service_state",
       "The verdict on a service, as in shoal service explain. The value is always 1.",
-      services.map(({ service, health }) => [serviceLabels(service, { state: health.state }), 1]),
+      services,
+      ({ service, health }) => [[serviceLabels(service, { state: health.state }), 1]],
     ),
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_service_recent_failures",
       "Tasks of a service that are known to have ended on their own in the last 15 minutes.",
-      services.map(({ labels, health }) => [labels, health.recentFailures]),
+      services,
+      ({ labels, health }) => [[labels, health.recentFailures]],
     ),
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_service_next_run_timestamp_seconds",
       "When a scheduled job runs next.",
-      services.flatMap(({ labels, health: { nextRunAt } }) =>
-        nextRunAt === null ? [] : [[labels, nextRunAt / 1000] as const],
-      ),
+      services,
+      ({ labels, health: { nextRunAt } }) =>
+        nextRunAt === null ? [] : [[labels, nextRunAt / 1000]],
     ),
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_service_skipped_runs",
       "Scheduled runs that were skipped because the current run of a job has not ended.",
-      services.flatMap(({ labels, service, health }) =>
-        service.job?.scheduledAt === undefined ? [] : [[labels, health.skippedRuns] as const],
-      ),
+      services,
+      ({ labels, service, health }) =>
+        service.job?.scheduledAt === undefined ? [] : [[labels, health.skippedRuns]],
     ),
-    family(
-      "gauge",
+    yield* gaugesInSteps(
       "shoal_service_update_paused",
       "Whether an update or rollback of the service is paused after a failure.",
-      services.map(({ labels, update }) => [labels, Number(update?.endsWith("paused") ?? false)]),
+      services,
+      ({ labels, update }) => [[labels, Number(update?.endsWith("paused") ?? false)]],
     ),
   ];
 }

@@ -1,5 +1,6 @@
 /** Serializes metric families in the Prometheus text format, version 0.0.4. */
 import type { Histogram } from "../lib/histogram.ts";
+import { eachInSteps, type Steps } from "../lib/steps.ts";
 
 export interface Family {
   readonly name: string;
@@ -47,6 +48,20 @@ export function family(
   };
 }
 
+/** Like `family`, for a list that grows with the swarm. An item may have any number of samples. */
+export function* gaugesInSteps<T>(
+  name: string,
+  help: string,
+  items: Iterable<T>,
+  read: (item: T) => readonly (readonly [labels: string, value: number])[],
+): Steps<Family> {
+  const samples: Sample[] = [];
+  yield* eachInSteps(items, (item) => {
+    for (const [labels, value] of read(item)) samples.push({ labels, value });
+  });
+  return { name, type: "gauge", help, samples };
+}
+
 export function gauge(name: string, help: string, value: number): Family {
   return family("gauge", name, help, [["", value]]);
 }
@@ -75,15 +90,13 @@ export function histograms(
   return { name, type: "histogram", help, samples };
 }
 
-/** Returns the body of a scrape response. Families without samples are omitted. */
-export function writeText(families: readonly Family[]): string {
-  const lines: string[] = [];
+/** Yields the lines of a scrape response. Families without samples are omitted. */
+export function* writeLines(families: readonly Family[]): Iterable<string> {
   for (const { name, type, help, samples } of families) {
     if (samples.length === 0) continue;
-    lines.push(`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`);
+    yield `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`;
     for (const { suffix = "", labels, value } of samples) {
-      lines.push(`${name}${suffix}${labels === "" ? "" : `{${labels}}`} ${value}`);
+      yield `${name}${suffix}${labels === "" ? "" : `{${labels}}`} ${value}\n`;
     }
   }
-  return `${lines.join("\n")}\n`;
 }

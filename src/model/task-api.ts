@@ -1,5 +1,7 @@
 /** The label `shoal.api`, which gives a service's tasks a Docker socket with limited rights. */
+
 import { cleanPath } from "../lib/clean-path.ts";
+import { filterInSteps, type Steps } from "../lib/steps.ts";
 import { canaryShare } from "./canary.ts";
 import { invalidLabel, readLabel, shoalLabels } from "./labels.ts";
 import type { Service, ServiceSpec } from "./service.ts";
@@ -27,7 +29,7 @@ export function readTaskApiAccess(labels: Labels): TaskApiAccess | null {
 export function selectDiscoverableTasks(
   tasks: readonly Task[],
   services: readonly Service[],
-): readonly Task[] {
+): Steps<readonly Task[]> {
   // Canaries lose their mark while they are adopted, when no other task is left.
   const shares = new Map(
     services.map((service) => [
@@ -36,7 +38,8 @@ export function selectDiscoverableTasks(
     ]),
   );
   // The attachments of standalone containers are tasks without a service.
-  return tasks.filter(
+  return filterInSteps(
+    tasks,
     ({ serviceId, isCanary, status, oneOff }) =>
       serviceId !== "" &&
       oneOff === undefined &&

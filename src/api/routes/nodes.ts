@@ -4,6 +4,8 @@ import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus } from "../../backend/nodes.ts";
 import { nodeLoadsPath } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
+import { filterInSteps } from "../../lib/steps.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
 import type { Node } from "../../model/node.ts";
 import type { ApiContext } from "../context.ts";
 import { readNodeSpec, writeNode } from "../convert/node.ts";
@@ -45,7 +47,9 @@ export function nodeRoutes(routes: RouteTable, { closing }: ApiContext): void {
       requireValues(filters, "membership", ["accepted", "pending"]);
       const backend = getBackend(request);
       const [nodes, managers] = await Promise.all([backend.nodes.list(), backend.nodes.managers()]);
-      const matching = nodes.filter((node) => nodeMatches(node, filters));
+      const matching = await runInSlices(
+        filterInSteps(nodes, (node) => nodeMatches(node, filters)),
+      );
       return sendJsonList(reply, matching, createNodeWriter(backend, managers));
     },
   );

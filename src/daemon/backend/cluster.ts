@@ -51,7 +51,7 @@ import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
-import { withOneOffTasks } from "../../manager/common/all-tasks.ts";
+import { listTasks } from "../../manager/common/all-tasks.ts";
 import { isDirty } from "../../manager/common/dirty.ts";
 import { lookUp, requireCluster } from "../../manager/common/lookup.ts";
 import { fenceNode } from "../../manager/control/fence.ts";
@@ -228,14 +228,7 @@ export function createClusterBackend(
   };
 
   const tasks: TaskBackend = {
-    list: (serviceId, nodeId) =>
-      read((view) => {
-        const table = view.table("tasks");
-        const onNodes = () => (nodeId === undefined ? table.all() : table.by("node", nodeId));
-        const rows = serviceId === undefined ? onNodes() : withOneOffTasks(view, serviceId);
-        // Tasks that only hold the address of a standalone container, or pull an image, are internal.
-        return filterInSteps(rows, (task) => !task.attached && task.oneOff?.kind !== "pull");
-      }),
+    list: (serviceId, nodeId) => read((view) => listTasks(view, serviceId, nodeId)),
     upToDate: (candidates) =>
       read((view) =>
         filterInSteps(candidates, (task) => {

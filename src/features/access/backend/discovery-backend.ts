@@ -1,7 +1,7 @@
 /** The backends for tasks with `shoal.api=discover`, which see all stacks but no configuration. */
 import type { Backend } from "../../../backend/backend.ts";
 import type { SystemBackend } from "../../../backend/system.ts";
-import { mapInSteps } from "../../../lib/steps.ts";
+import { filterInSteps, mapInSteps } from "../../../lib/steps.ts";
 import { runInSlices } from "../../../lib/time-slices.ts";
 import type { EngineEvent } from "../../../model/event.ts";
 import type { Task } from "../../../model/task.ts";
@@ -27,17 +27,19 @@ export function createSwarmDiscovery(backend: Backend): Backend {
     ...backend,
     services: {
       ...services,
-      list: async () => (await services.list()).map(toLimitedService),
+      list: async () => runInSlices(mapInSteps(await services.list(), toLimitedService)),
       get: async (reference) => toLimitedService(await services.get(reference)),
     },
     tasks: {
       ...tasks,
-      list: async (serviceId) =>
-        limitTasks(selectDiscoverableTasks(await tasks.list(serviceId), await services.list())),
+      async list(serviceId) {
+        const steps = selectDiscoverableTasks(await tasks.list(serviceId), await services.list());
+        return await limitTasks(await runInSlices(steps));
+      },
       async upToDate(candidates) {
         // The comparison with the service needs the whole spec.
         const ids = new Set(candidates.map(({ id }) => id));
-        const rows = (await tasks.list()).filter(({ id }) => ids.has(id));
+        const rows = await runInSlices(filterInSteps(await tasks.list(), ({ id }) => ids.has(id)));
         return await limitTasks(await tasks.upToDate(rows));
       },
     },

@@ -5,7 +5,7 @@ import { failure } from "../../../lib/errors.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { certificateFamilies, proxyFamilies } from "../../../metrics/http.ts";
-import { writeText } from "../../../metrics/text.ts";
+import { writeLines } from "../../../metrics/text.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { Action } from "../../../store/types.ts";
 import { anEntryNode, HttpFixture, passwordFile } from "../backend/testing/http-fixture.ts";
@@ -278,7 +278,7 @@ describe("traffic", () => {
       runToCompletion(s),
     );
     const labels = 'route="shop.test",service_name="shop_web",version="canary"';
-    const lines = writeText(families).split("\n");
+    const lines = [...writeLines(families)].join("").split("\n");
     expect(lines).toEqual(
       expect.arrayContaining([
         "shoal_http_proxy_serving 1",
