@@ -102,6 +102,13 @@ export class Managers {
     );
   }
 
+  /** Returns the CPU time that the daemons of the managers other than `except` have used. */
+  async cpuSeconds(except: string): Promise<number> {
+    const others = this.#alive.filter((machine) => machine !== except);
+    const pids = await Promise.all(others.map((machine) => this.#pidOf(machine)));
+    return pids.reduce((sum, pid) => sum + processCpuSeconds({ pid }), 0);
+  }
+
   async #pidOf(machine: string): Promise<number> {
     const [pid] = await pidsOf(this.swarm.storage, machine, "shoald");
     if (pid === undefined) throw new Error(`the daemon of ${machine} does not run`);

@@ -116,11 +116,14 @@ async function measure({ agents, tasks, replicas }: Size): Promise<boolean> {
   const leader = await managers.leader();
   hosts.countAnew();
   const dialsBefore = hosts.count("dials");
+  const cpuBefore = await managers.cpuSeconds(leader);
   const killedAt = await managers.kill(leader);
   await createService("first-write", 0);
   print("leader killed: first write", since(killedAt));
   await reach("sessions back", agents, () => hosts.count("connected"));
   print("leader killed: all sessions back", since(killedAt));
+  const cpuSeconds = (await managers.cpuSeconds(leader)) - cpuBefore;
+  print("leader killed: CPU of the managers", `${cpuSeconds.toFixed(1)} s`);
   print("leader killed: new connections", hosts.count("dials") - dialsBefore);
 
   const laterFrom = Date.now();

@@ -5,7 +5,7 @@ import { FakeClock, settle } from "./testing/fake-clock.ts";
 import { FakeManager } from "./testing/fakes.ts";
 
 /** Creates a session with a slowdown of five. The random source always returns the midpoint. */
-async function slowed() {
+async function slowed(addresses = ["m1"]) {
   const clock = new FakeClock();
   const managers: FakeManager[] = [];
   const last = () => managers.at(-1) ?? new FakeManager();
@@ -18,7 +18,7 @@ async function slowed() {
       managers.push(new FakeManager());
       return last().channel;
     },
-    managers: () => ["m1"],
+    managers: () => addresses,
     ownAddress: () => "w1",
     hello: () => ({ kind: "hello" }) as ReturnType<SessionOptions["hello"]>,
     receive: () => {},
@@ -55,6 +55,15 @@ test("slowed agents do not all dial at once, and follow one redirect after each 
   expect(await dialsAfter(200)).toBe(2);
   expect(await dialsAfter(1)).toBe(3);
   expect(await dialsAfter(4_900)).toBe(3);
+});
+
+test("a slowed agent whose manager dies dials another within that manager's share of the wait", async () => {
+  const { clock, last, dials } = await slowed(["m1", "m2", "m3", "m4"]);
+  last().close("gone");
+  await clock.advance(1_200);
+  expect(dials).toEqual(["m3 x1"]);
+  await clock.advance(100);
+  expect(dials).toEqual(["m3 x1", "m2 x5"]);
 });
 
 test("a slowed agent waits for a busy leader, because a follower would only redirect it", async () => {

@@ -240,9 +240,11 @@ export class Session {
     this.#connection = connection;
     channel.onClose((reason) => {
       if (this.#connection !== connection) return;
-      if (!this.#welcomed) this.#recordFailure(address);
+      const hadSession = this.#welcomed;
+      // In a large swarm, the dial to a dead manager would delay the next one by seconds.
+      if (!hadSession || this.#swarmSizeFactor > 1) this.#recordFailure(address);
       this.#disconnect(reason);
-      this.#scheduleRetry();
+      this.#scheduleRetry(hadSession);
     });
     channel.onMessage((message) => {
       if (this.#connection === connection) this.#handleMessage(connection, message);
@@ -351,10 +353,10 @@ export class Session {
     this.#options.onState(false);
   }
 
-  #scheduleRetry(): void {
+  #scheduleRetry(hadSession = false): void {
     if (this.#stopped) return;
     this.#cancelRetry();
-    const retryAt = after(this.#clock.now(), this.#nextRetryDelayMs());
+    const retryAt = after(this.#clock.now(), this.#nextRetryDelayMs(hadSession));
     this.#cancelRetry = this.#clock.wakeAt(retryAt, () => this.#dial());
   }
 
@@ -362,7 +364,7 @@ export class Session {
    * Returns the delay before the next connection attempt. The first attempt and redirects have no
    * delay. Later attempts use exponential backoff with jitter.
    */
-  #nextRetryDelayMs(): number {
+  #nextRetryDelayMs(hadSession: boolean): number {
     if (this.#redirectTarget !== null && this.#redirectCount < redirectsMax) {
       this.#redirectCount++;
       return 0;
@@ -371,8 +373,14 @@ export class Session {
     this.#redirectCount = Math.min(this.#redirectCount, redirectsMax - 1);
     // In a large swarm, spread the handshakes evenly over time. Otherwise they would all time out
     // together.
-    if (this.#swarmSizeFactor > 1)
-      return this.#options.random.below(reconnectMsMax * this.#swarmSizeFactor);
+    if (this.#swarmSizeFactor > 1) {
+      // That time suffices for all nodes to reach one manager. A lost manager had only its share.
+      const isShared = hadSession && this.#redirectTarget === null;
+      const shares = isShared ? Math.max(1, this.#options.managers().length) : 1;
+      return this.#options.random.below(
+        Math.ceil((reconnectMsMax * this.#swarmSizeFactor) / shares),
+      );
+    }
     const halfBackoffMs = this.#backoffMs / 2;
     this.#backoffMs = Math.min(Math.max(this.#backoffMs * 2, reconnectMsMin), reconnectMsMax);
     return halfBackoffMs === 0 ? 0 : halfBackoffMs + this.#options.random.below(halfBackoffMs);
