@@ -18,8 +18,8 @@ export const blockedSlotPollMs = 2_000;
  */
 export const createsPerDecisionMax = 1_000;
 /**
- * Returns the batch size for creating tasks. Each reconciliation reads all tasks of the service, so
- * a large service grows in larger batches.
+ * Returns the batch size for creating tasks. Each reconciliation of a growing service reads all its
+ * tasks, so a large service grows in larger batches.
  */
 export function createsPerDecision(existingSlots: number): number {
   return Math.max(createsPerDecisionMax, Math.floor(existingSlots / 8));
@@ -34,10 +34,14 @@ export const rememberedSlotsMax = 1_000;
  * needs in order to prefer another node.
  */
 export const pastFailuresMax = 10;
+/** Failures that are older than this do not count in the verdict on a service. */
+export const recentFailureMs = 900_000;
 /** A scheduled run counts as missed after this time, which is long enough to elect a new leader. */
 export const lateRunMsMax = 60_000;
 /** How far ahead a schedule is evaluated at a time. */
 export const scheduleAheadMs = 86_400_000;
+/** The reaper lists the slots of at most this many tasks for one change, and a sweep writes about as many at a time. */
+export const reapedTasksMax = 4_096;
 /** The task history limit per slot if there is no cluster row. */
 export const defaultTaskHistoryLimit = 5;
 /** The maximum time until a schedule checks the wall clock again, in case the clock was set. */

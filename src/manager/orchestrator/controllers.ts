@@ -8,7 +8,7 @@ import { globalController } from "./global.ts";
 import { jobTimeoutController } from "./job-timeout.ts";
 import { globalJobController, replicatedJobController } from "./jobs.ts";
 import { orphanController } from "./orphans.ts";
-import { reaperController } from "./reaper.ts";
+import { reaperController, sweepController } from "./reaper.ts";
 import { releaseController } from "./release-controller.ts";
 import { replicatedController } from "./replicated.ts";
 import { scheduleController } from "./schedule.ts";
@@ -29,4 +29,5 @@ export const orchestratorControllers: readonly Controller[] = [
   oneOffController,
   orphanController,
   reaperController,
+  sweepController,
 ];

@@ -1,12 +1,16 @@
 import { describe, expect, test } from "vitest";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
+import type { Action } from "../../store/types.ts";
+import { reapedTasksMax } from "../common/limits.ts";
+import { requireCluster } from "../common/lookup.ts";
 import {
   type ClusterFixture,
   createClusterFixture,
   healthyPlan,
 } from "../testing/cluster-fixture.ts";
-import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { testServiceSpec, testTask, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
-import { reaperController } from "./reaper.ts";
+import { reaperController, sweepController } from "./reaper.ts";
 
 const second = 1_000;
 async function crashing(limit: number, maxAttempts: number | null): Promise<ClusterFixture> {
@@ -65,4 +69,31 @@ test("a new leader skips slots without history", async () => {
   world.createService("well", testServiceSpec({ name: "well" }));
   await world.clock.advance(second);
   expect([...reaperController.keysAtStart(world.store.view())]).toEqual(["web/1"]);
+});
+
+test("the slots of a large service are swept in steps after its limit changes or it is removed", async () => {
+  const world = createClusterFixture([reaperController, sweepController], 1, 5, []);
+  world.createService("web", testServiceSpec());
+  const service = world.service("web");
+  const slots = reapedTasksMax + 10;
+  const rows = Array.from({ length: 2 * slots }, (_, at) => {
+    const task = testTask(`t${at}`, service, { slot: 1 + (at >> 1), desired: "shutdown" });
+    return insertRow("tasks", { ...task, status: { ...task.status, state: "failed" } });
+  });
+  world.proposer.commit(rows);
+  const settle = async (action: Action) => {
+    await world.clock.advance(1_000);
+    const stop = world.store.watch(({ changes }) => {
+      for (const change of changes)
+        expect([...reaperController.keysForChange(change, world.store.view())]).toEqual([]);
+    });
+    world.proposer.commit([action]);
+    stop();
+    await world.clock.advance(1_000);
+    return world.tasks("web").length;
+  };
+  const cluster = requireCluster(world.store.view());
+  const spec = { ...cluster.spec, taskHistoryLimit: 1 };
+  expect(await settle(updateRow("clusters", cluster, { spec }))).toBe(slots);
+  expect(await settle(removeRow("services", service))).toBe(0);
 });

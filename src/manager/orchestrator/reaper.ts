@@ -9,11 +9,17 @@ import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { removeRow } from "../../store/actions.ts";
-import type { Action, Change, View } from "../../store/types.ts";
+import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import { withOneOffTasks } from "../common/all-tasks.ts";
-import { type Controller, type Decision, noChange, startInSteps } from "../common/controller.ts";
+import {
+  type Controller,
+  type Decision,
+  inSteps,
+  noChange,
+  startInSteps,
+} from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
-import { defaultTaskHistoryLimit } from "../common/limits.ts";
+import { defaultTaskHistoryLimit, reapedTasksMax } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { buildSlot, isLive, type Slot } from "../common/slots.ts";
 import { countsAsAttempt } from "./restart.ts";
@@ -33,19 +39,63 @@ export const reaperController: Controller = {
     return keys;
   }),
   reconcile(key, view, now): Decision {
-    const rows = [...view.table("tasks").by("slot", key)];
-    const first = rows[0];
-    if (first === undefined) return noChange;
-    const service = view.table("services").get(first.serviceId);
-    const slot = buildSlot(slotKey(first), rows);
-    const groups = (
-      service === undefined ? removeSlot(slot, view, now) : trimHistory(slot, service, view)
-    ).map((action) => [action]);
+    const groups = reapSlot(key, view, now).map((action) => [action]);
     return groups.length === 0 ? noChange : { groups, requeueAt: null };
   },
 };
 
+/**
+ * Reaps all slots of a service after a change that concerns too many tasks to list their slots
+ * without a pause. The controller's keys are service IDs.
+ */
+export const sweepController: Controller = {
+  name: "sweep",
+  *keysForChange(change, view) {
+    if (!needsSweep(change, view)) return;
+    if (change.table === "clusters") for (const { id } of view.table("services").all()) yield id;
+    else if (change.before !== null) yield change.before.id;
+  },
+  // The reaper of a new leader examines all tasks.
+  keysAtStart: () => [],
+  ...inSteps(function* (id, view, now) {
+    const isRemoved = view.table("services").get(id) === undefined;
+    const reaped = new Set<string>();
+    const groups: ActionGroup[] = [];
+    for (const task of withOneOffTasks(view, id)) {
+      if (groups.length >= reapedTasksMax) return { groups, requeueAt: now };
+      yield;
+      // The reaper follows a task of a removed service once it is marked.
+      if (isRemoved ? task.desired === "remove" && !isRemovable(task, view) : isLive(task))
+        continue;
+      const key = slotIndexKey(task);
+      if (reaped.has(key)) continue;
+      reaped.add(key);
+      for (const action of reapSlot(key, view, now)) groups.push([action]);
+    }
+    return { groups, requeueAt: null };
+  }),
+};
+
+function needsSweep(change: Change, view: View): boolean {
+  const tasks = view.table("tasks");
+  if (change.table === "clusters")
+    return affectsHistoryLimit(change) && tasks.size > reapedTasksMax;
+  if (change.table !== "services" || change.before === null) return false;
+  const concernsAllSlots = change.after === null || affectsHistoryLimit(change);
+  return concernsAllSlots && tasks.count("service", change.before.id) > reapedTasksMax;
+}
+
+function reapSlot(key: string, view: View, now: InstantMs): readonly Action[] {
+  const rows = [...view.table("tasks").by("slot", key)];
+  const first = rows[0];
+  if (first === undefined) return [];
+  const service = view.table("services").get(first.serviceId);
+  const slot = buildSlot(slotKey(first), rows);
+  return service === undefined ? removeSlot(slot, view, now) : trimHistory(slot, service, view);
+}
+
 function* keysForChange(change: Change, view: View): Iterable<string> {
+  if (needsSweep(change, view)) return;
   if (change.table === "tasks") {
     if (change.after !== null && isRelevantChange(change.before, change.after))
       yield slotIndexKey(change.after);
