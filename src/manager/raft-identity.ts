@@ -21,7 +21,7 @@ export function peerRejectionReason(
   peer: PeerId,
 ): string | null {
   const nodes = view.table("nodes");
-  for (const node of nodes.all()) {
+  for (const node of nodes.by("manager", "yes")) {
     if (node.manager?.raftId !== peer) continue;
     return node.id === nodeId
       ? null

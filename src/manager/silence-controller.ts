@@ -48,10 +48,9 @@ export function createSilenceController(wallClock: Clock): Controller {
       return isRelevantChange(change) ? [controllerKey] : [];
     },
     reconcile(_key, view, now): Decision {
-      const nodes = [...view.table("nodes").all()];
-      const downNodes = nodes.filter(({ state }) => state === "down");
+      const downNodes = listDownNodes(view);
       if (downNodes.length === 0) return noChange;
-      const outage = findMassOutageNodes(nodes, (node) => elapsedMs(node, now));
+      const outage = findMassOutageNodes(downNodes, view, (node) => elapsedMs(node, now));
       const stages = stageDurationsMs(view);
       const groups: ActionGroup[] = [];
       let nextInMs = Number.POSITIVE_INFINITY;
@@ -76,17 +75,20 @@ export function createSilenceController(wallClock: Clock): Controller {
 
 /** Returns the warning of `docker info` during a mass outage. */
 export function massOutageWarnings(view: View): readonly string[] {
-  const nodes = [...view.table("nodes").all()];
-  const silent = nodes.filter(({ state, silence }) => state === "down" && silence?.isMassOutage);
+  const silent = listDownNodes(view).filter(({ silence }) => silence?.isMassOutage);
   if (silent.length === 0) return [];
   const names = silent.slice(0, namedNodesMax).map((node) => node.description?.hostname ?? node.id);
   if (silent.length > names.length) names.push(`and ${silent.length - names.length} more`);
   return [
-    `WARNING: ${silent.length} of ${nodes.length} nodes fell silent together (${names.join(", ")}). ` +
+    `WARNING: ${silent.length} of ${view.table("nodes").size} nodes fell silent together (${names.join(", ")}). ` +
       "None of their tasks is abandoned permanently: their containers resume when the nodes return, " +
       "and tasks wait for the nodes that have their volumes. Check the network. " +
       'If a node is lost, run "docker node rm --force NODE".',
   ];
+}
+
+function listDownNodes(view: View): readonly Node[] {
+  return [...view.table("nodes").by("unready", "yes")].filter(({ state }) => state === "down");
 }
 
 /**
@@ -94,19 +96,26 @@ export function massOutageWarnings(view: View): readonly string[] {
  * third of the nodes.
  */
 function findMassOutageNodes(
-  nodes: readonly Node[],
+  downNodes: readonly Node[],
+  view: View,
   elapsedMs: (node: Node) => number,
 ): ReadonlySet<Node> {
   // A drained node is out of service on purpose, and a node that failed long ago is not part of this outage.
-  const inService = nodes.filter(({ spec }) => spec.availability !== "drain");
-  const silentTogether = inService.filter(
-    (node) =>
-      isSilent(node) && (node.silence?.isMassOutage === true || elapsedMs(node) <= outageWindowMs),
-  );
-  const upCount = inService.filter(({ state }) => state !== "down").length;
-  const isMassOutage =
-    silentTogether.length > 1 && 3 * silentTogether.length > upCount + silentTogether.length;
-  return new Set(isMassOutage ? silentTogether : []);
+  const isInService = ({ spec }: Node) => spec.availability !== "drain";
+  const silentTogether = downNodes
+    .filter(isInService)
+    .filter(
+      (node) =>
+        isSilent(node) &&
+        (node.silence?.isMassOutage === true || elapsedMs(node) <= outageWindowMs),
+    );
+  if (silentTogether.length < 2) return new Set();
+  let upCount = 0;
+  for (const node of view.table("nodes").all()) {
+    if (node.state !== "down" && isInService(node)) upCount += 1;
+    if (upCount >= 2 * silentTogether.length) return new Set();
+  }
+  return new Set(silentTogether);
 }
 
 function nextRecordMs({ elapsedMs }: NodeSilence, stages: readonly number[]): number {

@@ -15,6 +15,7 @@ import { isHttpNetwork, proxyContainerId } from "../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
+import { isBlocked } from "../model/node-conditions.ts";
 import { rebalanceMode } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
 import { readScalePolicy } from "../model/scale-policy.ts";
@@ -37,6 +38,8 @@ export interface IndexDefinition<R> {
   readonly unique: "name-taken" | "stale" | null;
   /** Returns the values under which `row` is indexed. An empty list leaves it out of the index. */
   indexValues(row: R): readonly string[];
+  /** If it is set, `listChanges` returns this key for each row that changed between two stamps. */
+  changeKey?(row: R): string;
 }
 
 export type TableIndexes = {
@@ -52,6 +55,13 @@ export const tableIndexes: TableIndexes = {
     name: { unique: "name-taken", indexValues: (row: Cluster) => [row.spec.name.toLowerCase()] },
   },
   nodes: {
+    // Every node has the value "yes", whose stamps tell which nodes have changed.
+    all: { unique: null, indexValues: () => ["yes"], changeKey: ({ id }) => id },
+    // The only value is "yes", for nodes that are not down and whose conditions let no task start.
+    blocked: {
+      unique: null,
+      indexValues: (row: Node) => (row.state !== "down" && isBlocked(row) ? ["yes"] : []),
+    },
     hostname: {
       unique: null,
       indexValues: (row: Node) =>
@@ -143,7 +153,11 @@ export const tableIndexes: TableIndexes = {
     },
   },
   tasks: {
-    service: { unique: null, indexValues: (row: Task) => (row.oneOff ? [] : [row.serviceId]) },
+    service: {
+      unique: null,
+      indexValues: (row: Task) => (row.oneOff ? [] : [row.serviceId]),
+      changeKey: slotKey,
+    },
     // The tasks that are no replicas, under their service's ID and "all".
     "one-off": {
       unique: null,

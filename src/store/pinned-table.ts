@@ -48,7 +48,9 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
 
   stampBy(index: string, value: string): object {
     // A new object matches no cached result.
-    return this.#hasChanged(index, value) ? {} : this.#live.stampBy(index, value);
+    return this.#hasChanged(index, value)
+      ? this.#live.stampAt(index, value, this.#writeCount)
+      : this.#live.stampBy(index, value);
   }
 
   #hasChanged(index: string, value: string): boolean {

@@ -3,6 +3,7 @@
  */
 import { assert } from "../lib/assert.ts";
 import type { Stored } from "../model/stored.ts";
+import { ChangeLog, LoggedStamp } from "./change-log.ts";
 import type { IndexDefinition } from "./indexes.ts";
 import { ShardedMap } from "./sharded-map.ts";
 import { SortedIds } from "./sorted-ids.ts";
@@ -70,8 +71,16 @@ export class Table<R extends Stored> {
     const bucket = this.#bucket(index, value);
     if (bucket === undefined) return emptyStamp;
     if (typeof bucket === "string") return this.#rows.get(bucket) ?? emptyStamp;
-    bucket.stamp ??= {};
+    bucket.stamp ??= this.stampAt(index, value, bucket.lastWrite);
     return bucket.stamp;
+  }
+
+  /** Returns a new stamp, from which `listChanges` lists the changes since that `writeCount`. */
+  stampAt(index: string, value: string, write: number): object {
+    const bucket = this.#bucket(index, value);
+    if (typeof bucket !== "object" || this.#definitions[index]?.changeKey === undefined) return {};
+    bucket.log ??= new ChangeLog(bucket.lastWrite);
+    return new LoggedStamp(bucket.log, write);
   }
 
   /** Returns the `writeCount` of the last change to an index value that several rows have. */
@@ -114,7 +123,11 @@ export class Table<R extends Stored> {
   replace(before: R | undefined, after: R | undefined): void {
     for (const observe of this.#observers) observe(before?.id ?? after?.id ?? "", before);
     const write = ++this.#writeCount;
-    for (const index of this.#indexes.values()) reindex(index, before, after, write);
+    for (const index of this.#indexes.values()) {
+      reindex(index, before, after, write);
+      logChange(index, before, write);
+      logChange(index, after, write);
+    }
     if (after === undefined) {
       assert(before !== undefined, "a replacement has an old row or a new row");
       this.#rows.delete(before.id);
@@ -146,11 +159,21 @@ interface LargeBucket {
   /** The stamp is created on demand and reset when a row changes. */
   stamp: object | null;
   lastWrite: number;
+  log?: ChangeLog;
 }
 
 function touch(bucket: LargeBucket, write: number): void {
   bucket.stamp = null;
   bucket.lastWrite = write;
+}
+
+function logChange<R>({ definition, buckets }: Index<R>, row: R | undefined, write: number): void {
+  if (row === undefined || definition.changeKey === undefined) return;
+  for (const value of definition.indexValues(row)) {
+    const bucket = buckets.get(value);
+    if (typeof bucket === "object")
+      bucket.log?.add(write, definition.changeKey(row), bucket.ids.size);
+  }
 }
 
 function readIds(bucket: Bucket | undefined): readonly string[] {

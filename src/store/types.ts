@@ -96,7 +96,7 @@ export type Change = {
 /** The index names of each table. Passing any other name to `by` is a bug. */
 export interface Indexes {
   clusters: "name";
-  nodes: "hostname" | "manager" | "has-ingress-address" | "unready";
+  nodes: "all" | "blocked" | "hostname" | "manager" | "has-ingress-address" | "unready";
   services:
     | "name"
     | "mode"

@@ -10,6 +10,7 @@ import { isAsleep } from "../../model/sleep.ts";
 import { slotKey } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
 import { TaskCache } from "../common/task-cache.ts";
+import { takeCensus } from "../orchestrator/census.ts";
 
 const cachedCounts = new TaskCache<ServiceCounts>();
 
@@ -29,10 +30,11 @@ function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
   const service = view.table("services").get(serviceId);
   const cached = service && cachedCounts.get(service, view);
   if (cached !== undefined) return cached;
-  let running = 0;
-  let desiredTaskCount = 0;
+  const census = service === undefined ? null : yield* takeCensus(service, view, null);
+  let running = census?.settledCount ?? 0;
+  let desiredTaskCount = running;
   const completed = new Set<string>();
-  yield* eachInSteps(view.table("tasks").by("service", serviceId), (task) => {
+  yield* eachInSteps(census?.tasks ?? view.table("tasks").by("service", serviceId), (task) => {
     // For a job, only the current run counts.
     if (task.jobIteration !== service?.job?.iteration) return;
     if (task.jobIteration !== undefined && task.status.state === "complete") {

@@ -2,9 +2,10 @@
 
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import { listImages } from "../../model/image-mounts.ts";
-import type { ServiceSpec } from "../../model/service.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
 import { listServiceImages } from "../../model/service-images.ts";
 import type { View } from "../../store/types.ts";
+import { takeCensus } from "../orchestrator/census.ts";
 
 /** The images of each service's tasks, by their stamp. Every node asks for them regularly. */
 const taskImages = new WeakMap<object, ReadonlySet<string>>();
@@ -12,21 +13,28 @@ const taskImages = new WeakMap<object, ReadonlySet<string>>();
 /** Covers services with any number of replicas, both sides of a canary, and the current tasks. */
 export function* listCurrentImages(view: View): Steps<Set<string>> {
   const references = new Set<string>();
-  for (const { id, spec, canary } of view.table("services").all()) {
+  for (const service of view.table("services").all()) {
+    const { spec, canary } = service;
     addImages(references, spec);
     if (canary?.stableSpec) addImages(references, canary.stableSpec);
-    for (const image of yield* listTaskImages(view, id)) references.add(image);
+    for (const image of yield* listTaskImages(view, service)) references.add(image);
     yield;
   }
   return references;
 }
 
-function* listTaskImages(view: View, serviceId: string): Steps<ReadonlySet<string>> {
-  const stamp = view.table("tasks").stamp("service", serviceId);
+function* listTaskImages(view: View, service: Service): Steps<ReadonlySet<string>> {
+  const stamp = view.table("tasks").stamp("service", service.id);
   const cached = taskImages.get(stamp);
   if (cached !== undefined) return cached;
   const references = new Set<string>();
-  yield* eachInSteps(view.table("tasks").by("service", serviceId), ({ spec, desired }) => {
+  const census = yield* takeCensus(service, view, null);
+  // A settled task that is not outdated has the images of its service.
+  const isCovered = census !== null && census.counts.outdated === 0;
+  if (isCovered && census.settledCount > 0)
+    for (const image of listImages(service.spec.task.container)) references.add(image);
+  const tasks = isCovered ? census.tasks : view.table("tasks").by("service", service.id);
+  yield* eachInSteps(tasks, ({ spec, desired }) => {
     if (desired === "shutdown" || desired === "remove") return;
     for (const image of listImages(spec.container)) references.add(image);
   });

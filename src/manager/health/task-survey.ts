@@ -8,13 +8,13 @@ import { isTerminal } from "../../model/task-state.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
 import { isDirty } from "../common/dirty.ts";
+import { recentFailureMs } from "../common/limits.ts";
 import { groupBySlot, type Slot } from "../common/slots.ts";
 import { TaskCache } from "../common/task-cache.ts";
-import { findAwaitedNode } from "../orchestrator/blocked-slots.ts";
+import { findAwaitedNode, hasBlockedNodes } from "../orchestrator/blocked-slots.ts";
+import { takeCensus } from "../orchestrator/census.ts";
 import { endedAt, isFinished, isOwnFailure } from "../orchestrator/restart.ts";
 
-/** Failures that are older than this do not count. */
-const failureWindowMs = 15 * 60_000;
 /** The number of recent failures from which a slot is in a crash loop. */
 const loopFailuresMin = 3;
 /** A crash loop has ended once its task has run for this long, and for twice as long as any before it. */
@@ -55,9 +55,14 @@ const settledSurveys = new TaskCache<TaskSurvey>();
 export function* surveyTasks(service: Service, view: View, now: InstantMs): Steps<TaskSurvey> {
   const cached = settledSurveys.get(service, view);
   if (cached !== undefined) return cached;
+  const state = service.updateStatus?.state;
+  const isUpdating = state === "updating" || state === "rollback_started";
+  // The update of any slot may wait for a blocked node.
+  const census = isUpdating && hasBlockedNodes(view) ? null : yield* takeCensus(service, view, now);
+  const readTasks = () => census?.tasks ?? view.table("tasks").by("service", service.id);
   const survey: TaskSurvey = {
-    live: 0,
-    running: 0,
+    live: census?.settledCount ?? 0,
+    running: census?.settledCount ?? 0,
     completed: 0,
     blocked: null,
     blockedCanary: null,
@@ -73,7 +78,7 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
     hasLostNode: false,
     awaitedNode: null,
   };
-  const slots = yield* groupBySlot(currentRun(service, view));
+  const slots = yield* groupBySlot(currentRun(service, readTasks()));
   yield* eachInSteps(slots.values(), (slot) => {
     const serving = slot.live.find((task) => isServing(task, view));
     if (serving !== undefined) survey.running += 1;
@@ -83,9 +88,8 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
       noteFailures(survey, slot, service, view, now);
     }
   });
-  if (service.canary != null) survey.blockedCanary = yield* findBlockedCanary(service, view);
-  const state = service.updateStatus?.state;
-  if (state === "updating" || state === "rollback_started") {
+  if (service.canary != null) survey.blockedCanary = yield* findBlockedCanary(readTasks());
+  if (isUpdating) {
     survey.awaitedNode = yield* findAwaitedNode(service, slots.values(), view, now);
   } else if (survey.failures === 0 && survey.running === survey.live && !survey.nextStartAt) {
     settledSurveys.set(service, view, survey);
@@ -93,17 +97,17 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
   return survey;
 }
 
-function* findBlockedCanary({ id }: Service, view: View): Steps<Task | null> {
+function* findBlockedCanary(tasks: Iterable<Task>): Steps<Task | null> {
   let blocked: Task | null = null;
-  yield* eachInSteps(view.table("tasks").by("service", id), (task) => {
+  yield* eachInSteps(tasks, (task) => {
     const isLive = !isTerminal(task.desired) && !isTerminal(task.status.state);
     if (task.isCanary === true && isLive && task.status.error) blocked ??= task;
   });
   return blocked;
 }
 
-function* currentRun({ id, job }: Service, view: View): Iterable<Task> {
-  for (const task of view.table("tasks").by("service", id)) {
+function* currentRun({ job }: Service, tasks: Iterable<Task>): Iterable<Task> {
+  for (const task of tasks) {
     const isReplica = task.desired !== "remove" && task.isCanary !== true;
     if (isReplica && task.jobIteration === job?.iteration) yield task;
   }
@@ -160,7 +164,7 @@ function noteFailures(
   view: View,
   now: InstantMs,
 ): void {
-  const isRecent = (at: InstantMs) => now - at < failureWindowMs;
+  const isRecent = (at: InstantMs) => now - at < recentFailureMs;
   // A service's task that exits with code 0 and is restarted is in a loop as well.
   const hasExited = (task: Task) =>
     isOwnFailure(task) || (task.status.state === "complete" && !isJob(service.spec));

@@ -20,6 +20,10 @@ export interface BlockedSlots {
   needsOtherNode(slot: Slot): boolean;
 }
 
+export function hasBlockedNodes(view: View): boolean {
+  return view.table("nodes").count("blocked", "yes") > 0;
+}
+
 /** Returns null if no node that the service could use is blocked, which is the common case. */
 export function findBlockedSlots(
   service: Service,
@@ -28,7 +32,7 @@ export function findBlockedSlots(
 ): BlockedSlots | null {
   const nodes = view.table("nodes");
   const isWaitedFor = (node: Node) => node.state !== "down" && isBlocked(node);
-  const blocked = [...nodes.all()].filter(isWaitedFor);
+  const blocked = [...nodes.by("blocked", "yes")];
   if (blocked.length === 0) return null;
   const eligibleBlocked = blocked.find((node) => isEligible(service, node)) ?? null;
   let hasRoom: boolean | undefined;

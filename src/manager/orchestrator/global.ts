@@ -1,21 +1,22 @@
 /** The controller for global services, which runs one task on each eligible node. */
 
 import { eachInSteps } from "../../lib/steps.ts";
-import { isShuttingDown, type Node } from "../../model/node.ts";
-import type { Service } from "../../model/service.ts";
+import type { Node } from "../../model/node.ts";
 import { checkRow } from "../../store/actions.ts";
-import { meetsConstraints } from "../common/constraints.ts";
 import { type Controller, inSteps, noChange } from "../common/controller.ts";
 import { isDirty } from "../common/dirty.ts";
 import { createsPerDecisionMax } from "../common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
-import { type Slot, serviceSlots } from "../common/slots.ts";
+import { groupBySlot, type Slot } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
+import { isEligibleForGlobalTask } from "./global-nodes.ts";
 import { stepHeldUpdate } from "./held-update.ts";
 import { stepSlots, stepWithoutUpdate } from "./replicated.ts";
 import { createSuccessor, isFinished } from "./restart.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
 import { stopOrSuspend } from "./suspension.ts";
+import { noUnreadSlots } from "./update.ts";
+import { findWorkingSet } from "./working-set.ts";
 
 /** The controller's keys are service IDs. */
 export const globalController: Controller = {
@@ -33,19 +34,29 @@ export const globalController: Controller = {
       builder: new DecisionBuilder(),
       isDirty: (task) => isDirty(task, service, view),
     };
-    const slots = serviceSlots(view, service.id);
+    const found = yield* findWorkingSet(current);
+    // A decision that creates too many tasks ends at a node that depends on all the others.
+    const workingSet = found !== null && found.keys.length <= createsPerDecisionMax ? found : null;
+    const slots = yield* groupBySlot(
+      workingSet?.tasks ?? view.table("tasks").by("service", service.id),
+    );
     const held = yield* stepHeldUpdate(current, [slots.values()]);
     if (held === "skip") return current.builder.decision();
     const context = held?.context ?? current;
     const eligibleNodes = new Map<string, Node>();
-    for (const node of view.table("nodes").all()) {
+    const nodes = view.table("nodes");
+    const candidates = workingSet?.keys.toSorted().flatMap((id) => nodes.get(id) ?? []);
+    yield* eachInSteps(candidates ?? nodes.all(), (node) => {
       if (isEligibleForGlobalTask(node, context.service)) eligibleNodes.set(node.id, node);
-    }
-    for (const slot of slots.values()) if (!eligibleNodes.has(slot.key)) vacateNode(context, slot);
+    });
+    yield* eachInSteps(slots.values(), (slot) => {
+      if (!eligibleNodes.has(slot.key)) vacateNode(context, slot);
+    });
     const existingSlots = createMissingTasks(context, eligibleNodes, slots);
     // A paused node keeps its task, but gets no replacements or updates.
     const mayReplace = (slot: Slot) => eligibleNodes.get(slot.key)?.spec.availability === "active";
-    if (held === null) yield* stepSlots(context, existingSlots, mayReplace);
+    if (held === null)
+      yield* stepSlots(context, existingSlots, mayReplace, workingSet?.unread ?? noUnreadSlots);
     else {
       yield* eachInSteps(existingSlots, (slot) =>
         stepWithoutUpdate(held.contextOf(slot), slot, mayReplace(slot)),
@@ -54,20 +65,6 @@ export const globalController: Controller = {
     return context.builder.decision();
   }),
 };
-
-/**
- * Returns whether `node` should run a task of `service`. A node without a description cannot be
- * evaluated yet.
- */
-export function isEligibleForGlobalTask(node: Node, service: Service): boolean {
-  return (
-    node.description !== null &&
-    node.state !== "down" &&
-    !isShuttingDown(node) &&
-    node.spec.availability !== "drain" &&
-    meetsConstraints(service.spec.task.placement, node)
-  );
-}
 
 /**
  * Creates a task on each eligible node that has none. Returns the slots that already have a task.

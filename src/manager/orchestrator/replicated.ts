@@ -8,8 +8,7 @@ import { readCanaryPolicy } from "../../model/canary.ts";
 import { isAsleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
-import type { View } from "../../store/types.ts";
-import { type Controller, inSteps, noChange } from "../common/controller.ts";
+import { type Controller, type Decision, inSteps, noChange } from "../common/controller.ts";
 import { saveDataLocations } from "../common/data-location.ts";
 import { isDirty } from "../common/dirty.ts";
 import { createsPerDecision } from "../common/limits.ts";
@@ -25,7 +24,8 @@ import { freeSlotNumbers, sortByKeepPriority } from "./scale.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
 import { hasSlept, stopForSleep, wakeSlot } from "./sleep.ts";
 import { stepSuspended } from "./suspension.ts";
-import { planUpdate, replaceSlotTasks } from "./update.ts";
+import { noUnreadSlots, planUpdate, replaceSlotTasks, type UnreadSlots } from "./update.ts";
+import { findWorkingSet } from "./working-set.ts";
 
 /** The controller's keys are service IDs. */
 export const replicatedController: Controller = {
@@ -43,36 +43,61 @@ export const replicatedController: Controller = {
       builder: new DecisionBuilder(),
       isDirty: (task) => isDirty(task, service, view),
     };
-    const slots = yield* groupBySlot(selectTasks(view, service.id, false));
-    if (isAsleep(service)) {
-      yield* stopForSleep(context, slots.values());
-      return context.builder.decision();
-    }
-    const others = yield* planOtherSlots(context, slots);
-    if (others.kind === "skip") return context.builder.decision();
-    const homes = recordHomes(service, slots, view);
-    if (homes !== null) return { groups: [[homes]], requeueAt: now };
-    const existingSlots = yield* filterInSteps(
-      slots.values(),
-      (slot) => slot.live.length > 0 || isFinished(slot) || hasSlept(slot),
-    );
     const { replicas } = service.spec.mode;
-    const orderedSlots =
-      existingSlots.length > replicas ? yield* sortByKeepPriority(existingSlots) : existingSlots;
-    const locations = saveDataLocations(service, orderedSlots.slice(replicas), view);
-    if (locations !== null) return { groups: [[locations]], requeueAt: now };
-    if (others.kind === "keep") {
-      const kept = yield* scale(others.context, slots, orderedSlots, replicas, others.takenNumbers);
-      yield* eachInSteps(kept, (slot) =>
-        stepWithoutUpdate(others.contextOf?.(slot) ?? others.context, slot, true),
-      );
-    } else {
-      const kept = yield* scale(context, slots, orderedSlots, replicas, others.takenNumbers);
-      yield* stepSlots(context, kept, () => true);
+    // A service with fewer rows than replicas is growing, and must find the free slot numbers.
+    const isGrowing = view.table("tasks").count("service", service.id) < replicas;
+    const workingSet = isGrowing ? null : yield* findWorkingSet(context);
+    if (workingSet !== null) {
+      const { tasks, unread } = workingSet;
+      const slots = yield* groupBySlot(selectTasks(tasks, false));
+      const existingSlots = yield* filterInSteps(slots.values(), exists);
+      if (existingSlots.length + unread.total === replicas)
+        return yield* reconcileSlots(context, slots, () => tasks, existingSlots.length, unread);
     }
-    return context.builder.decision();
+    const readTasks = () => view.table("tasks").by("service", service.id);
+    const slots = yield* groupBySlot(selectTasks(readTasks(), false));
+    return yield* reconcileSlots(context, slots, readTasks, replicas, noUnreadSlots);
   }),
 };
+
+/** `replicas` is the number of slots that should exist besides the unread ones. */
+function* reconcileSlots(
+  context: ReconcileContext,
+  slots: ReadonlyMap<string, Slot>,
+  readTasks: () => Iterable<Task>,
+  replicas: number,
+  unread: UnreadSlots,
+): Steps<Decision> {
+  const { service, view, now } = context;
+  if (isAsleep(service)) {
+    yield* stopForSleep(context, slots.values());
+    return context.builder.decision();
+  }
+  const others = yield* planOtherSlots(context, slots, readTasks);
+  if (others.kind === "skip") return context.builder.decision();
+  const homes = recordHomes(service, slots, view);
+  if (homes !== null) return { groups: [[homes]], requeueAt: now };
+  const existingSlots = yield* filterInSteps(slots.values(), exists);
+  const orderedSlots =
+    existingSlots.length > replicas ? yield* sortByKeepPriority(existingSlots) : existingSlots;
+  const locations = saveDataLocations(service, orderedSlots.slice(replicas), view);
+  if (locations !== null) return { groups: [[locations]], requeueAt: now };
+  if (others.kind === "keep") {
+    const kept = yield* scale(others.context, slots, orderedSlots, replicas, others.takenNumbers);
+    yield* eachInSteps(kept, (slot) =>
+      stepWithoutUpdate(others.contextOf?.(slot) ?? others.context, slot, true),
+    );
+  } else {
+    const kept = yield* scale(context, slots, orderedSlots, replicas, others.takenNumbers);
+    yield* stepSlots(context, kept, () => true, unread);
+  }
+  return context.builder.decision();
+}
+
+/** Returns true if the slot counts as one of the replicas. */
+function exists(slot: Slot): boolean {
+  return slot.live.length > 0 || isFinished(slot) || hasSlept(slot);
+}
 
 /**
  * Advances the rolling update, and reconciles the slots that it does not replace now. `mayReplace`
@@ -82,8 +107,9 @@ export function* stepSlots(
   context: ReconcileContext,
   slots: readonly Slot[],
   mayReplace: (slot: Slot) => boolean,
+  unread: UnreadSlots,
 ): Steps {
-  const plan = yield* planUpdate(context, slots.filter(mayReplace));
+  const plan = yield* planUpdate(context, slots.filter(mayReplace), unread);
   if (!plan.rollsBack) {
     yield* eachInSteps(slots, (slot) => {
       if (!plan.slotsToReplace.has(slot)) stepWithoutUpdate(context, slot, mayReplace(slot));
@@ -103,8 +129,8 @@ export function stepWithoutUpdate(
   stepSlot(context, slot, mayReplace);
 }
 
-function* selectTasks(view: View, serviceId: string, canaries: boolean): Iterable<Task> {
-  for (const task of view.table("tasks").by("service", serviceId)) {
+function* selectTasks(tasks: Iterable<Task>, canaries: boolean): Iterable<Task> {
+  for (const task of tasks) {
     if ((task.isCanary === true) === canaries) yield task;
   }
 }
@@ -113,11 +139,12 @@ function* selectTasks(view: View, serviceId: string, canaries: boolean): Iterabl
 function* planOtherSlots(
   context: ReconcileContext,
   slots: ReadonlyMap<string, Slot>,
+  readTasks: () => Iterable<Task>,
 ): Steps<OtherSlots> {
-  const { service, view } = context;
+  const { service } = context;
   // The field is null, and not absent, once the service has had canaries.
   const mayHaveCanaries = service.canary !== undefined || readCanaryPolicy(service.spec) !== null;
-  const grouped = yield* groupBySlot(mayHaveCanaries ? selectTasks(view, service.id, true) : []);
+  const grouped = yield* groupBySlot(mayHaveCanaries ? selectTasks(readTasks(), true) : []);
   const canaries = [...grouped.values()].sort((a, b) => a.number - b.number);
   const phase = service.canary?.phase;
   // These phases start no task.

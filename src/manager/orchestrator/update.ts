@@ -52,6 +52,17 @@ export interface UpdatePlan {
 const progressMessage = "update in progress";
 const emptyPlan: UpdatePlan = { slotsToReplace: new Set(), service: null, rollsBack: false };
 
+/** The numbers of the settled slots that a plan does not read. */
+export interface UnreadSlots {
+  readonly total: number;
+  /** Those that wait for the update, behind the slots that are read. */
+  readonly outdated: number;
+  /** Those that the update has replaced, and those of them that had not run before. */
+  readonly tried: number;
+  readonly revived: number;
+}
+export const noUnreadSlots: UnreadSlots = { total: 0, outdated: 0, tried: 0, revived: 0 };
+
 /** The state of one slot in the current update. */
 interface SlotProgress {
   readonly slot: Slot;
@@ -73,7 +84,11 @@ interface SlotProgress {
  * Plans the next step of a service's update for the given slots. The update's progress is derived
  * from the rows: its tasks have the service's spec version and were created after it started.
  */
-export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): Steps<UpdatePlan> {
+export function* planUpdate(
+  context: ReconcileContext,
+  slots: readonly Slot[],
+  unread: UnreadSlots,
+): Steps<UpdatePlan> {
   const { service, now, builder } = context;
   const status = service.updateStatus;
   if (status?.state === "paused" || status?.state === "rollback_paused") return emptyPlan;
@@ -118,15 +133,15 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
 
   const tried = progress.filter((entry) => entry.tried);
   const traffic = readUpdateTraffic(service);
+  const total = remainingSlots.length + tried.length + unread.outdated + unread.tried;
   const failure =
-    findTaskFailure(config, tried, remainingSlots.length + tried.length) ??
-    toTrafficFailure(traffic?.failure ?? null);
+    findTaskFailure(config, tried, total) ?? toTrafficFailure(traffic?.failure ?? null);
   if (failure !== null && config.failureAction !== "continue") {
     return applyFailureAction(context, status, config, failure);
   }
   if (waitsForResponses(context)) return emptyPlan;
 
-  let inProgressCount = -countNonBlockingSlots(tried);
+  let inProgressCount = -countNonBlockingSlots(tried, unread);
   let monitorEndsAt = now;
   for (const { settledAt, deadline } of tried) {
     if (settledAt !== null && isInFuture(settledAt, now)) continue;
@@ -134,8 +149,8 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
     if (freeAt === null || freeAt > now) inProgressCount += 1;
     const next = freeAt ?? deadline;
     if (next !== null && next > now) builder.requeueAt(next);
-    if (freeAt !== null)
-      monitorEndsAt = laterInstant(monitorEndsAt, after(freeAt, monitorMs(config)));
+    if (settledAt !== null)
+      monitorEndsAt = laterInstant(monitorEndsAt, monitorEnd(settledAt, config));
   }
   if (remainingSlots.length > 0) {
     return {
@@ -211,14 +226,14 @@ function* withoutBlockedSlots(
  * running before the update, or if a slot that was not running has taken its capacity. Without
  * this, an update would wait forever when not all replicas fit.
  */
-function countNonBlockingSlots(tried: readonly SlotProgress[]): number {
+function countNonBlockingSlots(tried: readonly SlotProgress[], unread: UnreadSlots): number {
   const unschedulable = tried.filter(({ isStuck }) => isStuck);
   const newlyRunning = tried.filter(({ settledAt, ranBefore }) => settledAt !== null && !ranBefore);
   const previouslyRunning = unschedulable.filter(({ ranBefore }) => ranBefore);
   return (
     unschedulable.length -
     previouslyRunning.length +
-    Math.min(previouslyRunning.length, newlyRunning.length)
+    Math.min(previouslyRunning.length, newlyRunning.length + unread.revived)
   );
 }
 
@@ -249,7 +264,7 @@ function pickServingTask(serving: readonly Task[]): Task | null {
   return serving.find((task) => task.status.state === "running") ?? serving[0] ?? null;
 }
 
-function activeUpdateConfig({ spec, updateStatus }: Service): UpdateConfig {
+export function activeUpdateConfig({ spec, updateStatus }: Service): UpdateConfig {
   const update = spec.update ?? defaultUpdate;
   if (updateStatus?.restoresRevision !== true) {
     return updateStatus?.state === "rollback_started" ? (spec.rollback ?? defaultUpdate) : update;
@@ -264,7 +279,12 @@ function monitorMs(config: UpdateConfig): number {
   return config.monitorNs / nsPerMs;
 }
 
-function isInProgress(status: UpdateStatus | null): status is UpdateStatus {
+/** Returns when an update stops waiting for a slot that has settled at this time. */
+export function monitorEnd(settledAt: InstantMs, config: UpdateConfig): InstantMs {
+  return after(after(settledAt, config.delayNs / nsPerMs), monitorMs(config));
+}
+
+export function isInProgress(status: UpdateStatus | null): status is UpdateStatus {
   return status?.state === "updating" || status?.state === "rollback_started";
 }
 
@@ -305,8 +325,8 @@ function tasksCreatedByUpdate(slot: Slot, service: Service): readonly Task[] {
   return slot.tasks.filter((task) => isCreatedByUpdate(task, service));
 }
 
-function slotProgress(
-  { service, now }: ReconcileContext,
+export function slotProgress(
+  { service, now }: Pick<ReconcileContext, "service" | "now">,
   slot: Slot,
   config: UpdateConfig,
 ): SlotProgress {

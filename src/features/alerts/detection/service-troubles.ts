@@ -5,6 +5,7 @@ import type { Steps } from "../../../lib/steps.ts";
 import { groupBySlot, type Slot } from "../../../manager/common/slots.ts";
 import { taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
+import { takeCensus } from "../../../manager/orchestrator/census.ts";
 import { isBlocked, waitsForBlockedNode } from "../../../model/node-conditions.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import type { HealthState, ServiceHealth } from "../../../model/service-health.ts";
@@ -123,7 +124,8 @@ function findRollbackCause(service: Service, view: View, now: InstantMs): string
 
 /** Returns a cause only if every slot without a running task has one. */
 function* findCause(service: Service, view: View): Steps<NodeCause> {
-  const slots = yield* groupBySlot(view.table("tasks").by("service", service.id));
+  const census = yield* takeCensus(service, view, null);
+  const slots = yield* groupBySlot(census?.tasks ?? view.table("tasks").by("service", service.id));
   let found: NodeCause = null;
   for (const slot of slots.values()) {
     yield;

@@ -6,7 +6,7 @@ import { nodeName } from "../../../../manager/common/lookup.ts";
 import { setDesiredState } from "../../../../manager/common/rows.ts";
 import { nodeLossReason, serviceSlots } from "../../../../manager/common/slots.ts";
 import { createOneOffTask, listOneOffTasks } from "../../../../manager/one-off/one-off-task.ts";
-import { isEligibleForGlobalTask } from "../../../../manager/orchestrator/global.ts";
+import { isEligibleForGlobalTask } from "../../../../manager/orchestrator/global-nodes.ts";
 import { listImages } from "../../../../model/image-mounts.ts";
 import type { Node } from "../../../../model/node.ts";
 import { isAvoided } from "../../../../model/node-conditions.ts";
