@@ -35,6 +35,19 @@ test("a service is refused if the tasks of all services would be too large", () 
   ).toThrow(refusal);
 });
 
+test("a swarm has room for 1,000,000 tasks with a small spec", () => {
+  const spec = (name: string) =>
+    testServiceSpec({ name, mode: { kind: "replicated", replicas: 100_000 } });
+  const create = (existing: number) => {
+    const services = Array.from({ length: existing }, (_, at) =>
+      aService(`s${at}`, { spec: spec(`s${at}`) }),
+    );
+    return createService(createView({ services }), spec("last"), createTestRandom(), instant(1));
+  };
+  expect(create(9).group).toHaveLength(1);
+  expect(() => create(19)).toThrow("at most 1800 MiB are allowed");
+});
+
 test("a service that is already too large can shrink, but not grow", () => {
   const service: Service = aService("a", { spec: largeSpec("a", 30_000) });
   const view = createView({ services: [service] });

@@ -115,3 +115,21 @@ test("a new leader is not trusted before a majority has told its time, or 10 s h
   await alone.real.advance(10_000);
   expect(alone.offsets.findDoubt()).toBeNull();
 });
+
+test("the median is not calculated again for each of many returning nodes", () => {
+  const clock = createTestClock();
+  const sessions: Pick<Session, "channel">[] = [];
+  let samplesRead = 0;
+  const readSessions = () => {
+    samplesRead += sessions.length;
+    return sessions;
+  };
+  const offsets = new ClockOffsets({ clock, sessions: readSessions, countLiveNodes: () => 2_000 });
+  while (sessions.length < 2_000) {
+    const session = { channel: { send: () => {} } as unknown as Session["channel"] };
+    sessions.push(session);
+    for (let sample = 0; sample < 3; sample++) offsets.note(session, clock.now());
+  }
+  expect(samplesRead).toBeLessThan(40 * sessions.length);
+  expect(offsets.findDoubt()).toBeNull();
+});

@@ -14,6 +14,11 @@ const samplesKept = 3;
 const sampleAgeMsMax = 60_000;
 /** How long the median is reused. */
 const medianMs = 3_000;
+/**
+ * It is calculated earlier once one session has opened for this many of its samples. Doing so for
+ * each session would take quadratic time when all nodes return to a new leader.
+ */
+const samplesPerNewSession = 32;
 /** A node is told of its offset again when that, or its clock, has changed by this much. */
 const changeMsMin = 2_000;
 /** A wrong clock is told so this often, because a node forgets an old measurement. */
@@ -41,6 +46,8 @@ interface SwarmTime {
   /** True if more than half of them agree with the median. */
   readonly hasMajority: boolean;
   readonly validUntil: number;
+  /** The number of sessions that may open before it is outdated. */
+  newSessionsLeft: number;
 }
 type Sender = Pick<Session, "channel">;
 
@@ -67,7 +74,9 @@ export class ClockOffsets {
     if (typeof wallClockMs !== "number" || !Number.isSafeInteger(wallClockMs)) return;
     const now = monotonic(this.#options.clock).now();
     const samples = this.#samples.get(session) ?? { values: [], takenAt: now, told: null };
-    if (samples.values.length === 0) this.#swarmTime = null;
+    if (samples.values.length === 0 && this.#swarmTime !== null) {
+      if (--this.#swarmTime.newSessionsLeft <= 0) this.#swarmTime = null;
+    }
     this.#samples.set(session, samples);
     samples.takenAt = now;
     // No message is delayed for this long, so the clock was set back.
@@ -125,7 +134,8 @@ export class ClockOffsets {
     const nodeCount = Math.max(values.length, countLiveNodes());
     const agreeing = values.filter((value) => Math.abs(value - median) <= clockErrorMsMax);
     const hasMajority = 2 * agreeing.length > nodeCount;
-    this.#swarmTime = { median, nodeCount, hasMajority, validUntil: now + medianMs };
+    const [validUntil, newSessionsLeft] = [now + medianMs, values.length / samplesPerNewSession];
+    this.#swarmTime = { median, nodeCount, hasMajority, validUntil, newSessionsLeft };
     return this.#swarmTime;
   }
 }

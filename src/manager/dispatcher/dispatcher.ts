@@ -34,7 +34,7 @@ import { Leases } from "./leases.ts";
 import { isArriving, isStopRequest, LeavingTasks, listArrivals } from "./leaving-tasks.ts";
 import { arrivingMsMax, assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { NetworkSessions } from "./network-sessions.ts";
-import { describeManager, managerAddresses } from "./node-rows.ts";
+import { countLiveNodes, describeManager, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
@@ -49,6 +49,7 @@ import {
   syncHeartbeatScale,
 } from "./session.ts";
 import type { SessionContext, SessionPart } from "./session-part.ts";
+import { StaleSessions } from "./stale-sessions.ts";
 import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
 
@@ -111,11 +112,10 @@ class LeaderDispatcher implements Dispatcher {
   readonly #states: NodeStates;
   readonly #parts: readonly SessionPart[];
   readonly #leases: Leases;
-  readonly #staleSessions = new Set<Session>();
+  readonly #staleSessions = new StaleSessions();
   readonly #leavingTasks = new LeavingTasks();
   /** The ID of the ingress network, while every node needs it. */
   #ingressNetworkId: string | null = null;
-  #membershipStale = false;
   #cancelFlush: (() => void) | null = null;
   #unwatch: (() => void) | null = null;
   #stopped = false;
@@ -129,8 +129,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#clockOffsets = new ClockOffsets({
       clock: input.clock.uncorrected ?? input.clock,
       sessions: () => this.#sessions.values(),
-      countLiveNodes: () =>
-        [...input.store.view().table("nodes").all()].filter(({ state }) => state !== "down").length,
+      countLiveNodes: () => countLiveNodes(input.store.view()),
     });
     this.#leases = new Leases({ ...input, writer: this.#writer });
     const context: SessionContext = {
@@ -509,14 +508,13 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #markMembershipStale(): void {
-    this.#membershipStale = true;
+    for (const session of this.#sessions.values()) this.#staleSessions.memberships.add(session);
     this.#scheduleFlush();
   }
 
   #markStale(session: Session | undefined): void {
     if (session === undefined) return;
-    session.stale.own = true;
-    this.#staleSessions.add(session);
+    this.#staleSessions.tasks.add(session);
     this.#scheduleFlush();
   }
 
@@ -531,20 +529,17 @@ class LeaderDispatcher implements Dispatcher {
 
   #flush(): void {
     const view = this.#options.store.view();
-    const stale = new Set([...this.#staleSessions, ...this.#networks.takeStale(view)]);
-    if (this.#networks.isStale) this.#scheduleFlush();
-    this.#staleSessions.clear();
+    const stale = new Set([...this.#staleSessions.takeTasks(), ...this.#networks.takeStale(view)]);
     // A node that confirms a revision has then also applied the routes of the same change.
     for (const part of this.#parts) part.flush?.(view);
     for (const session of stale) this.#sendDiff(session, view);
     this.#releaseTasks(this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null));
-    if (!this.#membershipStale) return;
-    this.#membershipStale = false;
+    const outdated = this.#staleSessions.takeMemberships();
+    if (this.#networks.isStale || !this.#staleSessions.isEmpty) this.#scheduleFlush();
+    if (outdated.length === 0) return;
     const managers = managerAddresses(view);
     const cluster = findCluster(view);
-    for (const session of this.#sessions.values()) {
-      this.#sendMembership(session, view, managers, cluster);
-    }
+    for (const session of outdated) this.#sendMembership(session, view, managers, cluster);
   }
 
   #sendDiff(session: Session, view: View): void {
@@ -590,7 +585,7 @@ class LeaderDispatcher implements Dispatcher {
   #removeSession(session: Session): void {
     this.#heartbeats.unwatch(session);
     this.#networks.remove(session);
-    this.#staleSessions.delete(session);
+    this.#staleSessions.remove(session);
     this.#sessions.delete(session.nodeId);
   }
 

@@ -65,6 +65,14 @@ export const assignWindowMs = 1;
  * each of them.
  */
 export const queuedSessionsPerFlushMax = 100;
+/**
+ * The changes to their own tasks are sent to nodes with this many tasks at a time, for the same
+ * reason. Each node counts as `tasksPerSession` more, for its message.
+ */
+export const comparedTasksPerFlushMax = 4_000;
+export const tasksPerSession = 20;
+/** A change to the managers or to the swarm's settings is sent to this many nodes at a time. */
+export const membershipsPerFlushMax = 200;
 /** The maximum delay of a task's stop while unresponsive nodes may still route clients to it. */
 export const leavingMsMax = 2_000;
 /**
@@ -76,6 +84,8 @@ export const writeWindowMs = 4;
 export const writeIdleMs = 50;
 /** Maximum number of rows in one proposal. */
 export const writesPerProposalMax = 1_000;
+/** The row of a node counts as one more row for this many of its tasks. */
+export const tasksPerWrite = 4;
 /**
  * Maximum number of the dispatcher's proposals in flight. More would only conflict with each other.
  */

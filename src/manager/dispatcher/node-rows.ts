@@ -25,6 +25,14 @@ export function trustedRootField(cluster: Cluster | null): { readonly root?: Tru
     : { root: { certificatePem: rootCa.certificatePem, issuerKey } };
 }
 
+/** Returns the number of nodes that are not down. */
+export function countLiveNodes(view: View): number {
+  const nodes = view.table("nodes");
+  return (
+    nodes.size - [...nodes.by("unready", "yes")].filter(({ state }) => state === "down").length
+  );
+}
+
 /** Returns the `host:port` of every manager. */
 export function managerAddresses(view: View): readonly string[] {
   const addresses: string[] = [];

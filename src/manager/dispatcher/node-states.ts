@@ -3,6 +3,7 @@ import { after } from "../../lib/clock.ts";
 import { isShuttingDown, type Node, type NodeDescription } from "../../model/node.ts";
 import { isSuspended } from "../../model/task.ts";
 import type { Action, Store, View } from "../../store/types.ts";
+import { tasksPerWrite } from "./limits.ts";
 import { resolveNodeAddress, updateNodeIfChanged } from "./node-rows.ts";
 import type { RowWriter } from "./row-writer.ts";
 import type { Session } from "./session.ts";
@@ -166,7 +167,11 @@ export class NodeStates {
       const node = view.table("nodes").get(nodeId);
       return node === undefined ? null : write(node);
     };
-    this.#options.writer.write(`node/${nodeId}`, writeRow, onStored);
+    // The controllers and the dispatcher read the tasks of a changed node while the entry is applied.
+    const { store, writer } = this.#options;
+    const weight =
+      1 + Math.floor(store.view().table("tasks").count("node", nodeId) / tasksPerWrite);
+    writer.write(`node/${nodeId}`, writeRow, onStored, weight);
   }
 }
 

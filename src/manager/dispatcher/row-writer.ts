@@ -23,9 +23,9 @@ export type Write = (view: View) => Action | null;
 export interface RowWriter {
   /**
    * Queues a write for `key`, replacing any queued one. `done` is called once it is stored or turns
-   * out to be unnecessary.
+   * out to be unnecessary. The write counts as `weight` rows of a proposal.
    */
-  write(key: string, write: Write, done: () => void): void;
+  write(key: string, write: Write, done: () => void, weight?: number): void;
   /** Returns whether a write for `key` is queued or in flight. */
   isPending(key: string): boolean;
   /** Drops all writes. No callback is called afterward. */
@@ -43,6 +43,7 @@ interface QueuedWrite {
   readonly key: string;
   readonly write: Write;
   readonly done: () => void;
+  readonly weight: number;
 }
 
 export function createRowWriter({ store, proposer, clock, log }: RowWriterOptions): RowWriter {
@@ -78,14 +79,16 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
       const batch: QueuedWrite[] = [];
       const actions: Action[] = [];
       const view = store.view();
+      let weight = 0;
       for (const queued of queuedWrites.values()) {
-        if (batch.length === rowsMax) break;
+        if (batch.length === rowsMax || weight >= writesPerProposalMax) break;
         if (inFlightWrites.has(queued.key)) continue;
         queuedWrites.delete(queued.key);
         const action = queued.write(view);
         if (action === null) {
           queued.done();
         } else {
+          weight += queued.weight;
           batch.push(queued);
           actions.push(action);
         }
@@ -137,9 +140,9 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
   }
 
   return {
-    write(key, write, done) {
+    write(key, write, done, weight = 1) {
       if (stopped) return;
-      queuedWrites.set(key, { key, write, done });
+      queuedWrites.set(key, { key, write, done, weight });
       const isIdle = clock.now() >= idleFrom;
       if (proposalsInFlight < writesInFlightMax) scheduleFlush(isIdle ? 0 : writeWindowMs);
     },
