@@ -1,8 +1,9 @@
 // Bundles the programs. A bundled daemon needs about half the memory of one that loads its modules one by one.
 import { cpSync, rmSync, writeFileSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
 import { rolldown } from "rolldown";
 import { minifySync } from "rolldown/utils";
+import { encodeLineTable } from "./line-table.mjs";
 
 const root = join(import.meta.dirname, "..");
 
@@ -15,7 +16,7 @@ const addonFolders = {
     filter: { id: /node_modules\/classic-level\/binding\.js$/ },
     handler: (code, id) => {
       const [, owner] = /node_modules\/([^/]+)\//.exec(id);
-      return code.replace("__dirname", `require("node:path").join(__dirname, "addons/${owner}")`);
+      return { code: code.replace("__dirname", `require("node:path").join(__dirname, "addons/${owner}")`), map: null };
     },
   },
 };
@@ -25,7 +26,10 @@ const acmeRequestLayer = {
   name: "acme-request-layer",
   transform: {
     filter: { id: /node_modules\/acme-client\/src\// },
-    handler: (code) => code.replace("require('./axios')", "null").replace("require('@peculiar/x509')", "require('./x509.cjs')"),
+    handler: (code) => ({
+      code: code.replace("require('./axios')", "null").replace("require('@peculiar/x509')", "require('./x509.cjs')"),
+      map: null,
+    }),
   },
   resolveId: { filter: { id: /^\.\/x509\.cjs$/ }, handler: (id) => ({ id, external: true }) },
 };
@@ -39,22 +43,31 @@ const seldom = { undici: "undici.cjs", "@peculiar/x509": "x509.cjs", yaml: "yaml
 const daemonParts = ["node_modules", "src/io", "src/manager", "src/engine", "src/image", "src/features/volumes", "src/api", "src/features/access"];
 /** Packages that Fastify requires for tests and for schemas of routes, which there are none of: left out. */
 const unused = ["light-my-request", "@fastify/ajv-compiler", "@fastify/fast-json-stringify-compiler"];
-const loadedLate = "const loadedLate = (id) => new Proxy({}, { get: (_, name) => require(id)[name] });\n";
+const loadedLate = "const loadedLate = (id) => new Proxy({}, { get: (_, name) => require(id)[name] });";
 
-/** Has the modules that match loaded at their first use, not at the start. Commander asks for child_process in a wrapper of its own. */
+/**
+ * Has the modules that match loaded at their first use, not at the start. Commander asks for child_process in a wrapper of its own.
+ * Every line keeps its number, so that the source map stays valid.
+ */
 function loadLate(code, modules) {
   const imports =
     /^(?:let (\w+) = require\("([^"]+)"\);\n(?:\1 = (?:\w+\.)?__toESM\(\1, 1\);\n)?|\tconst (childProcess) = require\("(node:child_process)"\);\n)/gm;
   const edited = code.replace(imports, (line, name, from, innerName, innerFrom) => {
     const [variable, id] = [name ?? innerName, from ?? innerFrom];
-    return modules(id) ? `const ${variable} = loadedLate("${id in seldom ? `./${seldom[id]}` : id}");\n` : line;
+    if (!modules(id)) return line;
+    return `const ${variable} = loadedLate("${id in seldom ? `./${seldom[id]}` : id}");${line.replace(/[^\n]/g, "")}`;
   });
-  return edited.replace('"use strict";\n', (line) => line + loadedLate);
+  return edited.replace('"use strict";', (line) => line + loadedLate);
 }
 
 /** V8 keeps the source in memory. Functions and classes keep their names, so that stack traces stay readable. */
-function compact(name, code) {
-  const { code: result, errors } = minifySync(name, code, { compress: false, mangle: { toplevel: true, keepNames: true } });
+function compact(name, { code, map }) {
+  const { errors, ...result } = minifySync(name, code, {
+    compress: false, mangle: { toplevel: true, keepNames: true },
+    // Escaping characters afterwards would move the columns.
+    codegen: { removeWhitespace: true, asciiOnly: true },
+    sourcemap: map !== null, inputMap: map ?? undefined,
+  });
   if (errors.length > 0) throw new Error(`minifying ${name}: ${errors[0].message}`);
   return result;
 }
@@ -68,7 +81,7 @@ function inAscii(code) {
  * CommonJS, because Node starts it faster. What the program imports while it runs becomes a file beside `file`. Answers
  * the names of the packages that are in it.
  */
-export async function bundle(input, file, { external = [], modules = () => false, isCompact = false, parts = [] } = {}) {
+export async function bundle(input, file, { external = [], modules = () => false, isCompact = false, hasLineTables = false, parts = [] } = {}) {
   const build = await rolldown({
      cwd: root, input, external, platform: "node", plugins: [addonFolders, acmeRequestLayer],
     // Else V8 compiles every package at the start, whether it is used or not.
@@ -78,35 +91,42 @@ export async function bundle(input, file, { external = [], modules = () => false
   const { output } = await build.generate({
      format: "cjs", strict: true, comments: false,
      entryFileNames: `${name}.cjs`, chunkFileNames: `${name}-[name].cjs`,
+    sourcemap: hasLineTables && "hidden", sourcemapExcludeSources: true,
+    sourcemapPathTransform: (source, map) => relative(root, join(dirname(map), source)),
     codeSplitting: { groups: parts.map((part) => ({ name: `part-${part.split("/").at(-1)}`, test: (id) => id.startsWith(join(root, part, "/")), tags: ["$initial"] })) },
   });
   await build.close();
-  for (const chunk of output) {
-    const code = loadLate(chunk.code, modules);
-    writeFileSync(join(dirname(file), chunk.fileName), inAscii(isCompact ? compact(chunk.fileName, code) : code));
+  const chunks = output.filter(({ type }) => type === "chunk");
+  for (const chunk of chunks) {
+    const edited = { code: loadLate(chunk.code, modules), map: chunk.map && JSON.parse(chunk.map.toString()) };
+    const { code, map } = isCompact ? compact(chunk.fileName, edited) : edited;
+    const path = join(dirname(file), chunk.fileName);
+    writeFileSync(path, inAscii(code));
+    if (map) writeFileSync(`${path}.lines`, encodeLineTable(code, map));
   }
-  return output
+  return chunks
     .flatMap(({ moduleIds }) => moduleIds)
     .flatMap((id) => /.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(id)?.[1] ?? []);
 }
 
 /** Writes the daemon, its threads and the packages that it loads late. Returns the names of the packages in them. */
 export async function bundleDaemon(lib) {
+  const withLines = (input, file, options) => bundle(input, join(lib, file), { ...options, hasLineTables: true });
   const packages = [
-    ...(await bundle("src/daemon/main.ts", join(lib, "shoald.cjs"), {
+    ...(await withLines("src/daemon/main.ts", "shoald.cjs", {
       external: [...Object.keys(seldom), ...unused],
       isCompact: true,
       parts: daemonParts,
       modules: (id) => id in seldom,
     })),
-    ...(await bundle("src/features/stacks/backend/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
+    ...(await withLines("src/features/stacks/backend/stack-planner-thread.ts", "stack-planner-thread.cjs", {
       external: ["yaml"],
       modules: (id) => id in seldom,
     })),
-    ...(await bundle("src/daemon/adapters/disk-usage/disk-usage-thread.ts", join(lib, "disk-usage-thread.cjs"))),
-    ...(await bundle("src/features/logs/node/scan/log-scan-thread.ts", join(lib, "log-scan-thread.cjs"))),
+    ...(await withLines("src/daemon/adapters/disk-usage/disk-usage-thread.ts", "disk-usage-thread.cjs")),
+    ...(await withLines("src/features/logs/node/scan/log-scan-thread.ts", "log-scan-thread.cjs")),
   ];
-  for (const [id, file] of Object.entries(seldom)) packages.push(...(await bundle(id, join(lib, file), { isCompact: true })));
+  for (const [id, file] of Object.entries(seldom)) packages.push(...(await withLines(id, file, { isCompact: true })));
   return packages;
 }
 

@@ -1,5 +1,6 @@
 /** The daemon's entry point. It parses arguments, handles signals and sets the exit code. */
 import { containFault } from "../io/faults/fault-scope.ts";
+import { withSourceLines } from "../io/faults/source-lines.ts";
 import { createLog } from "../io/host/pino-log.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
 import { shoalVersion } from "../lib/version.ts";
@@ -84,7 +85,9 @@ function formatStartupError(error: unknown): string {
   if (code === "ENOSPC" || code === "EDQUOT" || code === "EROFS") {
     return `starting: ${errorMessage(error)}; free some space under --data-root and --exec-root, and start again`;
   }
-  return error instanceof Error && error.stack !== undefined ? error.stack : String(error);
+  return error instanceof Error && error.stack !== undefined
+    ? withSourceLines(error.stack)
+    : String(error);
 }
 
 main().catch((error: unknown) => {

@@ -4,6 +4,7 @@
  */
 import { destination, type Logger, pino, stdSerializers, stdTimeFunctions } from "pino";
 import type { Log } from "../../lib/log.ts";
+import { withSourceLines } from "../faults/source-lines.ts";
 
 /** Creates a Log that writes messages at `level` or above to the file descriptor `fd`. */
 export function createLog(level: "debug" | "info" | "warn" | "error", fd = 2): Log {
@@ -12,6 +13,8 @@ export function createLog(level: "debug" | "info" | "warn" | "error", fd = 2): L
   const format = {
     timestamp: stdTimeFunctions.isoTime,
     formatters: { level: (label: string) => ({ level: label }) },
+    // A stack trace can be in any field, such as the cause of an error.
+    hooks: { streamWrite: (line: string) => withSourceLines(line) },
   };
   return wrap(pino({ level, base: null, serializers, ...format }, destination({ fd, sync: true })));
 }
