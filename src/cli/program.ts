@@ -2,11 +2,6 @@
 
 import { existsSync } from "node:fs";
 import { type Command, CommanderError } from "commander";
-import { audit } from "../features/access/cli/audit.ts";
-import { quotaCommands } from "../features/access/cli/quota.ts";
-import { userCommands, whoami } from "../features/access/cli/user.ts";
-import { login } from "../features/login/cli/login-command.ts";
-import { withLogSearch } from "../features/logs/cli/logs.ts";
 import { shoalVersion } from "../lib/version.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { type Cli, createOutputs, type Terminal } from "./cli.ts";
@@ -20,27 +15,18 @@ import {
   toCommandError,
 } from "./command.ts";
 import { completionCommand } from "./commands/completion.ts";
-import { containerCommands } from "./commands/container.ts";
-import { dashboard } from "./commands/dashboard.ts";
-import { systemGroup } from "./commands/disk-space.ts";
-import { doctor } from "./commands/doctor.ts";
-import { imageCommands, imageGroup } from "./commands/image.ts";
-import { networkGroup } from "./commands/network.ts";
-import { nodeGroup } from "./commands/node.ts";
-import { registryCommands } from "./commands/registry.ts";
-import { serviceGroup } from "./commands/service.ts";
-import { simulate } from "./commands/simulate.ts";
-import { swarmGroup } from "./commands/swarm.ts";
-import { systemCommands } from "./commands/system.ts";
 import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { type HostOptions, hasHostFlag, resolveEndpoint, selectedContext } from "./host.ts";
 import { quorumHint } from "./quorum.ts";
 import { commandHint, errorHint } from "./suggestions.ts";
 
-/**
- * A large, rarely used command group. It is loaded on demand so that other commands start faster.
- */
+/** Commands are loaded on demand, so that none of them slows down the start of the others. */
+interface CommandModule {
+  /** The names of the commands that `load` returns. */
+  readonly names: readonly string[];
+  load(): Promise<readonly CommandSpec[]>;
+}
 interface LazyGroup extends Omit<GroupSpec, "commands"> {
   load(): Promise<GroupSpec["commands"]>;
 }
@@ -118,45 +104,101 @@ const importGroup: LazyGroup = {
   summary: "Take over another engine",
   load: async () => [(await import("./commands/import-docker.ts")).importDockerGroup],
 };
-const groups: readonly (GroupSpec | LazyGroup)[] = [
+const groups: readonly LazyGroup[] = [
   alertGroup,
   contextGroup,
   httpGroup,
-  imageGroup,
+  {
+    name: "image",
+    summary: "Manage images",
+    load: async () => (await import("./commands/image.ts")).imageSubcommands,
+  },
   issuerGroup,
   machineGroup,
-  networkGroup,
-  nodeGroup,
-  { name: "quota", summary: "Manage the quotas of stacks", commands: quotaCommands },
+  {
+    name: "network",
+    summary: "Manage networks",
+    load: async () => (await import("./commands/network.ts")).networkCommands,
+  },
+  {
+    name: "node",
+    summary: "Manage Swarm nodes",
+    load: async () => (await import("./commands/node.ts")).nodeCommands,
+  },
+  {
+    name: "quota",
+    summary: "Manage the quotas of stacks",
+    load: async () => (await import("../features/access/cli/quota.ts")).quotaCommands,
+  },
   raftGroup,
   {
     name: "registry",
     summary: "Manage the registry logins of the swarm",
-    commands: registryCommands,
+    load: async () => (await import("./commands/registry.ts")).registryCommands,
   },
   secretGroup,
-  serviceGroup,
+  {
+    name: "service",
+    summary: "Manage Swarm services",
+    load: async () => (await import("./commands/service.ts")).serviceCommands,
+  },
   stackGroup,
-  swarmGroup,
-  systemGroup,
-  { name: "user", summary: "Manage users", commands: userCommands },
+  {
+    name: "swarm",
+    summary: "Manage Swarm",
+    load: async () => (await import("./commands/swarm.ts")).swarmCommands,
+  },
+  {
+    name: "system",
+    summary: "Manage Shoal",
+    load: async () => (await import("./commands/disk-space.ts")).systemSubcommands,
+  },
+  {
+    name: "user",
+    summary: "Manage users",
+    load: async () => (await import("../features/access/cli/user.ts")).userCommands,
+  },
   volumeGroup,
 ];
-const commands: readonly CommandSpec[] = [
-  ...containerCommands.map((spec) => (spec.name === "logs" ? withLogSearch(spec) : spec)),
-  ...imageCommands,
-  ...systemCommands,
-  audit,
-  dashboard,
-  doctor,
-  login,
-  simulate,
-  whoami,
-  // The completion module is rarely needed, so it is loaded on demand.
-  completionCommand(async (shell) => {
-    const { completionScript } = await import("./completion.ts");
-    return completionScript(shell, "shoal", await loadCommandTree(), globalFlags);
-  }),
+/** The commands outside the groups, by module. */
+export const commandModules: readonly CommandModule[] = [
+  {
+    names: ["ps", "logs", "top", "inspect"],
+    async load() {
+      const { containerCommands } = await import("./commands/container.ts");
+      const { withLogSearch } = await import("../features/logs/cli/logs.ts");
+      return containerCommands.map((spec) => (spec.name === "logs" ? withLogSearch(spec) : spec));
+    },
+  },
+  {
+    names: ["images", "load", "import", "rmi", "tag"],
+    load: async () => (await import("./commands/image.ts")).imageCommands,
+  },
+  {
+    names: ["version", "info", "events"],
+    load: async () => (await import("./commands/system.ts")).systemCommands,
+  },
+  { names: ["audit"], load: async () => [(await import("../features/access/cli/audit.ts")).audit] },
+  { names: ["dashboard"], load: async () => [(await import("./commands/dashboard.ts")).dashboard] },
+  { names: ["doctor"], load: async () => [(await import("./commands/doctor.ts")).doctor] },
+  {
+    names: ["login"],
+    load: async () => [(await import("../features/login/cli/login-command.ts")).login],
+  },
+  { names: ["simulate"], load: async () => [(await import("./commands/simulate.ts")).simulate] },
+  {
+    names: ["whoami"],
+    load: async () => [(await import("../features/access/cli/user.ts")).whoami],
+  },
+  {
+    names: ["completion"],
+    load: async () => [
+      completionCommand(async (shell) => {
+        const { completionScript } = await import("./completion.ts");
+        return completionScript(shell, "shoal", await loadCommandTree(), globalFlags);
+      }),
+    ],
+  },
 ];
 
 export const globalFlags: readonly FlagSpec[] = [
@@ -200,7 +242,6 @@ export async function runShoal(
   // Do not parse flags after an unknown command, so that the error names the command instead of a
   // flag.
   const root = createCommand({ name: "shoal", flags: globalFlags, flagsFirst: true });
-  root.helpInformation = rootHelp;
   root.configureOutput({ writeOut: (text) => void terminal.out.write(text) });
 
   let engine: EngineClient | null = null;
@@ -226,11 +267,14 @@ export async function runShoal(
   const setExitCode = (code: number): void => {
     exitCode = code;
   };
-  // Build only the commands that appear in the arguments. Building all of them takes as long as
-  // running one.
+  // Load and build only the commands that appear in the arguments. Building all of them takes as
+  // long as running one. Commander cannot wait for its help, which lists them all.
+  const mayAskForHelp = args.some((word) => /^(-[^-]*h|--help)/.test(word));
+  const commands = await loadCommands((name) => mayAskForHelp || args.includes(name));
+  root.helpInformation = () => rootHelp(commands);
   const specs = await Promise.all(
     [...groups, ...commands]
-      .filter((spec) => appearsInArgs(spec, args))
+      .filter(({ name }) => args.includes(name))
       .map((spec) => {
         if (spec.name !== "import") return loadSpec(spec);
         if (isDockerImport(args)) return loadSpec(importGroup);
@@ -242,17 +286,22 @@ export async function runShoal(
   }
   setOutputs(root, terminal);
   root.argument("[words...]");
-  root.action(() => {
+  root.action(async () => {
     const [word] = root.args;
     if (word !== undefined) {
-      const commandNames = [...groups, ...commands].map(({ name }) => name);
+      const commandNames = [
+        ...groups.map(({ name }) => name),
+        ...commandModules.flatMap(({ names }) => names),
+      ];
       throw new CommandError(
         `shoal: unknown command: shoal ${word}${commandHint("shoal", word, commandNames)}\n\nRun 'shoal --help' for more information`,
         1,
       );
     }
     const isVersion = root.getOptionValue("version") === true;
-    terminal.out.write(isVersion ? `Shoal version ${shoalVersion}\n` : rootHelp());
+    terminal.out.write(
+      isVersion ? `Shoal version ${shoalVersion}\n` : rootHelp(await loadCommands()),
+    );
   });
   try {
     await root.parseAsync([...args], { from: "user" });
@@ -282,9 +331,15 @@ function withHelpFlag(args: readonly string[]): readonly string[] {
   return args[index] === "help" ? [...args.toSpliced(index, 1), "--help"] : args;
 }
 
-/** Loads all commands, including the groups that are loaded on demand. */
-export function loadCommandTree(): Promise<readonly (GroupSpec | CommandSpec)[]> {
-  return Promise.all([...groups, ...commands].map(loadForHelp));
+/** Loads all groups and commands. */
+export async function loadCommandTree(): Promise<readonly (GroupSpec | CommandSpec)[]> {
+  return await Promise.all([...groups, ...(await loadCommands())].map(loadForHelp));
+}
+
+/** Loads the modules that have a wanted command, and returns all their commands. */
+async function loadCommands(isWanted = (_name: string) => true): Promise<readonly CommandSpec[]> {
+  const wanted = commandModules.filter(({ names }) => names.some(isWanted));
+  return (await Promise.all(wanted.map((module) => module.load()))).flat();
 }
 
 /** Loads a command as the help shows it, in which `import docker` is a subcommand of `import`. */
@@ -308,14 +363,6 @@ function isDockerImport(args: readonly string[]): boolean {
   const [source, step = ""] = args.slice(args.indexOf("import") + 1);
   const isStep = /^(check|prepare|switch|back|finish|agent|--help|-h)$/.test(step);
   return source === "docker" && (isStep || !existsSync(source));
-}
-
-function appearsInArgs(
-  spec: GroupSpec | LazyGroup | CommandSpec,
-  args: readonly string[],
-): boolean {
-  const aliases = "aliases" in spec ? (spec.aliases ?? []) : [];
-  return [spec.name, ...aliases].some((name) => args.includes(name));
 }
 
 /** Returns the path and usage of the invoked command, for flag error messages. */
@@ -380,7 +427,7 @@ function hostOptions(values: Readonly<Record<string, unknown>>): HostOptions {
   };
 }
 
-function rootHelp(): string {
+function rootHelp(commands: readonly CommandSpec[]): string {
   const section = (
     title: string,
     specs: readonly { readonly name: string; readonly summary: string }[],

@@ -105,11 +105,7 @@ const prune: CommandSpec = {
   },
 };
 
-export const systemGroup: GroupSpec = {
-  name: "system",
-  summary: "Manage Shoal",
-  commands: [dialStdio, surveyBackup, prune],
-};
+export const systemSubcommands: GroupSpec["commands"] = [dialStdio, surveyBackup, prune];
 
 function wantsJson(flags: Flags): boolean {
   const format = flags.text("format");

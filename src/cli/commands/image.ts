@@ -185,23 +185,19 @@ const tag: CommandSpec = {
   },
 };
 
-export const imageGroup: GroupSpec = {
-  name: "image",
-  summary: "Manage images",
-  commands: [
-    { ...importImage, helpAliases: ["shoal import"] },
-    inspect,
-    { ...load, helpAliases: ["shoal load"] },
-    { ...list, name: "ls", aliases: ["list"], helpAliases: ["shoal image list", "shoal images"] },
-    {
-      ...remove,
-      name: "rm",
-      aliases: ["remove"],
-      helpAliases: ["shoal image remove", "shoal rmi"],
-    },
-    { ...tag, helpAliases: ["shoal tag"] },
-  ],
-};
+export const imageSubcommands: GroupSpec["commands"] = [
+  { ...importImage, helpAliases: ["shoal import"] },
+  inspect,
+  { ...load, helpAliases: ["shoal load"] },
+  { ...list, name: "ls", aliases: ["list"], helpAliases: ["shoal image list", "shoal images"] },
+  {
+    ...remove,
+    name: "rm",
+    aliases: ["remove"],
+    helpAliases: ["shoal image remove", "shoal rmi"],
+  },
+  { ...tag, helpAliases: ["shoal tag"] },
+];
 export const imageCommands: readonly CommandSpec[] = [
   { ...list, name: "images", helpAliases: ["shoal image ls", "shoal image list"] },
   { ...load, helpAliases: ["shoal image load"] },

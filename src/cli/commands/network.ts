@@ -219,11 +219,7 @@ const doctor: CommandSpec = {
   },
 };
 
-export const networkGroup: GroupSpec = {
-  name: "network",
-  summary: "Manage networks",
-  commands: [create, doctor, inspect, ls, reach, rm],
-};
+export const networkCommands: GroupSpec["commands"] = [create, doctor, inspect, ls, reach, rm];
 
 function layout(noTrunc: boolean): ListLayout<NetworkJson> {
   return {

@@ -249,25 +249,21 @@ const rm: CommandSpec = {
     }),
 };
 
-export const nodeGroup: GroupSpec = {
-  name: "node",
-  summary: "Manage Swarm nodes",
-  commands: [
-    demote,
-    nodeDf,
-    nodePaths,
-    drain,
-    fence,
-    inspect,
-    ls,
-    promote,
-    ps,
-    createRebootCommand(resolveSelf),
-    abortRebootCommand,
-    rm,
-    update,
-  ],
-};
+export const nodeCommands: GroupSpec["commands"] = [
+  demote,
+  nodeDf,
+  nodePaths,
+  drain,
+  fence,
+  inspect,
+  ls,
+  promote,
+  ps,
+  createRebootCommand(resolveSelf),
+  abortRebootCommand,
+  rm,
+  update,
+];
 
 async function resolveSelf(cli: Cli, reference: string): Promise<string> {
   if (reference !== "self") return encodeURIComponent(reference);

@@ -431,29 +431,25 @@ const explain: CommandSpec = {
   },
 };
 
-export const serviceGroup: GroupSpec = {
-  name: "service",
-  summary: "Manage Swarm services",
-  commands: [
-    create,
-    explain,
-    serviceHistory,
-    inspect,
-    logs,
-    ls,
-    ps,
-    rebalance,
-    rm,
-    rollback,
-    scale,
-    update,
-    ...rolloutCommands,
-    wake,
-    exec,
-    forward,
-    run,
-  ].sort((a, b) => (a.name < b.name ? -1 : 1)),
-};
+export const serviceCommands: GroupSpec["commands"] = [
+  create,
+  explain,
+  serviceHistory,
+  inspect,
+  logs,
+  ls,
+  ps,
+  rebalance,
+  rm,
+  rollback,
+  scale,
+  update,
+  ...rolloutCommands,
+  wake,
+  exec,
+  forward,
+  run,
+].sort((a, b) => (a.name < b.name ? -1 : 1));
 
 async function getService(cli: Cli, reference: string): Promise<ServiceJson> {
   return await cli.engine().json<ServiceJson>("GET", `/services/${encodeURIComponent(reference)}`, {

@@ -417,26 +417,22 @@ const unlock: CommandSpec = {
   },
 };
 
-export const swarmGroup: GroupSpec = {
-  name: "swarm",
-  summary: "Manage Swarm",
-  commands: [
-    backup,
-    ca,
-    create,
-    init,
-    join,
-    joinToken,
-    leave,
-    recover,
-    restore,
-    unlock,
-    unlockKey,
-    update,
-    upgradeCommand,
-    abortUpgradeCommand,
-  ],
-};
+export const swarmCommands: GroupSpec["commands"] = [
+  backup,
+  ca,
+  create,
+  init,
+  join,
+  joinToken,
+  leave,
+  recover,
+  restore,
+  unlock,
+  unlockKey,
+  update,
+  upgradeCommand,
+  abortUpgradeCommand,
+];
 
 function parseAvailability(flags: Flags): string {
   const text = flags.text("availability") ?? "";

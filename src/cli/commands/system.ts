@@ -1,6 +1,5 @@
 /** `shoal version`, `shoal info` and `shoal events`. */
 
-import { readBackupLines } from "../../features/swarm-backups/cli/backup.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import { shoalVersion } from "../../lib/version.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
@@ -9,7 +8,6 @@ import { printLine, printLines, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { filterFlag, inspectFormatFlag } from "../common-flags.ts";
-import { infoText } from "../output/info.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { renderColumns } from "../output/table.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
@@ -100,6 +98,9 @@ const info: CommandSpec = {
     if (format === "json") printLine(cli, goJson(value));
     else if (format !== null) printLines(cli, parseTemplate(format)(value));
     else {
+      // These load the labels of all features, which `shoal version` does not need.
+      const { readBackupLines } = await import("../../features/swarm-backups/cli/backup.ts");
+      const { infoText } = await import("../output/info.ts");
       const isManager = value.Swarm?.ControlAvailable === true && !value.Swarm.Error;
       const backupLines = isManager ? await readBackupLines(cli) : [];
       cli.out.write(infoText(value, cli.selectedContext?.() ?? "default", backupLines));

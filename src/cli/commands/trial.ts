@@ -1,6 +1,5 @@
 /** The flag `--dry-run` of `shoal service create` and `shoal service update`. */
 
-import { bodyLabelWarnings } from "../../features/stacks/files/label-warnings.ts";
 import type { PlanJson } from "../../features/stacks/model/stack-plan.ts";
 import type { PlacementPreviewJson, ServiceJson } from "../../specs/engine-types.ts";
 import { type Cli, warn } from "../cli.ts";
@@ -44,6 +43,8 @@ export async function showDryRun(cli: Cli, spec: ServiceJson["Spec"]): Promise<n
     .engine()
     .unversionedJson<PlacementPreviewJson>("POST", "/shoal/v1/placement/trial", { body: spec });
   const name = spec.Name || "dry run";
+  // Only a dry run loads the labels of all features.
+  const { bodyLabelWarnings } = await import("../../features/stacks/files/label-warnings.ts");
   // A manager of an earlier release returns no warnings.
   for (const warning of warnings ?? [
     ...bodyLabelWarnings("service", name, spec),

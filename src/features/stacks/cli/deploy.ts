@@ -20,7 +20,7 @@ import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 import { withDependencyHashes } from "../project/pins.ts";
-import { checkStackName } from "./source-files.ts";
+import { checkStackName } from "./stack-name.ts";
 import { warnAboutStepRegistries } from "./step-images.ts";
 
 export interface StackOptions extends DeployOptions {

@@ -17,7 +17,8 @@ import type { ProjectNote } from "../project/note.ts";
 import { projectSchema } from "../project/schema.ts";
 import { type TranslatedProject, translateProject } from "../project/translate.ts";
 import { type FoundProject, findProject } from "./find-project.ts";
-import { checkStackName, describeRefusal, formatPath, SourceFiles } from "./source-files.ts";
+import { describeRefusal, formatPath, SourceFiles } from "./source-files.ts";
+import { checkStackName } from "./stack-name.ts";
 
 export interface ProjectInput extends TranslatedProject {
   readonly directory: string;

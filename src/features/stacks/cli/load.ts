@@ -18,7 +18,8 @@ import { attempt, ProblemList, type Report, StopReading } from "../files/problem
 import { createStack } from "../files/stack.ts";
 import { type LoadedStack, readStack } from "../files/stack-file.ts";
 import type { YamlNode } from "../files/yaml-node.ts";
-import { checkStackName, describeRefusal, SourceFiles } from "./source-files.ts";
+import { describeRefusal, SourceFiles } from "./source-files.ts";
+import { checkStackName } from "./stack-name.ts";
 
 export interface StackInput {
   readonly stack: DesiredStack;

@@ -44,11 +44,6 @@ export function describeRefusal(
   return problems.toError((problem) => sources.locate(problem));
 }
 
-export function checkStackName(name: string): void {
-  if (/^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/.test(name)) return;
-  throw failure("invalid", `invalid stack name: ${JSON.stringify(name)}`);
-}
-
 /** An error that already names its file. */
 class LocatedError extends ShoalError {}
 

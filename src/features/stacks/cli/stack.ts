@@ -25,8 +25,8 @@ import { unbuiltDigest } from "./project-images.ts";
 import { describeBuild, formatNotes } from "./project-output.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { describeRoutes } from "./routes.ts";
-import { checkStackName } from "./source-files.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
+import { checkStackName } from "./stack-name.ts";
 
 const deploy: CommandSpec = {
   name: "deploy",

@@ -1,0 +1,7 @@
+/** Checks the name of a stack that the user has given. */
+import { failure } from "../../../lib/errors.ts";
+
+export function checkStackName(name: string): void {
+  if (/^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/.test(name)) return;
+  throw failure("invalid", `invalid stack name: ${JSON.stringify(name)}`);
+}
