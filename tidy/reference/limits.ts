@@ -31,7 +31,7 @@ const introductions: Readonly<Record<string, string>> = {
     "A secret must be smaller than 500 KiB, and a config smaller than 1,000 KiB. [Large swarms](../operate/large-swarms.md) lists the sizes that are tested.",
   Containers:
     "A node can have 32,768 connections through the [userland proxy](networks.md#published-ports-over-ipv6), which closes a new one if its port already has as many as remain free. Another runtime has 25 s to create or start a container and 10 s for other commands, and a CDI hook has 20 s.",
-  Builds: "The number of files in a context has no limit.",
+  Builds: "The number of files in the context of `docker build` has no limit.",
 };
 
 /** The larger units, each with its size and the least value that is shown in it. */
@@ -42,6 +42,8 @@ const scales: Readonly<Record<string, readonly (readonly [string, number, number
     ["KiB", 2 ** 10, 0],
   ],
   milliseconds: [
+    ["days", 86_400_000, 172_800_000],
+    ["h", 3_600_000, 7_200_000],
     ["min", 60_000, 120_000],
     ["s", 1_000, 0],
   ],

@@ -24,6 +24,8 @@ test.each([
   ["Size of `a.b`, in bytes.", "4 * 1024 * 1024", "Size of `a.b`", "4 MiB", ""],
   ["Size, in bytes.", "1_500_000", "Size", "1,500,000 bytes", ""],
   ["Time, in milliseconds. It is\n * closed.\n", "60_000", "Time", "60 s", "It is closed."],
+  ["Time, in milliseconds.", "24 * 3_600_000", "Time", "24 h", ""],
+  ["Time, in milliseconds.", "7 * 24 * 3_600_000", "Time", "7 days", ""],
   ["Keys.\n *\n * A reason for readers of the code.\n", "5", "Keys", "5", ""],
   ["Keys, and values. One. Two.", "5", "Keys, and values", "5", "One. Two."],
 ])("the tag %j is read", (tag, number, title, value, notes) => {

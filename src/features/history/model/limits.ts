@@ -34,7 +34,7 @@ export const pathsMax = 4_000;
 export const pathLengthMax = 100;
 /** @limit Metrics history: Events of a day. Deployments and alerts are kept before the others. */
 export const dayEventsMax = 2_000;
-/** @limit Metrics history: Events in one answer, with the same preference. */
+/** @limit Metrics history: Events in one answer. Deployments and alerts are kept before the others. */
 export const listedEventsMax = 1_000;
 export const listedPathsMax = 20;
 /** @limit Metrics history: Steps of a series in one answer. */

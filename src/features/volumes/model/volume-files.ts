@@ -30,7 +30,7 @@ export interface FileListingJson extends FileJson {
  */
 export const listedFilesMax = 2_000;
 /**
- * @limit API requests: Names and link targets in such a list, in characters. The list of a volume has
+ * @limit API requests: Names and link targets of a listed directory, in characters. The list of a volume has
  * `Truncated`, and that of a snapshot omits further targets.
  */
 export const listedTextLengthMax = 1_000_000;
