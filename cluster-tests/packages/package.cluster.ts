@@ -3,7 +3,7 @@
  * install it, and creates a swarm in a mount namespace that hides the checkout and its npm
  * packages.
  */
-import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { checkout, isLong, must, programs, run, until } from "../lib/command.ts";
@@ -296,6 +296,18 @@ test("Node.js leaves the option --env-file to the command", async () => {
     const args = ["stack", "deploy", "--env-file", "/nowhere/.env", "--help"];
     expect(await must(program, args), program).toContain("--env-file");
   }
+});
+
+test("a crash of the packaged daemon names the source line", async () => {
+  await must("tar", ["-C", packages, "-xf", fileOf(".tgz")]);
+  const fault = join(packages, "fault.cjs");
+  await writeFile(fault, 'process.stdout.write = () => { throw new Error("broken"); };');
+  const { err } = await run(join(packages, "package/bin/shoald"), ["--version"], {
+    env: { NODE_OPTIONS: `--require ${fault}` },
+  });
+  const source = await readFile(join(checkout, "src/daemon/main.ts"), "utf8");
+  const line = source.split("\n").findIndex((text) => text.includes("Shoal version")) + 1;
+  expect(err).toContain(`at main (src/daemon/main.ts:${line})`);
 });
 
 test("the npm package's command reports that Node.js is missing", async () => {
