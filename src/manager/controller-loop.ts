@@ -17,11 +17,13 @@ import {
   groupsPerEntryMax,
   jsonBytesPerEntryMax,
   keysPerTurnMax,
+  mergeMsMax,
   proposeRetryMs,
   refusedRetryMs,
   sliceMsMax,
   turnMsMin,
 } from "./loop-limits.ts";
+import { createsTask, type MergedPass, mergePass } from "./merged-pass.ts";
 import { changesOnlyRoundTrip } from "./round-trip-changes.ts";
 import { createTimerQueue, type TimerQueue } from "./timer-queue.ts";
 
@@ -77,9 +79,10 @@ interface WorkItem {
 
 interface Entry {
   readonly groups: ActionGroup[];
-  /** The key that produced each group. */
+  /** The key that produced each group. All of them have produced the one group of a merged entry. */
   readonly owners: WorkItem[];
   bytes: number;
+  readonly isMerged?: true;
 }
 
 /**
@@ -123,6 +126,13 @@ class Leadership {
   /** False until the first pass has asked every controller for its keys. */
   #hasStarted = false;
   #inFlight = 0;
+  /** Until when the running pass may keep back an entry to merge it. Null if it must not merge. */
+  #mergeDeadline: number | null = null;
+  /**
+   * No pass starts while a merged entry is in flight, because it could not place its tasks. After a
+   * merged entry has failed, the next pass is not merged, so that one contended row holds up no other.
+   */
+  #lastMerge: "in-flight" | "failed" | null = null;
   #passScheduled = false;
   /** True if the latest pass left keys for the next one. */
   #hasLeftoverKeys = false;
@@ -224,7 +234,10 @@ class Leadership {
       this.#passScheduled = false;
       if (this.#ended) return;
       this.#proposeQueuedEntries();
-      const hasRoom = this.#queuedEntries.length === 0 && this.#inFlight < entriesInFlightMax;
+      const hasRoom =
+        this.#queuedEntries.length === 0 &&
+        this.#inFlight < entriesInFlightMax &&
+        this.#lastMerge !== "in-flight";
       if (this.#pausedPass !== null || hasRoom) this.#runSlice();
     });
   }
@@ -280,12 +293,64 @@ class Leadership {
     this.#markDeferredKeysReady();
     const startedAt = this.#stopwatch();
     this.#hasLeftoverKeys = false;
+    this.#mergeDeadline = this.#mayMerge() ? startedAt + mergeMsMax : null;
+    this.#lastMerge = null;
     for (const controller of this.#options.controllers) {
       // Give each controller as much time as the earlier controllers used in this pass, so that
       // slow controllers cannot starve fast ones.
       yield* this.#reconcileReady(controller, Math.max(turnMsMin, this.#stopwatch() - startedAt));
       if (this.#ended) return;
     }
+    yield* this.#mergeHeldEntry();
+    this.#mergeDeadline = null;
+  }
+
+  /** A draft lacks the entries in flight, so their addresses and room would be given out twice. */
+  #mayMerge(): boolean {
+    if (this.#lastMerge === "failed") return false;
+    return this.#options.controllers
+      .filter(({ readsDrafts }) => readsDrafts)
+      .flatMap((controller) => [...(this.#workItems.get(controller)?.values() ?? [])])
+      .every(({ inFlight }) => inFlight === 0);
+  }
+
+  /** Returns the only entry of the running pass, if it creates tasks and can still be merged. */
+  #findHeldEntry(): Entry | null {
+    if (this.#mergeDeadline === null || this.#stopwatch() >= this.#mergeDeadline) return null;
+    const [entry, second] = this.#queuedEntries;
+    return second === undefined && entry?.groups.some(createsTask) ? entry : null;
+  }
+
+  *#mergeHeldEntry(): Steps {
+    const { store, controllers, clock, random, admits = () => true } = this.#options;
+    const entry = this.#findHeldEntry();
+    if (entry === null) return;
+    let merged: MergedPass | null;
+    try {
+      merged = yield* readPinned(store, (view) =>
+        mergePass(entry.groups, controllers, { view, now: clock.now(), random }),
+      );
+    } catch (error) {
+      return this.#fail(`placing the new tasks of a pass at index ${store.view().index}`, error);
+    }
+    // The entry was proposed as it is if the deadline has passed during a pause.
+    if (merged === null || this.#queuedEntries[0] !== entry || !admits(merged.group)) return;
+    const owners = new Set(entry.owners);
+    for (const [position, owner] of entry.owners.entries()) {
+      if (merged.conflicts.includes(position)) owner.dirty = true;
+    }
+    for (const { controller, key } of merged.keys) {
+      const item = this.#getWorkItem(controller, key);
+      if (!owners.has(item)) item.inFlight += 1;
+      owners.add(item);
+    }
+    this.#queuedEntries[0] = {
+      ...entry,
+      groups: [merged.group],
+      owners: [...owners],
+      isMerged: true,
+    };
+    this.#lastMerge = "in-flight";
   }
 
   /**
@@ -373,9 +438,12 @@ class Leadership {
   }
 
   #proposeQueuedEntries(): void {
+    if (this.#findHeldEntry() !== null) return;
     while (this.#inFlight < entriesInFlightMax) {
       const entry = this.#queuedEntries.shift();
       if (entry === undefined) return;
+      // A draft would lack this part of the pass.
+      this.#mergeDeadline = null;
       this.#inFlight += 1;
       this.#options.proposer.propose(entry.groups).then(
         (committed) => this.#onCommitted(entry, committed),
@@ -389,8 +457,9 @@ class Leadership {
     this.#inFlight -= 1;
     const conflicted = new Set<WorkItem>();
     for (const [index, owner] of entry.owners.entries()) {
-      if (committed.results[index]?.ok !== true) conflicted.add(owner);
+      if (committed.results[entry.isMerged ? 0 : index]?.ok !== true) conflicted.add(owner);
     }
+    if (entry.isMerged) this.#lastMerge = conflicted.size > 0 ? "failed" : null;
     for (const owner of new Set(entry.owners)) this.#release(owner, conflicted.has(owner));
     this.#schedulePass();
   }
@@ -398,6 +467,7 @@ class Leadership {
   #onProposalFailed(entry: Entry, error: unknown): void {
     if (this.#ended) return;
     this.#inFlight -= 1;
+    if (entry.isMerged) this.#lastMerge = null;
     if (!(error instanceof ShoalError)) {
       this.#fail("proposing the controllers' actions", error);
       return;

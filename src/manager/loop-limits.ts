@@ -21,3 +21,15 @@ export const turnMsMin = 50;
 export const sliceMsMax = 10;
 /** The delay before a key is reconciled again after the managers' disks refused its write. */
 export const refusedRetryMs = 1_000;
+/**
+ * The longest time for which new tasks are kept back, so that the entry that creates them also places
+ * them. A longer pass proposes them as they are.
+ */
+export const mergeMsMax = 250;
+/**
+ * How often one controller runs on the draft of a pass. The allocator needs one round for the
+ * endpoint of a service, and one for its tasks.
+ */
+export const draftRoundsMax = 3;
+/** With more unplaced tasks than this, a pass is not merged, because that would read them all again. */
+export const unplacedTasksPerDraftMax = 1_024;

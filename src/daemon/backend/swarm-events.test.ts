@@ -8,7 +8,7 @@ import {
   aNode,
   aService,
   aServiceSpec,
-  aTask,
+  aStatus, aTask,
   instant,
 } from "../../model/testing/rows.ts";
 import type { Change } from "../../store/types.ts";
@@ -107,6 +107,12 @@ const untold: readonly [string, Change][] = [
   ["a network whose cursor moved", { table: "networks", before: network, after: rewritten }],
   ["a task", { table: "tasks", before: null, after: aTask("t1") }],
 ];
+test("a task that is created on another node than its data produces an event", () => {
+  const data = { nodeId: "n1", nodeName: "one", volumes: ["db"] };
+  const after = aTask("t1", { nodeId: "n2", data, status: aStatus({ state: "assigned" }) });
+  expect(toSwarmEvent({ table: "tasks", before: null, after })?.action).toBe("data_left");
+  expect(toSwarmEvent({ table: "tasks", before: after, after })).toBeNull();
+});
 test.each(untold)("%s produces no event", (_what, change) => {
   expect(toSwarmEvent(change)).toBeNull();
 });

@@ -10,6 +10,7 @@ import { isAsleep } from "../../model/sleep.ts";
 import type { Labels } from "../../model/stored.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { dataNotice } from "../../model/task-notice.ts";
+import { isBefore } from "../../model/task-state.ts";
 import { isSeparatedFromData } from "../../model/task-volumes.ts";
 import type { Change } from "../../store/types.ts";
 
@@ -114,7 +115,10 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
  * Returns the event for a task that has just been placed on a different node than its slot's data.
  */
 function dataLeftEvent(before: Task | null, task: Task | null): Omit<EngineEvent, "timeNs"> | null {
-  if (task?.data === undefined || before === null || isSeparatedFromData(before)) return null;
+  if (task?.data === undefined) return null;
+  // The write that creates a task usually places it too.
+  if (before === null ? isBefore(task.status.state, "assigned") : isSeparatedFromData(before))
+    return null;
   const message = dataNotice(task);
   if (message === null) return null;
   return {

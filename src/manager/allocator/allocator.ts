@@ -34,6 +34,7 @@ const controllerKey = "addresses";
 
 export const allocatorController: Controller = {
   name: "allocator",
+  readsDrafts: true,
   keysForChange: (change, view) => (isRelevantChange(change, view) ? [controllerKey] : []),
   keysAtStart: () => [controllerKey],
   reconcile: (_key, view, now): Decision => decide(view, now),

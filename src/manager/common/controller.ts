@@ -12,6 +12,11 @@ export interface Controller {
   readonly name: string;
   /** True if the controller only does work that a schedule makes due. A rehearsal leaves it out. */
   readonly followsCalendar?: true;
+  /**
+   * True if the controller also runs on the uncommitted decisions of a pass that creates tasks
+   * (merged-pass.ts). It must not store a row's version or the view's index, which are not final.
+   */
+  readonly readsDrafts?: true;
   /** Returns the keys that must be reconciled after a change. */
   keysForChange(change: Change, view: View): Iterable<string>;
   /** Returns the keys to reconcile when this manager becomes the leader. */
@@ -36,6 +41,15 @@ export interface Decision {
   readonly explanations?: ReadonlyMap<string, string>;
 }
 export const noChange: Decision = { groups: [], requeueAt: null };
+
+/** Reconciles a key, in steps if the controller has them. */
+export function* reconcileInSteps(
+  controller: Controller,
+  ...args: Parameters<Controller["reconcile"]>
+): Steps<Decision> {
+  if (controller.reconcileInSteps === undefined) return controller.reconcile(...args);
+  return yield* controller.reconcileInSteps(...args);
+}
 
 /** Returns both `reconcile` methods of a controller that works in steps. */
 export function inSteps(

@@ -44,6 +44,7 @@ const controllerKey = "placement";
 
 export const placementController: Controller = {
   name: "placement",
+  readsDrafts: true,
   keysForChange: (change, view) => (isRelevantChange(change, view) ? [controllerKey] : []),
   keysAtStart: () => [controllerKey],
   ...inSteps(function* (_key, view, now) {

@@ -7,8 +7,9 @@ import { after, type Clock, type InstantMs, laterInstant } from "../../lib/clock
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { ActionGroup, GroupResult, Store } from "../../store/types.ts";
-import type { Controller } from "../common/controller.ts";
+import { type Controller, reconcileInSteps } from "../common/controller.ts";
 import { createControllers } from "../controllers.ts";
+import { mergePass } from "../merged-pass.ts";
 import { enforcerController } from "../orchestrator/enforcer.ts";
 import { isRebalanceInProgress, rebalanceController } from "../placement/rebalance.ts";
 
@@ -105,10 +106,13 @@ export class SimulatedLoop {
     for (const { controller, ready, timers } of this.#queues) {
       for (const key of ready) {
         ready.delete(key);
-        const { groups, requeueAt, explanations } =
-          controller.reconcileInSteps === undefined
-            ? controller.reconcile(key, view, now, this.#random)
-            : yield* controller.reconcileInSteps(key, view, now, this.#random);
+        const { groups, requeueAt, explanations } = yield* reconcileInSteps(
+          controller,
+          key,
+          view,
+          now,
+          this.#random,
+        );
         const retry = () => ready.add(key);
         yield* eachInSteps(groups, (group) => decided.push({ group, retry }));
         for (const [id, text] of explanations ?? []) this.explanations.set(id, text);
@@ -121,6 +125,16 @@ export class SimulatedLoop {
           );
         yield;
       }
+    }
+    const merged = yield* mergePass(
+      decided.map(({ group }) => group),
+      this.#queues.map(({ controller }) => controller),
+      { view, now, random: this.#random },
+    );
+    if (merged !== null && this.write([merged.group]).every(({ ok }) => ok)) {
+      for (const position of merged.conflicts) decided[position]?.retry();
+      this.#isPollingSlowly = false;
+      return;
     }
     for (let start = 0; start < decided.length; start += groupsPerEntry) {
       const entry = decided.slice(start, start + groupsPerEntry);
