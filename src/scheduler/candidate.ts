@@ -25,6 +25,10 @@ export interface Candidate {
   readonly assignedGeneric: readonly GenericResource[];
   /** Active tasks of the group's service. */
   readonly serviceTasks: number;
+  /** Those of `serviceTasks` that do not count for spreading, because they are being replaced. */
+  readonly leavingTasks: number;
+  /** How many more tasks of the group replace a task of this node. */
+  readonly vacancies: number;
   readonly activeTasks: number;
   /** The number of recent failures of the group's tasks on this node. */
   readonly failures: number;
@@ -41,6 +45,7 @@ export function createCandidate(
   requirements: TaskRequirements,
   serviceTasks: number = view.tasksByService.get(requirements.serviceId) ?? 0,
 ): Candidate {
+  const vacancies = requirements.vacancies?.get(view.node.id);
   return {
     node: view.node,
     free: view.free,
@@ -48,6 +53,8 @@ export function createCandidate(
     freeDevices: view.freeDevices,
     assignedGeneric: [],
     serviceTasks,
+    leavingTasks: Math.min(serviceTasks, vacancies?.leavingTasks ?? 0),
+    vacancies: vacancies?.count ?? 0,
     activeTasks: view.activeTasks,
     failures: Math.max(
       view.failuresByGroup.get(requirements.groupKey) ?? 0,
@@ -79,6 +86,7 @@ export function withTask(candidate: Candidate, requirements: TaskRequirements): 
       memoryBytes: candidate.free.memoryBytes - requirements.reservations.memoryBytes,
     },
     serviceTasks: candidate.serviceTasks + 1,
+    vacancies: Math.max(0, candidate.vacancies - 1),
     activeTasks: candidate.activeTasks + 1,
     hostPorts:
       requirements.hostPorts.length === 0
@@ -120,14 +128,15 @@ export function reservedShare({ node, free }: Candidate): number {
 
 /**
  * Returns true if `a` is preferred over `b`. It compares repeated failures, then the service's task
- * count, then the total task count, and lower is better. The node ID breaks ties, so that every
- * manager makes the same choice.
+ * count, and lower is better. Next comes a node with a vacancy, and then one with fewer tasks in all.
+ * The node ID breaks ties, so that every manager makes the same choice.
  */
 export function ranksBefore(a: Candidate, b: Candidate): boolean {
   const difference =
     failureRank(a) - failureRank(b) ||
-    a.serviceTasks - b.serviceTasks ||
-    a.activeTasks - b.activeTasks;
+    stayingTasks(a) - stayingTasks(b) ||
+    Math.sign(b.vacancies) - Math.sign(a.vacancies) ||
+    (a.vacancies > 0 ? 0 : a.activeTasks - b.activeTasks);
   return difference === 0 ? a.node.id < b.node.id : difference < 0;
 }
 
@@ -136,7 +145,12 @@ export function ranksBefore(a: Candidate, b: Candidate): boolean {
  * before all others.
  */
 export function isFirstChoice(candidate: Candidate): boolean {
-  return candidate.serviceTasks === 0 && failureRank(candidate) === 0;
+  return stayingTasks(candidate) === 0 && failureRank(candidate) === 0;
+}
+
+/** Returns the number of the service's tasks that count for spreading. */
+export function stayingTasks({ serviceTasks, leavingTasks }: Candidate): number {
+  return serviceTasks - leavingTasks;
 }
 
 /** Returns the failure count for ranking. Counts below `failuresMax` are ignored. */

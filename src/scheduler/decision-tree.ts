@@ -7,6 +7,7 @@ import {
   getNodeOrder,
   isFirstChoice,
   type NodeOrder,
+  stayingTasks,
   withTask,
 } from "./candidate.ts";
 import { findRejectingFilter } from "./filters.ts";
@@ -36,7 +37,7 @@ export interface DecisionTree {
 export interface CandidateSet {
   readonly requirements: TaskRequirements;
   /**
-   * The nodes that have tasks or repeated failures of the group. If there are no pools, it has all
+   * The nodes that have tasks, vacancies or repeated failures of the group. If there are no pools, it has all
    * nodes.
    */
   readonly trackedNodes: readonly Candidate[];
@@ -95,7 +96,7 @@ class TreeLeaf implements DecisionTree {
 
   constructor(candidates: CandidateSet, trackedNodes: readonly Candidate[], pool: NodePool | null) {
     this.#candidates = candidates;
-    for (const candidate of trackedNodes) this.tasks += candidate.serviceTasks;
+    for (const candidate of trackedNodes) this.tasks += stayingTasks(candidate);
     this.#available = new Heap(
       trackedNodes.filter(
         (candidate) => findRejectingFilter(candidates.requirements, candidate) === null,

@@ -16,6 +16,7 @@ import { buildPoolTree, type PoolTree } from "./node-pool.ts";
 import { groupKey, type NodeView } from "./node-view.ts";
 import { ServiceTasks } from "./service-tasks.ts";
 import { requirementsKey, type TaskRequirements, taskRequirements } from "./task-requirements.ts";
+import { countVacancies, matchPlaces, type PendingTask } from "./vacancies.ts";
 
 export interface Placement {
   readonly taskId: string;
@@ -23,6 +24,7 @@ export interface Placement {
   /** The node's generic resources that are assigned to the task. */
   readonly genericResources: readonly GenericResource[];
 }
+type Place = Omit<Placement, "taskId">;
 export interface Unplaced extends TaskError {
   readonly taskId: string;
 }
@@ -38,12 +40,15 @@ export interface ScheduleResult {
  * 3. The rest are placed by group (service and spec version), in order of first appearance. Each
  *    group sees the resources that earlier groups took.
  */
-export function schedule(tasks: readonly Task[], nodes: readonly NodeView[]): ScheduleResult {
+export function schedule(
+  tasks: readonly PendingTask[],
+  nodes: readonly NodeView[],
+): ScheduleResult {
   return runToCompletion(scheduleInSteps(tasks, nodes));
 }
 
 export function* scheduleInSteps(
-  tasks: readonly Task[],
+  tasks: readonly PendingTask[],
   nodes: readonly NodeView[],
 ): Steps<ScheduleResult> {
   // One task per group is enough, because the plan needs only their common fields.
@@ -170,7 +175,8 @@ class Plan implements ScheduleResult {
   }
 
   /** Places the tasks that fit, and returns the others. */
-  *#placeEach(tasks: readonly Task[], requirements: TaskRequirements): Steps<readonly Task[]> {
+  *#placeEach(tasks: readonly PendingTask[], common: TaskRequirements): Steps<readonly Task[]> {
+    const requirements = { ...common, vacancies: yield* countVacancies(tasks) };
     const usesPools = this.#canUsePools(requirements);
     const tree = buildDecisionTree({
       requirements,
@@ -180,13 +186,18 @@ class Plan implements ScheduleResult {
       pools: usesPools ? this.#poolsFor(requirements) : null,
       toCandidate: (view) => this.#toCandidate(view, requirements),
     });
-    const unplaced = yield* filterInSteps(tasks, (task) => {
+    const places: Place[] = [];
+    yield* eachInSteps(tasks, () => {
       const chosen = tree.place();
-      if (chosen !== null) this.#assign(task, chosen, requirements);
-      return chosen === null;
+      if (chosen !== null) places.push(this.#occupy(chosen, requirements));
     });
     tree.releaseNodes();
-    return unplaced;
+    const matched = (yield* matchPlaces(tasks, places)).values();
+    return yield* filterInSteps(tasks, ({ id }) => {
+      const place = matched.next().value;
+      if (place !== undefined) this.placements.push({ taskId: id, ...place });
+      return place === undefined;
+    });
   }
 
   /**
@@ -205,22 +216,22 @@ class Plan implements ScheduleResult {
   }
 
   /**
-   * Returns the nodes that have tasks or repeated failures of the group. They rank after all other
-   * nodes.
+   * Returns the nodes that have tasks, vacancies or repeated failures of the group. The order of the
+   * pools does not apply to them.
    */
   #nodesUsedByGroup(requirements: TaskRequirements): readonly Candidate[] {
     const active = this.#services.activeByNode(requirements);
     const failures = this.#services.failuresByNode(requirements);
-    if (active.size + failures.size + requirements.failuresByNode.size === 0) return [];
     const ids = new Set([
       ...active.keys(),
       ...failures.keys(),
       ...requirements.failuresByNode.keys(),
+      ...(requirements.vacancies?.keys() ?? []),
     ]);
     return [...ids]
       .flatMap((id) => this.#nodes.get(id) ?? [])
       .map((view) => this.#toCandidate(view, requirements))
-      .filter((candidate) => !isFirstChoice(candidate));
+      .filter((candidate) => candidate.vacancies > 0 || !isFirstChoice(candidate));
   }
 
   #poolsFor(requirements: TaskRequirements): PoolTree {
@@ -241,11 +252,14 @@ class Plan implements ScheduleResult {
     return createCandidate(view, requirements, active ?? 0);
   }
 
-  /** Records a placement. `updated` is the candidate with the task already added. */
   #assign(task: Task, updated: Candidate, requirements: TaskRequirements): void {
+    this.placements.push({ taskId: task.id, ...this.#occupy(updated, requirements) });
+  }
+
+  /** Records one more task on a node. `updated` is the candidate with the task already added. */
+  #occupy(updated: Candidate, requirements: TaskRequirements): Place {
     const nodeId = updated.node.id;
     const view = present(this.#nodes.get(nodeId), `the view of node ${nodeId}`);
-    this.placements.push({ taskId: task.id, nodeId, genericResources: updated.assignedGeneric });
     this.#services.setActive(requirements, nodeId, updated.serviceTasks);
     this.#nodes.set(nodeId, {
       ...view,
@@ -256,6 +270,7 @@ class Plan implements ScheduleResult {
       hostPorts: updated.hostPorts,
       ...this.#updatedAffinity(view, requirements),
     });
+    return { nodeId, genericResources: updated.assignedGeneric };
   }
 
   /**

@@ -12,6 +12,7 @@ import { findMandatoryNeed, type MappingNeed } from "../model/task-user-namespac
 import { listRequiredDrivers } from "../model/volume-driver.ts";
 import { groupKey, hostPortKeys, incrementCount } from "./node-view.ts";
 import { findRequiredFeature, type RequiredFeature } from "./required-feature.ts";
+import type { Vacancies } from "./vacancies.ts";
 
 export interface TaskRequirements {
   readonly serviceId: string;
@@ -53,6 +54,8 @@ export interface TaskRequirements {
   readonly feature: RequiredFeature | null;
   /** The number of recent failures of the task's slot, by node ID. */
   readonly failuresByNode: ReadonlyMap<string, number>;
+  /** The nodes of the tasks that the group replaces. */
+  readonly vacancies?: ReadonlyMap<string, Vacancies>;
 }
 export interface Platform {
   readonly os: string;

@@ -134,7 +134,8 @@ describe("a task returns to its volume", () => {
 
   test("but not when the update names another volume", async () => {
     const world = await setUpWithBusyDataNode(specWith(db));
-    world.updateService("web", specWith([volume("new")]));
+    // An update that is not forced prefers its old node for other reasons.
+    world.updateService("web", specWith([volume("new")], {}, { forceUpdate: 1 }));
     await world.clock.advance(minute);
     expect(nodesOf(world)).toEqual(["n2"]);
     expect(taskNotice(firstServingTask(world))).toBeNull();

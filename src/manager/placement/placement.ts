@@ -15,6 +15,7 @@ import { type TaskError, taskError, withDetail, withError } from "../../model/ta
 import { isBefore } from "../../model/task-state.ts";
 import { isActive, occupiesNode } from "../../scheduler/node-view.ts";
 import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
+import type { PendingTask } from "../../scheduler/vacancies.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import { type Controller, inSteps } from "../common/controller.ts";
@@ -26,6 +27,7 @@ import type { PlacementPass } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 import { findHold } from "./holds.ts";
+import { createPredecessorLookup } from "./predecessors.ts";
 import {
   hasPriorities,
   priorityDiffers,
@@ -138,17 +140,18 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   );
   if (pendingTasks.length === 0) return [];
   const groups: ActionGroup[] = [];
-  const placeable: Task[] = [];
+  const placeable: PendingTask[] = [];
   const tasks = new Map<string, Task>();
   const passes: PlacementPass[] = [];
   for (const hooks of hooksOf(view, "placement")) {
     if (hooks.openPass !== undefined) passes.push(yield* hooks.openPass(view, pendingTasks));
   }
+  const withPredecessor = createPredecessorLookup(view);
   yield* eachInSteps(pendingTasks, (row) => {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
     const result = prepareTask(task, passes, view);
-    if ("candidate" in result) placeable.push(result.candidate);
+    if ("candidate" in result) placeable.push(withPredecessor(result.candidate));
     else if (task.status.error !== result.error) groups.push([setPendingReason(task, result, now)]);
   });
   const prioritySchedule = hasPriorities(view)
