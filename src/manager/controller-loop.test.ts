@@ -277,7 +277,7 @@ describe("the controller loop", () => {
     t.loop.start();
     for (let index = 0; index < 3 * entriesInFlightMax; index += 1) {
       t.proposer.commit([insertRow("nodes", testNode(`n${index}`))]);
-      await settle();
+      await t.clock.advance(0);
     }
     expect(underWay).toBe(entriesInFlightMax);
     expect(t.loop.isIdle()).toBe(false);

@@ -133,6 +133,8 @@ class Leadership {
    * merged entry has failed, the next pass is not merged, so that one contended row holds up no other.
    */
   #lastMerge: "in-flight" | "failed" | null = null;
+  /** True if an entry in flight may have been applied, although its result has not arrived yet. */
+  #expectsResult = false;
   #passScheduled = false;
   /** True if the latest pass left keys for the next one. */
   #hasLeftoverKeys = false;
@@ -167,6 +169,7 @@ class Leadership {
 
   #observe(committed: Committed): void {
     const view = this.#options.store.view();
+    this.#expectsResult = this.#inFlight > 0;
     const changes = committed.changes.filter((change) => !changesOnlyRoundTrip(change));
     for (const controller of this.#options.controllers) {
       try {
@@ -238,7 +241,21 @@ class Leadership {
         this.#queuedEntries.length === 0 &&
         this.#inFlight < entriesInFlightMax &&
         this.#lastMerge !== "in-flight";
-      if (this.#pausedPass !== null || hasRoom) this.#runSlice();
+      if (this.#pausedPass !== null) this.#runSlice();
+      else if (hasRoom && this.#expectsResult) this.#awaitResult();
+      else if (hasRoom) this.#runSlice();
+    });
+  }
+
+  /**
+   * Delays a pass until the result arrives or this event loop iteration ends. The keys of an applied
+   * entry would otherwise be overtaken by those of a later one.
+   */
+  #awaitResult(): void {
+    const { clock } = this.#options;
+    clock.wakeAt(clock.now(), () => {
+      this.#expectsResult = false;
+      this.#schedulePass();
     });
   }
 
@@ -455,6 +472,7 @@ class Leadership {
   #onCommitted(entry: Entry, committed: Committed): void {
     if (this.#ended) return;
     this.#inFlight -= 1;
+    this.#expectsResult = false;
     const conflicted = new Set<WorkItem>();
     for (const [index, owner] of entry.owners.entries()) {
       if (committed.results[entry.isMerged ? 0 : index]?.ok !== true) conflicted.add(owner);

@@ -8,8 +8,9 @@ import type { ServiceSpec } from "../model/service.ts";
 import { aNetwork } from "../model/testing/rows.ts";
 import { insertRow, updateRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
-import type { ActionGroup } from "../store/types.ts";
+import type { ActionGroup, Committed } from "../store/types.ts";
 import { allocatorController } from "./allocator/allocator.ts";
+import { type Controller, noChange } from "./common/controller.ts";
 import { type ControllerLoopOptions, createControllerLoop } from "./controller-loop.ts";
 import { groupsPerEntryMax, jsonBytesPerEntryMax, mergeMsMax, sliceMsMax } from "./loop-limits.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
@@ -184,4 +185,34 @@ test.each([
   await t.clock.advance(100);
   expect(t.countByNode()).toEqual([1, 1, 1, 1, 1]);
   expect(t.entries).toHaveLength(entryCount);
+});
+
+test("a key whose entry is applied together with a user's write is reconciled in the same pass", async () => {
+  const order: string[] = [];
+  const proposals: (() => void)[] = [];
+  const controller: Controller = {
+    name: "two-steps",
+    keysForChange: ({ table, after }) => (table === "nodes" && after !== null ? [after.id] : []),
+    keysAtStart: () => [],
+    reconcile(id, view) {
+      const node = present(view.table("nodes").get(id), "the node");
+      order.push(`${id} ${node.stateMessage}`);
+      if (id !== "first" || node.stateMessage === "written") return noChange;
+      return { groups: [[updateRow("nodes", node, { stateMessage: "written" })]], requeueAt: null };
+    },
+  };
+  const propose = (groups: readonly ActionGroup[]) =>
+    new Promise<Committed>((resolve) =>
+      proposals.push(() => resolve(t.proposer.commit(...groups))),
+    );
+  const t = await setUp({ controllers: [controller], proposer: { propose } });
+  t.proposer.commit([insertRow("nodes", testNode("first", { stateMessage: "new" }))]);
+  await t.clock.advance(0);
+  for (const apply of proposals) apply();
+  t.proposer.commit([insertRow("nodes", testNode("second", { stateMessage: "new" }))]);
+  order.length = 0;
+  await Promise.resolve();
+  expect(order).not.toEqual(["second new"]);
+  await t.clock.advance(0);
+  expect(order.toSorted()).toEqual(["first written", "second new"]);
 });

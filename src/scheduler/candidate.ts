@@ -29,6 +29,8 @@ export interface Candidate {
   readonly leavingTasks: number;
   /** How many more tasks of the group replace a task of this node. */
   readonly vacancies: number;
+  /** True if a task of the same job has just been on this node. */
+  readonly isRecent: boolean;
   readonly activeTasks: number;
   /** The number of recent failures of the group's tasks on this node. */
   readonly failures: number;
@@ -55,6 +57,7 @@ export function createCandidate(
     serviceTasks,
     leavingTasks: Math.min(serviceTasks, vacancies?.leavingTasks ?? 0),
     vacancies: vacancies?.count ?? 0,
+    isRecent: requirements.recentNodeIds?.has(view.node.id) === true,
     activeTasks: view.activeTasks,
     failures: Math.max(
       view.failuresByGroup.get(requirements.groupKey) ?? 0,
@@ -134,6 +137,7 @@ export function reservedShare({ node, free }: Candidate): number {
 export function ranksBefore(a: Candidate, b: Candidate): boolean {
   const difference =
     failureRank(a) - failureRank(b) ||
+    spreadCount(a) - spreadCount(b) ||
     stayingTasks(a) - stayingTasks(b) ||
     Math.sign(b.vacancies) - Math.sign(a.vacancies) ||
     (a.vacancies > 0 ? 0 : a.activeTasks - b.activeTasks);
@@ -145,11 +149,15 @@ export function ranksBefore(a: Candidate, b: Candidate): boolean {
  * before all others.
  */
 export function isFirstChoice(candidate: Candidate): boolean {
-  return stayingTasks(candidate) === 0 && failureRank(candidate) === 0;
+  return spreadCount(candidate) === 0 && failureRank(candidate) === 0;
 }
 
 /** Returns the number of the service's tasks that count for spreading. */
-export function stayingTasks({ serviceTasks, leavingTasks }: Candidate): number {
+export function spreadCount(candidate: Candidate): number {
+  return Math.max(stayingTasks(candidate), Number(candidate.isRecent));
+}
+
+function stayingTasks({ serviceTasks, leavingTasks }: Candidate): number {
   return serviceTasks - leavingTasks;
 }
 

@@ -7,7 +7,7 @@ import {
   getNodeOrder,
   isFirstChoice,
   type NodeOrder,
-  stayingTasks,
+  spreadCount,
   withTask,
 } from "./candidate.ts";
 import { findRejectingFilter } from "./filters.ts";
@@ -96,7 +96,7 @@ class TreeLeaf implements DecisionTree {
 
   constructor(candidates: CandidateSet, trackedNodes: readonly Candidate[], pool: NodePool | null) {
     this.#candidates = candidates;
-    for (const candidate of trackedNodes) this.tasks += stayingTasks(candidate);
+    for (const candidate of trackedNodes) this.tasks += spreadCount(candidate);
     this.#available = new Heap(
       trackedNodes.filter(
         (candidate) => findRejectingFilter(candidates.requirements, candidate) === null,

@@ -176,7 +176,8 @@ class Plan implements ScheduleResult {
 
   /** Places the tasks that fit, and returns the others. */
   *#placeEach(tasks: readonly PendingTask[], common: TaskRequirements): Steps<readonly Task[]> {
-    const requirements = { ...common, vacancies: yield* countVacancies(tasks) };
+    const vacancies = yield* countVacancies(tasks);
+    const requirements = { ...common, vacancies, recentNodeIds: tasks[0]?.recentNodeIds };
     const usesPools = this.#canUsePools(requirements);
     const tree = buildDecisionTree({
       requirements,
@@ -227,6 +228,7 @@ class Plan implements ScheduleResult {
       ...failures.keys(),
       ...requirements.failuresByNode.keys(),
       ...(requirements.vacancies?.keys() ?? []),
+      ...(requirements.recentNodeIds ?? []),
     ]);
     return [...ids]
       .flatMap((id) => this.#nodes.get(id) ?? [])

@@ -56,6 +56,8 @@ export interface TaskRequirements {
   readonly failuresByNode: ReadonlyMap<string, number>;
   /** The nodes of the tasks that the group replaces. */
   readonly vacancies?: ReadonlyMap<string, Vacancies>;
+  /** See `PendingTask`. */
+  readonly recentNodeIds?: ReadonlySet<string> | undefined;
 }
 export interface Platform {
   readonly os: string;

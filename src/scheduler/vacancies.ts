@@ -13,7 +13,11 @@ export interface Predecessor {
 }
 
 /** A task as the scheduler gets it. */
-export type PendingTask = Task & { readonly predecessor?: Predecessor };
+export type PendingTask = Task & {
+  readonly predecessor?: Predecessor;
+  /** For a task of a job, the nodes that count as having one of its tasks, even if it has completed. */
+  readonly recentNodeIds?: ReadonlySet<string>;
+};
 
 export interface Vacancies {
   /** The number of tasks to be placed whose predecessor is on the node. */

@@ -27,6 +27,7 @@ import type { PlacementPass } from "../hooks.ts";
 import { hooksOf } from "../hooks.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 import { findHold } from "./holds.ts";
+import { createWaveLookup } from "./job-waves.ts";
 import { createPredecessorLookup } from "./predecessors.ts";
 import {
   hasPriorities,
@@ -147,11 +148,12 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     if (hooks.openPass !== undefined) passes.push(yield* hooks.openPass(view, pendingTasks));
   }
   const withPredecessor = createPredecessorLookup(view);
+  const withWave = createWaveLookup(view);
   yield* eachInSteps(pendingTasks, (row) => {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
     const result = prepareTask(task, passes, view);
-    if ("candidate" in result) placeable.push(withPredecessor(result.candidate));
+    if ("candidate" in result) placeable.push(withWave(withPredecessor(result.candidate)));
     else if (task.status.error !== result.error) groups.push([setPendingReason(task, result, now)]);
   });
   const prioritySchedule = hasPriorities(view)

@@ -23,6 +23,7 @@ export function createPredecessorLookup(view: View): (task: Task) => PendingTask
 
 /** A forced update has none, because Docker's users run it to spread tasks over new nodes. */
 function findPredecessor(task: Task, view: View): Task | null {
+  if (task.jobIteration !== undefined) return null;
   // A task that was created by scaling has no start time, and one that moves must change its node.
   if (task.startNotBefore === null || task.replaces !== undefined || task.nodeId !== null)
     return null;

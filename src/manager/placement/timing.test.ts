@@ -1,9 +1,9 @@
-// Checks where the tasks of an update go, with the real controllers and nodes of varying speed.
+// Checks where the tasks of an update or a job go, with the real controllers and nodes of varying speed.
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { defaultUpdate } from "../../model/defaults.ts";
 import type { UpdateConfig } from "../../model/service.ts";
-import type { TaskSpec } from "../../model/task.ts";
+import type { Task, TaskSpec } from "../../model/task.ts";
 import { healthyPlan } from "../testing/cluster-fixture.ts";
 import { PlacedCluster, placedBy, replicas } from "../testing/placed-cluster.ts";
 import { createTestRandom } from "../testing/random.ts";
@@ -85,4 +85,30 @@ test("a start-first update still counts the old task for the limit of replicas p
   update(cluster, "web", newImage);
   await cluster.world.clock.advance(updateMs);
   expect(cluster.nodesOf("web")).toEqual(["w1"]);
+});
+
+test.each([1, 2])("a job continues on the same node if slot %d completes first", async (first) => {
+  const cluster = new PlacedCluster();
+  const end = ({ slot }: Task) =>
+    ({ afterMs: slot === first ? 100 : 300, state: "complete" }) as const;
+  cluster.world.plan = { ...healthyPlan, end };
+  const mode = { kind: "replicated-job", maxConcurrent: 2, totalCompletions: 3 } as const;
+  await cluster.create("job", testServiceSpec({ mode }));
+  expect(cluster.world.tasks("job").find(({ slot }) => slot === 3)?.nodeId).toBe("w2");
+});
+
+test.each([
+  [1, "m1"],
+  [2, "w1"],
+])("a job without a free node continues where slot %d has completed", async (first, nodeId) => {
+  const cluster = new PlacedCluster();
+  const end = ({ slot }: Task) =>
+    ({ afterMs: slot === first ? 100 : 300, state: "complete" }) as const;
+  cluster.world.plan = { ...healthyPlan, end };
+  const mode = { kind: "replicated-job", maxConcurrent: 2, totalCompletions: 3 } as const;
+  await cluster.create(
+    "job",
+    testServiceSpec({ mode, task: testTaskSpec(placedBy("node.id!=w2")) }),
+  );
+  expect(cluster.world.tasks("job").find(({ slot }) => slot === 3)?.nodeId).toBe(nodeId);
 });
