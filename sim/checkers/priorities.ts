@@ -37,6 +37,7 @@ export class PriorityChecker {
   }
 
   committed(index: number, changes: readonly Change[]): void {
+    this.#addCreatedTasks(changes);
     for (const change of changes) {
       if (change.table !== "tasks" || change.after?.madeRoomFor === undefined) continue;
       if (change.before?.madeRoomFor === undefined) this.#checkPreemption(index, change.after);
@@ -46,6 +47,16 @@ export class PriorityChecker {
       ({ lowest, highest }) => lowest !== highest || lowest !== 0,
     );
     if (usesPriorities) this.#updateFreeCapacity();
+  }
+
+  /** The entry that creates a task can also preempt for it. Until that decision, the task was pending. */
+  #addCreatedTasks(changes: readonly Change[]): void {
+    if (!changes.some(({ table, after }) => table === "tasks" && after?.madeRoomFor)) return;
+    for (const { table, before, after } of changes) {
+      if (table !== "tasks" || before !== null || after === null) continue;
+      this.#tasks.set(after.id, { ...after, status: { ...after.status, state: "pending" } });
+    }
+    this.#updateFreeCapacity();
   }
 
   #applyChange(change: Change): void {

@@ -12,13 +12,11 @@ const range =
 const [first = 0, last = 0] = range?.split("-").map(Number) ?? [];
 const seeds =
   range === null ? shortSeeds : Array.from({ length: last - first + 1 }, (_, at) => first + at);
-const racesShareMax = 0.02;
 /**
- * Predictions that no tried timing reproduces, as `seed/command`. They are still counted as wrong.
- * In 402/5, the outcome depends on whether the leader creates canaries and a job's tasks in one
- * write or in two (see "When timing decides" in docs/reference/predictions.md).
+ * The short run tolerates no difference. Among many swarms, a few outcomes depend on timing (see
+ * "When timing decides" in docs/reference/predictions.md).
  */
-const knownMismatches = new Set(["402/5"]);
+const racesShareMax = range === null ? 0 : 0.02;
 
 test(`the predictions for ${seeds.length} swarms come true`, {
   timeout: 60_000 * seeds.length,
@@ -30,7 +28,7 @@ test(`the predictions for ${seeds.length} swarms come true`, {
     for (const [position, { kind, predicted, actual, verdict, features: found }] of (
       await judgeSeed(seed)
     ).entries()) {
-      if (verdict === "wrong" && !knownMismatches.has(`${seed}/${position}`))
+      if (verdict === "wrong")
         expect.soft(predicted, `seed ${seed}, command ${position}: ${kind}`).toEqual(actual);
       if (range !== null && verdict !== "equal")
         process.stdout.write(`${verdict}: seed ${seed}, command ${position}: ${kind}\n`);
