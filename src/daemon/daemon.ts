@@ -292,6 +292,7 @@ async function openNode(
   });
   const { history, taskObserver } = openHistory({
     dataRoot: config.dataRoot,
+    cgroupParent: config.cgroupParent,
     engine,
     proxy,
     conditions,

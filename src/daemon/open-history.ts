@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { NodeHistory } from "../features/history/backend/node-history.ts";
 import type { DiskForecast } from "../features/history/model/disk-forecast.ts";
 import { formatPeriod } from "../features/history/model/sizing.ts";
+import { createCounterReader } from "../features/history/node/adapters/cgroup-counters.ts";
 import { TaskObserver, type TaskObserverOptions } from "../features/history/node/task-observer.ts";
 import type { AskNode } from "../features/history/store/collector.ts";
 import { accessLogPath } from "../features/http/model/proxy.ts";
@@ -17,9 +18,11 @@ import type { SwarmNode } from "../membership/swarm-node.ts";
 import { formatDiskSize } from "../model/disk-usage.ts";
 import { readDiskSpace, readScarcerSpace } from "./adapters/disk-usage/measure.ts";
 import type { Finding } from "./conditions/assess.ts";
+import { readText } from "./conditions/host-supplies.ts";
 import type { ConditionMonitor } from "./conditions/monitor.ts";
 
-export interface HistoryOptions extends TaskObserverOptions {
+export interface HistoryOptions extends Omit<TaskObserverOptions, "readCounters"> {
+  readonly cgroupParent: string;
   readonly dataRoot: string;
   readonly proxy: Pick<HttpProxy, "onCounters">;
   readonly conditions: Pick<ConditionMonitor, "include">;
@@ -33,7 +36,8 @@ export function openHistory(options: HistoryOptions): {
   taskObserver: TaskObserver;
 } {
   const { dataRoot, proxy, conditions, swarm, clock, random, log } = options;
-  const taskObserver = new TaskObserver(options);
+  const readCounters = createCounterReader(options.cgroupParent, readText("/proc/self/mountinfo"));
+  const taskObserver = new TaskObserver({ ...options, readCounters });
   const cpuCount = cpus().length;
   const history = new NodeHistory({
     directory: join(dataRoot, "history"),

@@ -111,3 +111,5 @@ export const raftSnapshotBytesMax: number = 4_000 * 1024 * 1024;
 export const raftSnapshotStallMsMax = 10_000;
 /** How long a partial snapshot is kept, so that the sender can resume it. */
 export const raftSnapshotPartMsMax = 60_000;
+/** How long a connection stays open for the next request of the metrics history. */
+export const historyIdleMs = 90_000;

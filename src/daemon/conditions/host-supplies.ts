@@ -3,8 +3,9 @@
  * that applies to the daemon or its containers. The files are in memory, so they are read
  * synchronously, which also works while a hung disk holds the file threads.
  */
-import { closeSync, existsSync, openSync, readFileSync, readSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { findCounter, pollKernelFile, readKernelFile } from "../../io/host/kernel-files.ts";
 import { cgroupMountPoint } from "../../io/native/cgroup-support.ts";
 import type { Supply } from "./assess.ts";
 
@@ -28,30 +29,15 @@ export function readText(path: string): string {
   }
 }
 
-const counterBuffer = Buffer.allocUnsafeSlow(16 * 1024);
-
-/** Like `readText`, for a kernel file that one read returns whole. It is several times cheaper. */
-function readCounters(path: string): string {
-  if (!existsSync(path)) return "";
-  try {
-    const descriptor = openSync(path, "r");
-    try {
-      return counterBuffer.toString("latin1", 0, readSync(descriptor, counterBuffer));
-    } finally {
-      closeSync(descriptor);
-    }
-  } catch {
-    return "";
-  }
-}
-
 export class HostSupplies {
   readonly memoryCgroups: Hierarchy | null;
   readonly #pidsCgroups: Hierarchy | null;
   readonly #read: ReadText;
+  readonly #readOnce: ReadText;
 
   constructor(cgroupParent: string, read?: ReadText) {
-    this.#read = read ?? readCounters;
+    this.#read = read ?? pollKernelFile;
+    this.#readOnce = read ?? readKernelFile;
     this.memoryCgroups = findHierarchy("memory", cgroupParent, read ?? readText);
     this.#pidsCgroups = findHierarchy("pids", cgroupParent, read ?? readText);
   }
@@ -59,7 +45,7 @@ export class HostSupplies {
   /** Returns the memory that the daemon and its containers can use together. */
   memoryCapacity(): number {
     const limits = (this.memoryCgroups?.outer ?? []).map((path) => this.memoryLimit(path));
-    return Math.min(field(this.#read("/proc/meminfo"), "MemTotal:") * 1024, ...limits);
+    return Math.min(findCounter(this.#read("/proc/meminfo"), "MemTotal:") * 1024, ...limits);
   }
 
   /** Returns the limit of a memory cgroup, or infinity. */
@@ -80,7 +66,7 @@ export class HostSupplies {
       : ["memory.usage_in_bytes", "total_"];
     const stat = this.#read(join(directory, "memory.stat"));
     const reclaimable = ["active_file", "inactive_file", "slab_reclaimable"].map((name) =>
-      field(stat, prefix + name),
+      findCounter(stat, prefix + name),
     );
     const usage = Number(this.#read(join(directory, file)));
     return reclaimable.reduce((rest, bytes) => rest - bytes, usage);
@@ -89,8 +75,8 @@ export class HostSupplies {
   memory(): Supply | null {
     const info = this.#read("/proc/meminfo");
     const host = {
-      total: field(info, "MemTotal:") * 1024,
-      free: field(info, "MemAvailable:") * 1024,
+      total: findCounter(info, "MemTotal:") * 1024,
+      free: findCounter(info, "MemAvailable:") * 1024,
     };
     const limited = directories(this.memoryCgroups).flatMap((directory) => {
       const total = this.memoryLimit(directory);
@@ -106,7 +92,10 @@ export class HostSupplies {
   /** Returns how many forks have failed in a container because of a limit on processes. */
   countRefusedForks(containerId: string): number {
     if (this.#pidsCgroups === null) return 0;
-    return field(this.#read(join(this.#pidsCgroups.containers, containerId, "pids.events")), "max");
+    return findCounter(
+      this.#readOnce(join(this.#pidsCgroups.containers, containerId, "pids.events")),
+      "max",
+    );
   }
 
   processIds(): Supply | null {
@@ -157,8 +146,4 @@ function scarcest(supplies: readonly Supply[]): Supply | null {
 
 function toLimit(text: string): number {
   return /^\d/.test(text) ? Number(text) : Number.POSITIVE_INFINITY;
-}
-
-function field(text: string, name: string): number {
-  return Number(new RegExp(`^${name}\\s+(\\d+)`, "m").exec(text)?.[1] ?? 0);
 }

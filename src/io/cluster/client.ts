@@ -25,7 +25,12 @@ import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { type DiskRequest, diskTimeoutsMs } from "../../wire/disk.ts";
 import type { BuiltInRequest } from "../../wire/http.ts";
-import { connectTimeoutMs, messageBytesMax, requestTimeoutMs } from "../../wire/limits.ts";
+import {
+  connectTimeoutMs,
+  historyIdleMs,
+  messageBytesMax,
+  requestTimeoutMs,
+} from "../../wire/limits.ts";
 import type { NodeRights, NodeRightsReply } from "../../wire/node-rights.ts";
 import type { LoginsReply, LoginsRequest } from "../../wire/registry-logins.ts";
 import {
@@ -46,6 +51,7 @@ import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
 import { identityFromSubject, rootDigest } from "./certificates.ts";
 import { toEndpoint } from "./endpoint.ts";
 import { engineProtocol, type TlsIdentity } from "./listener.ts";
+import { NodeAgent, type NodeRequestOptions } from "./node-agent.ts";
 import { createWebSocketChannel } from "./ws-channel.ts";
 
 /** The idle time after which TCP keepalive probes start on a connection to a node's API. */
@@ -60,6 +66,9 @@ const volumeRemovalTimeoutMs = 10 * 60_000;
  * and a handshake costs more than the request.
  */
 const blobAgent = new Agent({ keepAlive: true, maxCachedSessions: 0 });
+
+/** A manager asks each node once a minute, and a handshake costs several times as much as that. */
+const historyAgent = new NodeAgent(historyIdleMs);
 
 /**
  * Fetches the cluster's root certificate from `address`, and rejects it unless it matches `digest`.
@@ -298,7 +307,8 @@ export async function requestHistory(
   request: HistoryRequest,
 ): Promise<unknown> {
   const options = postToNode(address, identity, nodeId, clusterPaths.history, requestTimeoutMs);
-  return await requestJson(options, request, `asking ${address}`);
+  const kept: NodeRequestOptions = { ...options, agent: historyAgent, nodeId };
+  return await requestJson(kept, request, `asking ${address}`);
 }
 
 function postToNode(

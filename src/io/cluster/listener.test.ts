@@ -2,7 +2,9 @@
  * Tests authorization on the cluster port. A real listener on loopback receives requests with
  * certificates of each role, with no certificate, and with one from another cluster.
  */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { Socket } from "node:net";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
@@ -17,6 +19,7 @@ import {
   openSession,
   openSocket,
   readLogs,
+  requestHistory,
   requestJoin,
   requestRenewal,
 } from "./client.ts";
@@ -177,6 +180,24 @@ test("certificates from another root, another cluster and a removed node are rej
   await expect(openSession(address, await identity("worker", "removed"))).rejects.toThrow(
     "was removed from the cluster",
   );
+});
+
+test("requests for the history share a connection, but only with the same node", async () => {
+  const sockets: Socket[] = [];
+  const note = (message: unknown) => sockets.push((message as { socket: Socket }).socket);
+  subscribe("http.server.request.start", note);
+  onTestFinished(() => void unsubscribe("http.server.request.start", note));
+  const manager = await identity("manager", "m2");
+  const ask = (nodeId: string) => requestHistory(address, manager, nodeId, { kind: "inventory" });
+  await ask("m1");
+  await ask("m1");
+  expect(sockets).toHaveLength(2);
+  expect(sockets[1]).toBe(sockets[0]);
+  // The HTTP server's own limit for an idle connection is shorter than a minute.
+  expect(sockets[0]?.timeout).toBe(0);
+  await expect(ask("m3")).rejects.toThrow("another node has this address now");
+  sockets[0]?.destroy();
+  await expect(ask("m1")).resolves.toEqual({});
 });
 
 test("a followed log stays open if it is idle for a long time, or if its reader is slow", async () => {

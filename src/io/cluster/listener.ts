@@ -6,6 +6,7 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { createServer, type Server } from "node:https";
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import { type WebSocket, WebSocketServer } from "ws";
@@ -16,6 +17,7 @@ import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Identity } from "../../wire/authority.ts";
 import {
+  historyIdleMs,
   joinBodyBytesMax,
   messageBytesMax,
   pingIntervalMs,
@@ -347,6 +349,14 @@ class MutualTlsListener implements ClusterListener {
     }
   }
 
+  /** Keeps a connection open after the response, for longer than the HTTP server would. */
+  #keepOpen(socket: Socket, response: ServerResponse, idleMs: number): void {
+    if (!response.shouldKeepAlive) return;
+    this.#limit.allowIdle(socket, idleMs);
+    response.setHeader("Keep-Alive", `timeout=${idleMs / 1000}`);
+    response.once("finish", () => socket.setTimeout(0));
+  }
+
   async #route(url: URL, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { pathname: path, searchParams: query } = url;
     const handlers = this.#handlers;
@@ -386,6 +396,7 @@ class MutualTlsListener implements ClusterListener {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));
     }
     if (path === clusterPaths.history) {
+      this.#keepOpen(request.socket, response, historyIdleMs);
       return reply(response, 200, await handlers.history(await readBody(request)));
     }
     if (path === clusterPaths.disk) {

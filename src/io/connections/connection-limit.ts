@@ -74,6 +74,7 @@ interface Connection {
   readonly isPlainHttp: boolean;
   /** The number of requests and streams in progress. */
   activeUses: number;
+  idleMs?: number;
   idleTimer?: NodeJS.Timeout;
 }
 
@@ -147,6 +148,12 @@ export class ConnectionLimit {
         this.#setIdle(connection);
       }
     };
+  }
+
+  /** Sets how long a connection that is in use may be idle afterward. It can still be evicted. */
+  allowIdle(socket: Socket, idleMs: number): void {
+    const connection = this.#connections.get(connectionKey(socket));
+    if (connection !== undefined) connection.idleMs = idleMs;
   }
 
   /** Closes the idle connections, including those that have not finished a TLS handshake. */
@@ -238,7 +245,10 @@ export class ConnectionLimit {
     this.#idleByAddress.set(address, idleForAddress.add(connection));
     if (idleForAddress.size > idlePerAddressThreshold) this.#floodingAddresses.add(address);
     this.#idle.add(connection);
-    connection.idleTimer = setTimeout(() => socket.destroy(), this.#idleMs).unref();
+    connection.idleTimer = setTimeout(
+      () => socket.destroy(),
+      connection.idleMs ?? this.#idleMs,
+    ).unref();
   }
 
   #clearIdle(connection: Connection): void {

@@ -1,9 +1,12 @@
 /** Measures the host's CPU, memory and disk usage. */
 import { statfs } from "node:fs/promises";
-import { availableParallelism, cpus, freemem, loadavg, totalmem } from "node:os";
+import { availableParallelism, freemem, loadavg, totalmem } from "node:os";
 import type { Clock } from "../../lib/clock.ts";
 import type { NodeLoad } from "../../model/node.ts";
+import { readKernelFile } from "./kernel-files.ts";
 
+/** The unit of /proc/stat on all supported architectures. */
+const ticksPerSecond = 100;
 /** The minimum time between two readings of a load meter. */
 const meterIntervalSeconds = 3;
 
@@ -17,10 +20,14 @@ export interface HostLoad {
 }
 
 export function hostLoad(): HostLoad {
-  let busyMs = 0;
-  for (const { times } of cpus()) busyMs += times.user + times.nice + times.sys + times.irq;
+  // Unlike this, `os.cpus` also reads /proc/cpuinfo and the frequency of each CPU.
+  const [, user = 0, nice = 0, system = 0, _idle, _waiting, interrupts = 0] = readKernelFile(
+    "/proc/stat",
+  )
+    .split(/\s+/, 7)
+    .map(Number);
   return {
-    cpuSeconds: busyMs / 1000,
+    cpuSeconds: (user + nice + system + interrupts) / ticksPerSecond,
     memoryBytes: totalmem(),
     memoryAvailableBytes: freemem(),
     load1: loadavg()[0] ?? 0,

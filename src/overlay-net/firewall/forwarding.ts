@@ -1,6 +1,6 @@
 /** Reads and enables IP forwarding in the daemon's network namespace. */
 import { readdir, readFile, writeFile } from "node:fs/promises";
-import { readText } from "../../io/host/read.ts";
+import { pollKernelFile } from "../../io/host/kernel-files.ts";
 
 export type Family = "IPv4" | "IPv6";
 
@@ -14,8 +14,8 @@ const forwardingPaths = {
  * Returns whether forwarding is enabled, or null if the kernel does not support the address family.
  */
 export function isForwarding(family: Family): boolean | null {
-  const value = readText(forwardingPaths[family]);
-  return value === null ? null : value.trim() !== "0";
+  const value = pollKernelFile(forwardingPaths[family]);
+  return value === "" ? null : value.trim() !== "0";
 }
 
 /**

@@ -2,13 +2,16 @@
 import type { Measurements, Subject } from "../model/batch.ts";
 import type { Period } from "../model/point.ts";
 
-export interface TaskReading {
-  /** In Unix seconds, with a fraction. */
-  readonly at: number;
+export interface TaskCounters {
   readonly cpuUs: number;
   readonly periods: number;
   readonly throttledPeriods: number;
   readonly memoryKib: number;
+}
+
+export interface TaskReading extends TaskCounters {
+  /** In Unix seconds, with a fraction. */
+  readonly at: number;
 }
 
 export interface ObservedTask {

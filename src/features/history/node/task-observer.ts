@@ -1,19 +1,22 @@
 /** Reads the counters of this node's task containers. */
 import type { Engine } from "../../../engine/engine.ts";
 import { type Clock, waitAtMost } from "../../../lib/clock.ts";
+import { TimeSlices } from "../../../lib/time-slices.ts";
 import type { Container } from "../../../model/container.ts";
 import type { AssignedTask } from "../../../wire/session.ts";
 import { getStack } from "../../access/model/user.ts";
 import type { Subject } from "../model/batch.ts";
-import type { ObservedTask, TaskBaselines, TaskReading } from "./task-meter.ts";
+import type { ObservedTask, TaskBaselines, TaskCounters, TaskReading } from "./task-meter.ts";
 
-const concurrentReadingsMax = 64;
+const concurrentReadingsMax = 16;
 const readingsWaitMs = 5_000;
 /** The stop of a task does not wait longer for its last reading. */
 const lastReadingWaitMs = 100;
 
 export interface TaskObserverOptions {
   readonly engine: Pick<Engine, "list" | "control">;
+  /** A cheap way to read a container's counters. If it returns null, the engine is asked. */
+  readonly readCounters: (containerId: string) => TaskCounters | null;
   readonly findTask: (taskId: string) => AssignedTask | undefined;
   /** The corrected clock. */
   readonly clock: Clock;
@@ -57,7 +60,9 @@ export class TaskObserver {
         tasks.set(container.id, { ...observed, reading: await this.#read(container) });
     };
     const observeAll = async () => {
+      const slices = new TimeSlices();
       for (let start = 0; start < containers.length; start += concurrentReadingsMax) {
+        if (slices.isExpired()) await slices.next();
         await Promise.all(containers.slice(start, start + concurrentReadingsMax).map(observeOne));
       }
     };
@@ -78,12 +83,17 @@ export class TaskObserver {
     return { containerId: id, service, startedAt: this.#toSeconds(startedAt ?? 0), endedAt };
   }
 
-  async #read({ id }: Container): Promise<TaskReading | null> {
+  async #read({ id, state }: Container): Promise<TaskReading | null> {
+    const { readCounters, clock } = this.#options;
+    const counters = (state === "running" ? readCounters(id) : null) ?? (await this.#askEngine(id));
+    return counters === null ? null : { at: clock.now() / 1000, ...counters };
+  }
+
+  async #askEngine(id: string): Promise<TaskCounters | null> {
     const usage = await this.#options.engine.control.usage(id).catch(() => null);
     if (usage === null) return null;
     const { cpu, memory } = usage;
     return {
-      at: this.#options.clock.now() / 1000,
       cpuUs: Math.round(cpu.totalNs / 1000),
       periods: cpu.periods,
       throttledPeriods: cpu.throttledPeriods,
