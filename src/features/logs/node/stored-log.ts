@@ -1,5 +1,5 @@
 /** The directory of one task in the archive: `task.json` and the numbered files of its log. */
-import { createReadStream, createWriteStream } from "node:fs";
+import { createReadStream, createWriteStream, type FSWatcher, watch } from "node:fs";
 import { appendFile, copyFile, link, lstat, open, rename, rm, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
@@ -24,6 +24,8 @@ export const partSuffix = ".part";
 const gzipLevel = 4;
 /** The coarsest timestamps of the supported file systems. */
 const timestampResolutionMs = 1_000;
+/** A directory that is watched is still checked this often, because a notification can be lost. */
+const watchedCheckMs = 60_000;
 const bufferBytes: number = 256 * 1024;
 
 export class StoredLog {
@@ -37,6 +39,8 @@ export class StoredLog {
   #listedState: string | null = null;
   /** The modification time of the directory before the last `refreshArchived`. */
   #listedChangeMs: number | null = null;
+  /** Set while the directory is known not to have changed since `refreshArchived` checked it. */
+  #watch: { readonly watcher: FSWatcher; readonly since: number } | null = null;
   /** A listing must not see half of a change. */
   readonly #changes = new SerialQueue();
 
@@ -67,17 +71,41 @@ export class StoredLog {
    * is archived by a rotation, which adds a file and so changes the directory.
    */
   async refreshArchived(): Promise<void> {
-    const changedMs = (await lstat(this.directory).catch(() => null))?.mtimeMs;
     const hasOthers = this.segments.filter(({ isArchived }) => !isArchived).length > 1;
-    if (!hasOthers && changedMs === this.#listedChangeMs) return;
+    const watchedMs = performance.now() - (this.#watch?.since ?? Number.NEGATIVE_INFINITY);
+    if (!hasOthers && watchedMs < watchedCheckMs) return;
+    const changedMs = (await lstat(this.directory).catch(() => null))?.mtimeMs;
+    if (!hasOthers && changedMs === this.#listedChangeMs) return await this.#startWatching();
+    this.#stopWatching();
     // A second change within the resolution of the timestamp would go unnoticed.
     const isSettled = changedMs !== undefined && Date.now() - changedMs > timestampResolutionMs;
     await this.refresh();
     this.#listedChangeMs = isSettled ? changedMs : null;
   }
 
+  #stopWatching(): void {
+    this.#watch?.watcher.close();
+    this.#watch = null;
+  }
+
+  /** The watch ends at the first notification, so a busy log does not wake the daemon. */
+  async #startWatching(): Promise<void> {
+    this.#stopWatching();
+    const stop = () => this.#stopWatching();
+    try {
+      const watcher = watch(this.directory, { persistent: false }, stop).on("error", stop);
+      this.#watch = { watcher, since: performance.now() };
+    } catch {
+      // The host's limit of inotify watches is reached, so each sweep checks the directory.
+      return;
+    }
+    const changedMs = (await lstat(this.directory).catch(() => null))?.mtimeMs;
+    if (changedMs !== this.#listedChangeMs) stop();
+  }
+
   /** Lists the files once for each state of a container that writes nothing. */
   refreshOnce(state: string): Promise<void> {
+    this.#stopWatching();
     return this.#changes.run(async () => {
       if (this.#listedState === state) return;
       await this.#list();
@@ -148,6 +176,7 @@ export class StoredLog {
 
   /** Removes the record and incomplete files. The directory stays if it contains anything else. */
   discard(): Promise<void> {
+    this.#stopWatching();
     return this.#changes.run(async () => {
       const parts = (await listDirectory(this.directory)).filter((name) =>
         /^\d+\.log\.gz\.part$/.test(name),
