@@ -1,6 +1,6 @@
 /** Measures the node periodically, and keeps its conditions. */
 
-import { statfs } from "node:fs/promises";
+import { pollFileSystem } from "../../io/host/load.ts";
 import { listHungMounts } from "../../io/user-paths/user-paths.ts";
 import { after, type Clock, monotonic, wakeAligned } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
@@ -128,7 +128,7 @@ export class ConditionMonitor implements ConditionSource {
   }
 
   #readDisk(): Promise<void> {
-    this.#diskReading ??= statfs(this.#options.dataRoot)
+    this.#diskReading ??= pollFileSystem(this.#options.dataRoot)
       .then(
         ({ bsize, blocks, bavail, files, ffree }) => {
           const space = { sizeBytes: bsize * blocks, availableBytes: bsize * bavail };

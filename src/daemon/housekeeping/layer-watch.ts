@@ -3,8 +3,9 @@
  * limit, and finds the tasks that have filled the disk. It polls only the free space, and measures
  * the layers when that has changed enough to matter.
  */
-import { statfs } from "node:fs/promises";
+
 import type { Engine } from "../../engine/engine.ts";
+import { pollFileSystem } from "../../io/host/load.ts";
 import { type Clock, monotonic, waitAtMost, wakeAligned } from "../../lib/clock.ts";
 import { CoalescedJob } from "../../lib/coalesced-job.ts";
 import { errorMessage } from "../../lib/errors.ts";
@@ -203,7 +204,7 @@ export class LayerWatch {
   }
 
   async #readSupplies(): Promise<Supplies> {
-    const { bsize, blocks, bavail, files, ffree } = await statfs(this.#options.dataRoot);
+    const { bsize, blocks, bavail, files, ffree } = await pollFileSystem(this.#options.dataRoot);
     const sizeBytes = bsize * blocks;
     // A file system without a fixed number of inodes reports none.
     const bytesEach = files > 0 ? sizeBytes / files : 0;

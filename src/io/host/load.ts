@@ -1,4 +1,5 @@
 /** Measures the host's CPU, memory and disk usage. */
+import type { StatsFs } from "node:fs";
 import { statfs } from "node:fs/promises";
 import { availableParallelism, freemem, loadavg, totalmem } from "node:os";
 import type { Clock } from "../../lib/clock.ts";
@@ -61,6 +62,16 @@ export function createLoadMeter(clock: Pick<Clock, "now">): () => NodeLoad | nul
  */
 function roundFraction(value: number): number {
   return Math.round(Math.min(1, Math.max(0, value)) * 100) / 100;
+}
+
+const readingsInFlight = new Map<string, Promise<StatsFs>>();
+
+/** Like `statfs`, but polls of the same path that coincide share one call in the file threads. */
+export function pollFileSystem(path: string): Promise<StatsFs> {
+  const reading =
+    readingsInFlight.get(path) ?? statfs(path).finally(() => readingsInFlight.delete(path));
+  readingsInFlight.set(path, reading);
+  return reading;
 }
 
 /** Returns the size and available space of the file system that contains `path`. */
