@@ -53,6 +53,22 @@ describe.each([1, 2])("seed %i", (seed) => {
     expect(raft.status().term).toBe(term + 1);
   });
 
+  test.each(["powerOff", "pause"] as const)("after %s, a worker is down in 3 s", async (fault) => {
+    const { cluster, leader } = await createSwarm(seed);
+    const worker = present(
+      cluster.machines.find(({ manager }) => manager === null),
+      "a worker",
+    );
+    const { store } = present(leader.manager, "a manager");
+    const countDown = () =>
+      [...store.view().table("nodes").all()].filter(({ state }) => state === "down").length;
+    worker[fault](10_000);
+    await cluster.advance(1_900);
+    expect(countDown()).toBe(0);
+    await cluster.advance(1_200);
+    expect(countDown()).toBe(1);
+  });
+
   test("a leader that stalls or is cut off for 0.7 s remains the leader", async () => {
     const { cluster, leader, raft, term } = await createSwarm(seed);
     leader.pause(750);
@@ -87,6 +103,6 @@ test("an idle swarm has few timers and messages", async () => {
   const seconds = 20;
   await cluster.advance(seconds * 1_000);
   // These are the totals of three managers and two workers. Align a new timer with `wakeAligned`.
-  expect(timers.size / seconds).toBeLessThan(23);
-  expect(messages.length / seconds).toBeLessThan(38);
+  expect(timers.size / seconds).toBeLessThan(18);
+  expect(messages.length / seconds).toBeLessThan(32);
 });

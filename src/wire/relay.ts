@@ -43,4 +43,6 @@ export interface RelayBatch {
   readonly echoMs?: number;
   /** True if the sender counts Raft messages as keepalives. Earlier releases do not. */
   readonly countsRaft?: boolean;
+  /** True if the sender expects fewer keepalives while there is no stream. Earlier releases do not. */
+  readonly restsUnused?: boolean;
 }

@@ -3,11 +3,12 @@
  * connection.
  */
 import { type RoundTripMeter, replyTimeMs } from "../features/distance/model/round-trip.ts";
-import { after, type Clock, type InstantMs } from "../lib/clock.ts";
+import { after, type Clock, type InstantMs, nextAligned } from "../lib/clock.ts";
 import { normalDelayMs, type TimeoutMultiplier } from "../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import {
   abandonAfterOverdueTimes,
+  defaultHeartbeatMs,
   lossyBeatsPerPeriod,
   lossyMultiplierMin,
   overduePeriods,
@@ -106,9 +107,8 @@ export class Heartbeats {
     // On a lossy link, more packets help TCP to recover and show sooner that the loss has ended.
     const isLossy = this.#scale === 1 && linkMultiplier.factor >= lossyMultiplierMin;
     const waitMs = isLossy ? this.#periodMs / lossyBeatsPerPeriod : this.#periodMs * this.#scale;
-    this.#cancelNextHeartbeat = clock.wakeAt(after(clock.now(), Math.ceil(waitMs)), () =>
-      this.#sendHeartbeat(),
-    );
+    const nextAt = findNextHeartbeat(clock.now(), Math.ceil(waitMs));
+    this.#cancelNextHeartbeat = clock.wakeAt(nextAt, () => this.#sendHeartbeat());
     this.#unanswered.set(++this.#sequence, clock.now());
     if (this.#unanswered.size === 1) this.#setDeadline();
     send(this.#sequence);
@@ -131,4 +131,13 @@ export class Heartbeats {
       onOverdue();
     });
   }
+}
+
+/**
+ * The nodes of a small swarm get the default period without jitter. They all send in the middle of a
+ * second, when managers wake for Raft anyway, and no poll delays the reply.
+ */
+function findNextHeartbeat(now: InstantMs, waitMs: number): InstantMs {
+  if (waitMs !== defaultHeartbeatMs) return after(now, waitMs);
+  return after(nextAligned(after(now, -waitMs / 2), waitMs), waitMs / 2);
 }

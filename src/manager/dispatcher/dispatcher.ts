@@ -288,7 +288,7 @@ class LeaderDispatcher implements Dispatcher {
       listenAddress: hello.clusterAddress,
       instance: hello.instance,
       attempt: hello.attempt ?? 0,
-      heartbeatMs: chooseHeartbeatMs(cluster, random),
+      heartbeatMs: chooseHeartbeatMs(view, random),
       scale: 1,
       sent,
       leftNetworks: new Map(),

@@ -19,6 +19,8 @@ export const heartbeatMsMin = 100;
  * the same time.
  */
 export const heartbeatJitter = 0.1;
+/** Up to this many nodes get no jitter, because heartbeats that arrive together cost less CPU. */
+export const alignedNodesMax = 16;
 /** A node is down after it has been silent for this many of the cluster's heartbeat periods. */
 export const missedHeartbeatsMax = 3;
 /**

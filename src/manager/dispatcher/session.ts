@@ -13,6 +13,7 @@ import { findCluster } from "../common/lookup.ts";
 import { summarizeRights } from "../node-rights.ts";
 import type { IsHeld, MutableAssignments, StaleParts } from "./assignments.ts";
 import {
+  alignedNodesMax,
   heartbeatJitter,
   heartbeatMsMax,
   heartbeatMsMin,
@@ -140,12 +141,13 @@ function periodMs(cluster: Cluster | null, scale: number): number {
   return isSet ? heartbeatPeriodNs / nsPerMs : heartbeatMsMax * scale;
 }
 
-export function chooseHeartbeatMs(cluster: Cluster | null, random: Random): number {
+export function chooseHeartbeatMs(view: View, random: Random): number {
+  const cluster = findCluster(view);
   const configuredMs = (cluster?.spec.heartbeatPeriodNs ?? Number.POSITIVE_INFINITY) / nsPerMs;
   const base = Math.min(heartbeatMsMax, Math.max(heartbeatMsMin, configuredMs));
   const steps = 1_000;
   const jitter = ((2 * random.below(steps + 1)) / steps - 1) * heartbeatJitter;
-  return Math.round(base * (1 + jitter));
+  return Math.round(view.table("nodes").size <= alignedNodesMax ? base : base * (1 + jitter));
 }
 
 /** Builds the message that informs a node of its role and of the managers. */

@@ -4,6 +4,8 @@
 export const keepaliveMs = 250;
 /** The same interval while Raft messages show that the other manager is alive. */
 export const quietKeepaliveMs = 1_000;
+/** The same interval while, in addition, the connection carries no session. */
+export const unusedKeepaliveMs = 5_000;
 /** From this timeout multiplier on, a connection counts as lossy and keeps the shorter interval. */
 export const lossyMultiplierMin = 2;
 /**

@@ -99,7 +99,8 @@ test.each([
 });
 
 test("Raft messages replace most keepalives, but do not hide a stalled connection", async () => {
-  const { clock, up, follower, leader, exchange } = connect();
+  const { clock, up, follower, leader, open, exchange } = connect();
+  open("n1");
   await exchange(1);
   const runRaft = async (periods: number): Promise<void> => {
     for (let period = 0; period < periods; period++) {
@@ -112,6 +113,37 @@ test("Raft messages replace most keepalives, but do not hide a stalled connectio
   expect(leader.stalledMs).toBe(0);
   await runRaft(8);
   expect(leader.stalledMs).toBeGreaterThan(1_000);
+});
+
+test("a connection without sessions sends few keepalives, and is still closed if it stalls", async () => {
+  const { clock, up, down, follower, leader, exchange } = connect();
+  await exchange(1);
+  let batches = 0;
+  const runRaft = async (durationMs: number, isDelivered: boolean): Promise<void> => {
+    for (let passedMs = 0; passedMs < durationMs; passedMs += keepaliveMs) {
+      for (const end of [follower, leader]) end.noteRaftMessage();
+      await clock.advance(keepaliveMs);
+      if (!isDelivered) continue;
+      batches += up.sent.length;
+      for (const batch of up.sent.splice(0)) down.deliver(batch);
+      for (const batch of down.sent.splice(0)) up.deliver(batch);
+    }
+  };
+  await runRaft(20_000, true);
+  expect([batches, leader.stalledMs, leader.timeoutMultiplier]).toEqual([4, 0, 1]);
+  await runRaft(9_500, false);
+  expect([leader.isClosed, follower.isClosed]).toEqual([true, true]);
+});
+
+test("a release that expects a keepalive each second gets it without sessions too", async () => {
+  const { clock, up, follower } = connect();
+  up.deliver({ frames: [], acknowledgedBytes: 0, countsRaft: true });
+  up.sent.length = 0;
+  for (let period = 0; period < 8; period++) {
+    follower.noteRaftMessage();
+    await clock.advance(keepaliveMs);
+  }
+  expect(up.sent).toHaveLength(2);
 });
 
 test("an earlier release gets every keepalive", async () => {

@@ -15,6 +15,7 @@ import {
   lossyMultiplierMin,
   queuedBytesMax,
   quietKeepaliveMs,
+  unusedKeepaliveMs,
   windowBytes,
 } from "./limits.ts";
 import { frameSize, SendQueue } from "./send-queue.ts";
@@ -58,6 +59,7 @@ export class Multiplexer<Out, In> {
   #lastContactAt: InstantMs;
   #lastRaftAt = Number.NEGATIVE_INFINITY;
   #peerCountsRaft = false;
+  #peerRestsUnused = false;
   #periodsSinceFlush = 0;
   #pastStallsMs = 0;
   /** The `sentAtMs` of the last batch that arrived. */
@@ -118,7 +120,12 @@ export class Multiplexer<Out, In> {
   noteRaftMessage(): void {
     const now = this.#clock.now();
     this.#lastRaftAt = now;
-    if (this.#peerCountsRaft && now - this.#lastReceivedAt <= quietKeepaliveMs) this.#noteContact();
+    if (this.#peerCountsRaft && now - this.#lastReceivedAt <= this.#quietMs()) this.#noteContact();
+  }
+
+  /** The longest time between two batches while Raft messages arrive. */
+  #quietMs(): number {
+    return this.#peerRestsUnused && this.#streams.size === 0 ? unusedKeepaliveMs : quietKeepaliveMs;
   }
 
   #noteContact(): void {
@@ -236,6 +243,7 @@ export class Multiplexer<Out, In> {
         acknowledgedBytes: this.#acknowledgedBytes,
         sentAtMs: now,
         countsRaft: true,
+        restsUnused: true,
         ...(this.#peerSentAtMs !== undefined && { echoMs: this.#peerSentAtMs + heldMs }),
       });
     } while (this.#queue.bytes > 0 && this.#freeWindowBytes() > 0 && !this.#isClosed);
@@ -243,12 +251,12 @@ export class Multiplexer<Out, In> {
 
   #keepAlive(): void {
     const silentMs = this.#silentPeriods++ * keepaliveMs;
-    if (silentMs >= this.#options.silenceMs() * this.timeoutMultiplier) {
+    if (silentMs > 0 && silentMs >= this.#options.silenceMs() * this.timeoutMultiplier) {
       this.close(`the other manager was silent for ${silentMs} ms`);
       return;
     }
     this.#cancelKeepalive = wakeAligned(this.#clock, keepaliveMs, () => this.#keepAlive());
-    const isDue = ++this.#periodsSinceFlush * keepaliveMs >= quietKeepaliveMs;
+    const isDue = ++this.#periodsSinceFlush * keepaliveMs >= this.#quietMs();
     if (isDue || !this.#isQuiet()) this.#flush();
   }
 
@@ -267,6 +275,7 @@ export class Multiplexer<Out, In> {
     this.#noteContact();
     this.#lastReceivedAt = this.#lastContactAt;
     this.#peerCountsRaft = batch.countsRaft === true;
+    this.#peerRestsUnused = batch.restsUnused === true;
     this.#peerSentAtMs = batch.sentAtMs;
     this.#roundTripMs = Math.max(0, this.#lastReceivedAt - (batch.echoMs ?? this.#lastReceivedAt));
     this.#confirmedBytes = batch.acknowledgedBytes;
