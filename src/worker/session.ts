@@ -244,7 +244,8 @@ export class Session {
       // In a large swarm, the dial to a dead manager would delay the next one by seconds.
       if (!hadSession || this.#swarmSizeFactor > 1) this.#recordFailure(address);
       this.#disconnect(reason);
-      this.#scheduleRetry(hadSession);
+      // A dial in progress schedules its own retry, which a step of the backoff would delay.
+      if (!this.#isDialing) this.#scheduleRetry(hadSession);
     });
     channel.onMessage((message) => {
       if (this.#connection === connection) this.#handleMessage(connection, message);
