@@ -3,8 +3,8 @@
  * that applies to the daemon or its containers. The files are in memory, so they are read
  * synchronously, which also works while a hung disk holds the file threads.
  */
-import { readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
 import { findCounter, pollKernelFile, readKernelFile } from "../../io/host/kernel-files.ts";
 import { cgroupMountPoint } from "../../io/native/cgroup-support.ts";
 import type { Supply } from "./assess.ts";
@@ -33,13 +33,11 @@ export class HostSupplies {
   readonly memoryCgroups: Hierarchy | null;
   readonly #pidsCgroups: Hierarchy | null;
   readonly #read: ReadText;
-  readonly #readOnce: ReadText;
 
   constructor(cgroupParent: string, read?: ReadText) {
-    this.#read = read ?? pollKernelFile;
-    this.#readOnce = read ?? readKernelFile;
     this.memoryCgroups = findHierarchy("memory", cgroupParent, read ?? readText);
     this.#pidsCgroups = findHierarchy("pids", cgroupParent, read ?? readText);
+    this.#read = read ?? createReader([this.memoryCgroups, this.#pidsCgroups]);
   }
 
   /** Returns the memory that the daemon and its containers can use together. */
@@ -93,7 +91,7 @@ export class HostSupplies {
   countRefusedForks(containerId: string): number {
     if (this.#pidsCgroups === null) return 0;
     return findCounter(
-      this.#readOnce(join(this.#pidsCgroups.containers, containerId, "pids.events")),
+      this.#read(join(this.#pidsCgroups.containers, containerId, "pids.events")),
       "max",
     );
   }
@@ -110,6 +108,20 @@ export class HostSupplies {
     });
     return scarcest([{ total, free: total - used }, ...limited]);
   }
+}
+
+/** Keeps the files of /proc and of the existing outer cgroups open. Other cgroups come and go. */
+function createReader(hierarchies: readonly (Hierarchy | null)[]): ReadText {
+  const lasting = new Set(
+    hierarchies
+      .flatMap((one) => one?.outer ?? [])
+      .filter(existsSync)
+      .map((path) => resolve(path)),
+  );
+  return (path) =>
+    path.startsWith("/proc/") || lasting.has(dirname(path))
+      ? pollKernelFile(path)
+      : readKernelFile(path);
 }
 
 function findHierarchy(controller: string, cgroupParent: string, read: ReadText): Hierarchy | null {
