@@ -135,6 +135,7 @@ class Leadership {
   #lastMerge: "in-flight" | "failed" | null = null;
   /** True if an entry in flight may have been applied, although its result has not arrived yet. */
   #expectsResult = false;
+  #cancelResultWait: (() => void) | null = null;
   #passScheduled = false;
   /** True if the latest pass left keys for the next one. */
   #hasLeftoverKeys = false;
@@ -154,6 +155,7 @@ class Leadership {
     this.#ended = true;
     this.#unwatch();
     this.#timers.clear();
+    this.#endResultWait();
     for (const cancel of this.#retries) cancel();
     this.#retries.clear();
     this.#queuedEntries.length = 0;
@@ -253,10 +255,16 @@ class Leadership {
    */
   #awaitResult(): void {
     const { clock } = this.#options;
-    clock.wakeAt(clock.now(), () => {
-      this.#expectsResult = false;
+    this.#cancelResultWait ??= clock.wakeAt(clock.now(), () => {
+      this.#endResultWait();
       this.#schedulePass();
     });
+  }
+
+  #endResultWait(): void {
+    this.#cancelResultWait?.();
+    this.#cancelResultWait = null;
+    this.#expectsResult = false;
   }
 
   /** Runs a pass until it ends or has used up its time. No other pass starts while one is paused. */
@@ -472,7 +480,7 @@ class Leadership {
   #onCommitted(entry: Entry, committed: Committed): void {
     if (this.#ended) return;
     this.#inFlight -= 1;
-    this.#expectsResult = false;
+    this.#endResultWait();
     const conflicted = new Set<WorkItem>();
     for (const [index, owner] of entry.owners.entries()) {
       if (committed.results[entry.isMerged ? 0 : index]?.ok !== true) conflicted.add(owner);
