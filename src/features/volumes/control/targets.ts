@@ -209,7 +209,27 @@ function findExpectedTasks(
       tasks.set(`${task.serviceId}/${task.slot}`, withCurrentSpec(task, view));
     }
   }
+  for (const task of hasBegun ? [] : findFollowingTasks(own, nodeId, view))
+    tasks.set(`${task.serviceId}/${task.slot}`, task);
   return [...tasks.values()];
+}
+
+/** Returns the pending tasks that are about to follow their volume to a node, as after a move. */
+function findFollowingTasks(
+  own: readonly ManagedVolume[],
+  nodeId: string,
+  view: View,
+): readonly Task[] {
+  const tasks = view.table("tasks");
+  const isUnused = ({ name }: ManagedVolume) =>
+    ![...tasks.by("node", nodeId)].some(
+      (task) => !isTerminal(task.status.state) && task.volumes?.some((one) => one.name === name),
+    );
+  const isAwaiting = (volume: ManagedVolume) =>
+    volume.nodeId === nodeId && !own.some(({ id }) => id === volume.id) && isUnused(volume);
+  return [...tasks.by("state", "pending")].filter(
+    (task) => task.desired === "running" && taskVolumes(task, view).some(isAwaiting),
+  );
 }
 
 /** Returns the task as its replacement would be created. */
