@@ -8,7 +8,8 @@ import {
   aNode,
   aService,
   aServiceSpec,
-  aStatus, aTask,
+  aStatus,
+  aTask,
   instant,
 } from "../../model/testing/rows.ts";
 import type { Change } from "../../store/types.ts";
@@ -108,7 +109,7 @@ const untold: readonly [string, Change][] = [
   ["a task", { table: "tasks", before: null, after: aTask("t1") }],
 ];
 test("a task that is created on another node than its data produces an event", () => {
-  const data = { nodeId: "n1", nodeName: "one", volumes: ["db"] };
+  const data = { nodeId: "n1", nodeName: "one", volumes: ["db"], writer: aTask("t0") };
   const after = aTask("t1", { nodeId: "n2", data, status: aStatus({ state: "assigned" }) });
   expect(toSwarmEvent({ table: "tasks", before: null, after })?.action).toBe("data_left");
   expect(toSwarmEvent({ table: "tasks", before: after, after })).toBeNull();
