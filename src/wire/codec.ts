@@ -81,7 +81,7 @@ export function encodeStore(snapshot: StoreSnapshot): Uint8Array {
  */
 export function* encodeStoreInSteps(
   { index, tables }: StoreSnapshot,
-  { canPack } = { canPack: false },
+  { canPack }: { readonly canPack: boolean } = { canPack: false },
 ): Steps<Uint8Array> {
   const tableEntries = Object.entries<readonly unknown[]>(tables);
   const slices = [
