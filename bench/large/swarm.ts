@@ -174,8 +174,13 @@ export class LargeSwarm {
   async leadAgain(): Promise<void> {
     const { raft } = this.manager;
     const { term } = raft.status();
-    raft.transferLeadership(`${raftId}-1`);
-    await until("the leadership", () => raft.isLeader() && raft.status().term > term);
+    await until("the leadership", () => {
+      // A transfer is given up if the follower is still busy with the snapshot.
+      const status = raft.status();
+      if (status.term === term && status.transferee === null)
+        raft.transferLeadership(`${raftId}-1`);
+      return raft.isLeader() && status.term > term;
+    });
   }
 
   async write(group: ActionGroup): Promise<void> {
