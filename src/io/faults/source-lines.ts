@@ -15,7 +15,7 @@ const recordBytes = 16;
 const positionsMax = 200;
 
 /** Replaces each position in a bundle of `directory` with `src/FILE.ts:LINE`, if it is known. */
-export function withSourceLines(text: string, directory = import.meta.dirname): string {
+export function withSourceLines(text: string, directory: string = import.meta.dirname): string {
   const prefix = `${directory}/`;
   if (!text.includes(prefix)) return text;
   const tables = new Map<string, Buffer | null>();
