@@ -65,7 +65,7 @@ const swarm = grow(createStore(controlFeatures).view(), [
 const grown = grow(swarm, [addNodes(range(50, 1_000))]);
 
 const create = (one: ServiceSpec) => () =>
-  predictPlacement(swarm, createService(swarm, one, random, now), random, now);
+  predictPlacement(swarm, (rows) => createService(rows, one, random, now), random, now);
 const update = (specs: readonly ServiceSpec[]) => () =>
   computePlan(
     swarm,

@@ -58,7 +58,7 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
         guardLifetimes(view, creation.group, readTime(clock));
         const { placed, waiting, warnings } = yield* predictPlacement(
           view,
-          creation,
+          (rows) => decideCreation(rows, spec, options),
           random,
           clock.now(),
           store.restrictedUser,

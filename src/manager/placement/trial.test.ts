@@ -9,6 +9,7 @@ import { runToCompletion } from "../../lib/steps.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNode, aServiceSpec, aTaskSpec, instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
+import type { View } from "../../store/types.ts";
 import { createService } from "../control/services.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { predictPlacement } from "./trial.ts";
@@ -50,8 +51,8 @@ test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, 
   ]);
   store.apply(1, { proposalId: "p", at: now, groups: nodes });
   const random = createTestRandom();
-  const creation = createService(store.view(), aServiceSpec("web", over), random, now);
-  const trial = runToCompletion(predictPlacement(store.view(), creation, random, now));
+  const create = (rows: View) => createService(rows, aServiceSpec("web", over), random, now);
+  const trial = runToCompletion(predictPlacement(store.view(), create, random, now));
   expect(Object.fromEntries(trial.placed)).toEqual(placed);
   expect(Object.fromEntries(trial.waiting)).toEqual(waiting);
   expect(store.view().table("services").size).toBe(0);

@@ -19,22 +19,29 @@ export interface PlacementPrediction {
 }
 
 /**
- * `group` creates the service `id`. A scheduled job is predicted as if its first run started now.
- * The warnings for a `user` name no task of another stack.
+ * `create` runs on the rehearsal's rows, whose networks the controllers may already have changed. A
+ * scheduled job is predicted as if its first run started now. The warnings for a `user` name no task
+ * of another stack.
  */
 export function* predictPlacement(
   view: View,
-  { id, group }: { readonly id: string; readonly group: ActionGroup },
+  create: (rows: View) => { readonly id: string; readonly group: ActionGroup },
   random: Random,
   now: InstantMs,
   user: UserSpec | null = null,
 ): Steps<PlacementPrediction> {
+  let id = "";
+  const insert: Write = (rows) => {
+    const creation = create(rows);
+    id = creation.id;
+    return creation.group;
+  };
   const startFirstRun: Write = (rows) => {
     const service = rows.table("services").get(id);
     if (service?.job?.startedAt !== null) return [];
     return [updateRow("services", service, { job: { ...service.job, startedAt: now } })];
   };
-  const rehearsal = yield* rehearse(view, [() => group, startFirstRun], { now, random });
+  const rehearsal = yield* rehearse(view, [insert, startFirstRun], { now, random });
   const placed = new Map<string, number>();
   const waiting = new Map<string, number>();
   yield* eachInSteps((yield* findSuccessors(rehearsal)).values(), (task) => {
