@@ -27,7 +27,7 @@ function* withDeadline<T>(steps: Steps<T>): Steps<T> {
     if (performance.now() > deadline) {
       throw failure(
         "invalid",
-        `cannot predict the outcome within ${rehearsalMsMax / 1_000} seconds; nothing was changed; check fewer services or nodes at a time`,
+        `cannot predict the outcome within ${rehearsalMsMax / 1_000} seconds; nothing was changed; check fewer replicas, services or nodes at a time`,
       );
     }
     yield;

@@ -19,12 +19,25 @@ const warnings = (plan: PlanJson) =>
 const actions = (plan: PlanJson) =>
   plan.Services.flatMap(({ Tasks }) => Tasks.map(({ Action }) => Action));
 
-test.runIf(isLong)("a rehearsal with too many tasks is refused", () => {
+function rehearseServices(...replicaCounts: readonly number[]) {
   const { store, clock } = new StackFixture().cluster;
-  const spec = testServiceSpec({ mode: { kind: "replicated", replicas: 2 * rehearsedTasksMax } });
-  const write = () => [insertRow("services", testService("s", spec))];
-  const options = { now: clock.now(), random: createTestRandom() };
-  expect(() => runToCompletion(rehearse(store.view(), [write], options))).toThrow(
+  const write = () =>
+    replicaCounts.map((replicas, number) => {
+      const spec = testServiceSpec({ name: `s${number}`, mode: { kind: "replicated", replicas } });
+      return insertRow("services", testService(`s${number}`, spec));
+    });
+  return rehearse(store.view(), [write], { now: clock.now(), random: createTestRandom() });
+}
+
+test("a service with too many replicas is refused before its tasks are created", () => {
+  const steps = rehearseServices(rehearsedTasksMax + 1);
+  expect(() => {
+    for (let step = 0; step < 100; step++) steps.next();
+  }).toThrow("more than 50000 new tasks");
+});
+
+test.runIf(isLong)("services with too many tasks in total are refused", () => {
+  expect(() => runToCompletion(rehearseServices(rehearsedTasksMax, rehearsedTasksMax))).toThrow(
     "more than 50000 new tasks",
   );
 });

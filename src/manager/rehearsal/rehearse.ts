@@ -79,6 +79,20 @@ export function* rehearse(
   return run.result();
 }
 
+function requireRehearsable(newTasks: number): void {
+  if (newTasks <= rehearsedTasksMax) return;
+  throw failure(
+    "invalid",
+    `cannot predict the outcome, because it involves more than ${rehearsedTasksMax} new tasks; nothing was changed; check fewer replicas, services or nodes at a time`,
+  );
+}
+
+/** Returns a lower bound of a service's new tasks, which take seconds to create. */
+function countMissingReplicas(view: View, { id, spec }: Pick<Service, "id" | "spec">): number {
+  if (spec.mode.kind !== "replicated") return 0;
+  return spec.mode.replicas - view.table("tasks").count("service", id);
+}
+
 function* copyStore(view: View, size: Size): Steps<Store> {
   const tables: Record<string, unknown> = {};
   for (const name of tableNames) {
@@ -148,6 +162,7 @@ class Run {
     }
     for (const action of group) {
       if (action.table !== "services" || action.kind !== "put") continue;
+      requireRehearsable(countMissingReplicas(this.#store.view(), action.row));
       if (isShortened(action.row.spec, size)) this.#shortened.add(action.row.id);
       // The new spec version comes from the user, and not from a controller.
       this.#undone.delete(action.row.id);
@@ -163,12 +178,7 @@ class Run {
   *settle(): Steps {
     const { untilTasks = Number.POSITIVE_INFINITY } = this.#options;
     while (this.#created.size < untilTasks) {
-      if (this.#created.size > rehearsedTasksMax) {
-        throw failure(
-          "invalid",
-          `cannot predict the outcome, because it involves more than ${rehearsedTasksMax} new tasks; check fewer services or nodes at a time`,
-        );
-      }
+      requireRehearsable(this.#created.size);
       if (this.#loop.hasWork()) yield* this.#loop.pass();
       else if (!(yield* this.#advance())) return;
     }
