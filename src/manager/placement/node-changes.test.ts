@@ -1,9 +1,11 @@
 // Checks where tasks run under constraints and preferences, and after their nodes change.
 import { beforeEach, expect, test } from "vitest";
 import type { ServiceSpec } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
 import { healthyPlan } from "../testing/cluster-fixture.ts";
 import { PlacedCluster, placedBy, replicas } from "../testing/placed-cluster.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { disconnectNodes } from "../testing/silence-fixture.ts";
 
 const specOf = (mode: Pick<ServiceSpec, "mode">, task: Partial<ServiceSpec["task"]> = {}) =>
   testServiceSpec({ ...mode, task: testTaskSpec(task) });
@@ -43,6 +45,24 @@ test.each(["node.platform.os==plan9", "node.labels.zone==mars", "node.weight==7"
     expect(cluster.reasonsOf("web")).toEqual([unsatisfied, unsatisfied]);
   },
 );
+
+test("many pending tasks get a new reason, but do not delay the replacement of a lost task", async () => {
+  const { world } = cluster;
+  await cluster.create("waiting", specOf(replicas(1_000), placedBy("node.labels.zone==mars")));
+  await cluster.create("web", specOf(replicas(3)));
+  const countOutdated = () =>
+    cluster.reasonsOf("waiting").filter((is) => is === unsatisfied).length;
+  let outdatedAtPlacement = 0;
+  world.store.watch(({ changes }) => {
+    const isPlaced = (row: Task | null) => row?.status.state === "assigned";
+    if (changes.some((change) => change.table === "tasks" && isPlaced(change.after)))
+      outdatedAtPlacement = countOutdated();
+  });
+  disconnectNodes(world, "w2");
+  await world.clock.advance(10_000);
+  expect(outdatedAtPlacement).toBeGreaterThan(400);
+  expect(countOutdated()).toBe(0);
+});
 
 test("preferences spread tasks evenly across zones, and treat unlabeled nodes as one more zone", async () => {
   const placement = { ...placedBy().placement, spreadOver: ["node.labels.zone"] };

@@ -18,7 +18,7 @@ import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import type { PendingTask } from "../../scheduler/vacancies.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
-import { type Controller, inSteps } from "../common/controller.ts";
+import { type Controller, type Decision, inSteps, noChange } from "../common/controller.ts";
 import { dataLocation } from "../common/data-location.ts";
 import { nodeViewsInSteps } from "../common/node-views.ts";
 import { isLive } from "../common/slots.ts";
@@ -45,14 +45,20 @@ import { findFallbackReason } from "./task-user-namespace.ts";
  */
 const controllerKey = "placement";
 
+/**
+ * The failure of one node changes the reason of every pending task, and no task is placed while
+ * these writes are in flight. One pass therefore changes only a share of the reasons. It is a share
+ * and not a number, because each pass reads all pending tasks.
+ */
+const rewordedShare = 1 / 16;
+const rewordedTasksMin = 256;
+
 export const placementController: Controller = {
   name: "placement",
   readsDrafts: true,
   keysForChange: (change, view) => (isRelevantChange(change, view) ? [controllerKey] : []),
   keysAtStart: () => [controllerKey],
-  ...inSteps(function* (_key, view, now) {
-    return { groups: yield* decide(view, now), requeueAt: null };
-  }),
+  ...inSteps((_key, view, now) => decide(view, now)),
 };
 
 /** Returns whether a task became pending, or a change may allow a pending task to be placed. */
@@ -133,14 +139,20 @@ function hasPendingTasks(view: View): boolean {
   return view.table("tasks").count("state", "pending") > 0;
 }
 
-function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
+function* decide(view: View, now: InstantMs): Steps<Decision> {
   const pending = view.table("tasks").by("state", "pending");
   const pendingTasks = yield* sortInSteps(
     yield* filterInSteps(pending, awaitsPlacement),
     compareAge,
   );
-  if (pendingTasks.length === 0) return [];
+  if (pendingTasks.length === 0) return noChange;
   const groups: ActionGroup[] = [];
+  let rewordingsLeft = Math.max(rewordedTasksMin, rewordedShare * pendingTasks.length);
+  const recordReason = (task: Task, cause: TaskError): void => {
+    if (task.status.error === cause.error) return;
+    if (task.status.error !== null && --rewordingsLeft < 0) return;
+    groups.push([setPendingReason(task, cause, now)]);
+  };
   const placeable: PendingTask[] = [];
   const tasks = new Map<string, Task>();
   const passes: PlacementPass[] = [];
@@ -154,7 +166,7 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     tasks.set(task.id, task);
     const result = prepareTask(task, passes, view);
     if ("candidate" in result) placeable.push(withWave(withPredecessor(result.candidate)));
-    else if (task.status.error !== result.error) groups.push([setPendingReason(task, result, now)]);
+    else recordReason(task, result);
   });
   const prioritySchedule = hasPriorities(view)
     ? yield* scheduleWithPriorities(view, placeable, now)
@@ -170,7 +182,7 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     const task = tasks.get(taskId);
     if (task === undefined) return;
     const cause = passes.reduce((one, pass) => pass.explain?.(task, one) ?? one, rejection);
-    if (task.status.error !== cause.error) groups.push([setPendingReason(task, cause, now)]);
+    recordReason(task, cause);
   });
   for (const eviction of prioritySchedule?.evictions ?? []) {
     const names = eviction.victims.map(shortTaskName);
@@ -178,7 +190,7 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     const task = tasks.get(eviction.task.id) ?? eviction.task;
     groups.push([setPendingReason(task, cause, now), ...stopVictims(view, eviction)]);
   }
-  return groups;
+  return { groups, requeueAt: rewordingsLeft < 0 ? now : null };
 }
 
 /**
