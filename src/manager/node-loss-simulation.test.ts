@@ -16,7 +16,13 @@ import { placementController } from "./placement/placement.ts";
 import { type ClusterFixture, createClusterFixture } from "./testing/cluster-fixture.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode, testServiceSpec, testTaskSpec } from "./testing/rows.ts";
-import { firstServingTask, upgradedSwarmWith } from "./testing/silence-fixture.ts";
+import {
+  disconnectNodes,
+  firstServingTask,
+  specWith,
+  upgradedSwarmWith,
+  volume,
+} from "./testing/silence-fixture.ts";
 
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 
@@ -65,6 +71,22 @@ test.each([
   const cluster = await upgradedSwarmWith(testServiceSpec({ labels: { "shoal.exclusive": mode } }));
   expect(tried(cluster, firstServingTask(cluster).nodeId ?? "")).toMatchObject([expected]);
 });
+
+test.each([
+  ["drain", true, 0],
+  ["loss", false, 300_000],
+])(
+  "the %s of a node that is down names the data that a waiting task loses",
+  async (_name, isDrain, afterMs) => {
+    const cluster = await upgradedSwarmWith(specWith([volume("data")]));
+    const fromNodeId = firstServingTask(cluster).nodeId ?? "";
+    disconnectNodes(cluster, fromNodeId);
+    await cluster.clock.advance(10_000);
+    expect(
+      simulate(cluster, { lostNodeIds: new Set([fromNodeId]), losesLeader: false, isDrain }),
+    ).toMatchObject([{ fromNodeId, afterMs: expect.closeTo(afterMs, -4), volumes: ["data"] }]);
+  },
+);
 
 describe.each([1, 2, 3, 4])("seed %i", (seed) => {
   test("tasks move to the predicted nodes", async () => {

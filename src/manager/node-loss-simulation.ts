@@ -40,7 +40,7 @@ export interface NodeLossSimulationOptions {
   readonly random: Random;
 }
 
-/** Returns the outcome for the tasks on these nodes, and for those that their replacements evict. */
+/** Returns the outcome for the tasks on these nodes, those that wait for them, and those that are evicted. */
 export function* simulateNodeLoss(
   view: View,
   { lostNodeIds, losesLeader, isDrain = false, now, random }: NodeLossSimulationOptions,
@@ -75,9 +75,13 @@ export function* simulateNodeLoss(
       isLive(task) &&
       !isTerminal(task.status.state),
   );
+  const lostSlots = new Set([...lostTasks, ...sleptTasks].map(slotId));
+  const waitingTasks = (yield* listWaitingTasks(view)).filter(
+    (task) => isOnLostNode(task) && !lostSlots.has(slotId(task)),
+  );
   const evicted = (yield* findEvictedTasks(view, rehearsal)).filter((task) => !isOnLostNode(task));
   const successors = yield* findSuccessors(rehearsal);
-  return yield* mapInSteps([...lostTasks, ...sleptTasks, ...evicted], (task) =>
+  return yield* mapInSteps([...lostTasks, ...sleptTasks, ...waitingTasks, ...evicted], (task) =>
     describeTask(task, successors.get(slotId(task)), rehearsal, now),
   );
 }
@@ -97,6 +101,16 @@ function* listSleptTasks(view: View): Steps<readonly Task[]> {
         ...task,
         nodeId: findVolumeNodeId(service, task.slot, view) ?? task.nodeId,
       })),
+  );
+  return tasks.flat();
+}
+
+/** Returns the pending tasks that have data in ordinary volumes. Each names the node of its data. */
+function* listWaitingTasks(view: View): Steps<readonly Task[]> {
+  const tasks = yield* mapInSteps(view.table("tasks").by("state", "pending"), (task) =>
+    task.data !== undefined && !task.oneOff && isLive(task)
+      ? [{ ...task, nodeId: task.data.nodeId }]
+      : [],
   );
   return tasks.flat();
 }
