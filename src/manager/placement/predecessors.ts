@@ -27,10 +27,14 @@ function findPredecessor(task: Task, view: View): Task | null {
   // A task that was created by scaling has no start time, and one that moves must change its node.
   if (task.startNotBefore === null || task.replaces !== undefined || task.nodeId !== null)
     return null;
-  const previous = listSlot(task, view)
-    .filter(({ nodeId }) => nodeId !== null)
-    .sort(compareCreation)
-    .at(-1);
+  const placed = listSlot(task, view)
+    .filter(({ nodeId, stopReason }) => nodeId !== null && stopReason !== "original-returned")
+    .sort(compareCreation);
+  // A task that has outlived a failed update is not the newest of its slot.
+  const previous =
+    placed.findLast(
+      ({ status, specVersion }) => status.state === "running" || specVersion === task.specVersion,
+    ) ?? placed.at(-1);
   if (previous === undefined || isFailure(previous)) return null;
   const isForced = previous.spec.forceUpdate !== task.spec.forceUpdate;
   return previous.specVersion === task.specVersion || isForced ? null : previous;

@@ -8,6 +8,7 @@ import { healthyPlan } from "../testing/cluster-fixture.ts";
 import { PlacedCluster, placedBy, replicas } from "../testing/placed-cluster.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { disconnectNodes, reconnect } from "../testing/silence-fixture.ts";
 
 const orders = ["stop-first", "start-first"] as const;
 const newImage = { container: { ...testTaskSpec().container, image: "app:2" } };
@@ -54,6 +55,34 @@ test("services that are updated together keep their nodes, in whatever order tas
     }),
     { numRuns: 25 },
   );
+});
+
+const discardedTasks = {
+  "a node was briefly down": async ({ world }: PlacedCluster) => {
+    disconnectNodes(world, "w1");
+    await world.clock.advance(5_000);
+    reconnect(world, "w1");
+  },
+  "a failed update was rolled back": async (cluster: PlacedCluster) => {
+    const end = { afterMs: 0, state: "failed" } as const;
+    const isBroken = ({ spec }: Task) => spec.container.image === "broken";
+    cluster.world.plan = { ...healthyPlan, end: (task) => (isBroken(task) ? end : null) };
+    update(cluster, "web", { container: { ...newImage.container, image: "broken" } });
+  },
+};
+
+test.each(Object.entries(discardedTasks))("an update keeps its nodes after %s", async (_, act) => {
+  const cluster = new PlacedCluster();
+  await cluster.create("web", spec(2, { order: "start-first", failureAction: "rollback" }));
+  await cluster.create("other", spec(6, {}, placedBy("node.id!=w2")));
+  await act(cluster);
+  await cluster.world.clock.advance(updateMs);
+  const before = listSlots(cluster, "web");
+  expect(before).toEqual(["web.1 on m1", "web.2 on w1"]);
+  update(cluster, "web", newImage);
+  await cluster.world.clock.advance(updateMs);
+  expect(cluster.world.service("web").updateStatus?.state).toBe("completed");
+  expect(listSlots(cluster, "web")).toEqual(before);
 });
 
 test.each(orders)("a %s update still spreads a service over a new node", async (order) => {
