@@ -115,10 +115,12 @@ for (const { kind, fault, cause, sick, isSelected } of selectCases(matrix, (one)
           await swarm.machine("heal");
           const summary = `${kind} on ${sick}: ${failed} of ${asked} requests failed`;
           if (isLong) process.stdout.write(`${summary}\n`);
-          // Only the requests to the killed task may fail.
+          // Only the requests to the killed task may fail. Without process IDs, the sick node's
+          // httpd cannot fork either, so it drops its requests until the update has replaced it.
+          const failedShareMax = kind === "process-ids" ? 0.1 : 0.02;
           expect
             .soft(failed, `${summary}: ${firstFailure}`)
-            .toBeLessThanOrEqual(Math.max(10, asked / 50));
+            .toBeLessThanOrEqual(Math.max(10, asked * failedShareMax));
         }
       }),
   );
