@@ -36,7 +36,7 @@ test.skipIf(!isLong || !hasPostgres)("no client is refused", { timeout }, async 
   const run = new CycleRun(site);
   await swarm.explained(() => run.play(services));
   process.stdout.write(`seed ${testSeed}: ${JSON.stringify(run.totals)}\n`);
-  expect(run.failures).toEqual([]);
+  expect(run.failures, await swarm.logs(100)).toEqual([]);
   expect(run.totals.cycles).toBeGreaterThanOrEqual(cyclesWanted);
   expect(run.totals.kills).toBe(states.length * victims.length);
 });

@@ -238,6 +238,9 @@ export class TaskContainers {
         pid: coreState.pid,
         startedAt: getStartTime(entry.container, coreState),
       });
+    } else if (entry.container.state === "created") {
+      // The record was saved before the process existed.
+      this.#options.table.change(entry, { pid: coreState.pid });
     }
   }
 

@@ -27,10 +27,13 @@ export class VolumeAdmission {
     this.#options = options;
   }
 
-  /** Call it after the containers have been loaded. A task's container starts without another check. */
+  /**
+   * Call it after the containers have been loaded. A task's container starts without another check.
+   * One that the core does not have is released when the engine discards its record.
+   */
   open(): void {
-    for (const { id, host, state, pid } of this.#options.containers()) {
-      if (host === undefined && state === "created" && pid > 0) this.#admittedIds.add(id);
+    for (const { id, host, state } of this.#options.containers()) {
+      if (host === undefined && state === "created") this.#admittedIds.add(id);
     }
   }
 
