@@ -36,7 +36,7 @@ export function writeRelease(turn: Turn): Draft {
 }
 
 /** An abort can bring back a service that the file has renamed, and the leader's return takes a revision. */
-export const atomicExcuses = "--atomic removes service|another deployment of stack";
+export const atomicExcuses = "atomic deployment removes service|another deployment of stack";
 
 /** Returns false if the deployment was refused for an acceptable reason. */
 export async function deployDraft(
