@@ -230,7 +230,9 @@ async function managesAccess(): Promise<void> {
 
 /** Follows every link of the navigation, and every tab of the pages that it reaches. */
 async function visitsPagesAs(role: string): Promise<void> {
-  await shoal(`user create ${role}1 --role ${role} --stack shop`);
+  // The volume may be on the manager, whose files a deployer reads only with this grant.
+  const grant = role === "deployer" ? " --grant managers" : "";
+  await shoal(`user create ${role}1 --role ${role} --stack shop${grant}`);
   await signIn(`${role}1`);
   await page.expectText(".application", /^shop/);
   const paths = new Set([...(await page.listLinks("body")), "/stacks/shop", "/storage/shop_data"]);
