@@ -4,8 +4,8 @@
  * processes are killed.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { beforeAll, expect, test } from "vitest";
-import { switchName } from "../../src/tools/machine/netns/network.ts";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { machineNetnsName, switchName } from "../../src/tools/machine/netns/network.ts";
 import { MachineStore } from "../../src/tools/machine/store.ts";
 import { until } from "../lib/command.ts";
 import { kill, type Program, pidsOf } from "../lib/kill.ts";
@@ -103,3 +103,37 @@ test("connections survive kill -9 of shoald, the core and both, on every node", 
   const { out } = await swarm.dockerRun(services.manager, ["service", "logs", "--raw", "inside"]);
   expect(out).not.toContain("broken");
 }, 180_000);
+
+test("a task of a removed service finishes its responses, and its connections end with it", async () => {
+  const respond = "echo begin; until [ -e /stopping ]; do sleep 0.1; done; sleep 1; echo end";
+  const server = `trap 'touch /stopping; sleep 2; exit' TERM; nc -ll -p 7 -e sh -c '${respond}; sleep 1d' & wait`;
+  // The removal must also take the last port out of the routing mesh.
+  await services.remove("echo");
+  const flags = ["--stop-signal=TERM", "--publish", "7008:7", "--constraint", "node.role==worker"];
+  await services.create("slow", flags, "sh", "-c", server);
+  await services.settled("slow", 1);
+  const store = new MachineStore(swarm.storage);
+  const paths = (await store.list()).flatMap(({ index, address }) => [
+    [switchName(store.hash), address],
+    [machineNetnsName(store.hash, index), "127.0.0.1"],
+  ]);
+  const listen = async ([netns, address = ""]: string[]) => {
+    const read = ["bash", "-c", `exec cat </dev/tcp/${address}/7008`];
+    const client = spawn("nsenter", [`--net=/run/netns/${netns}`, ...read]);
+    onTestFinished(() => void client.kill());
+    const seen = { text: "", isClosed: false };
+    client.stdout.on("data", (chunk) => {
+      seen.text += chunk;
+    });
+    client.on("close", () => {
+      seen.isClosed = true;
+    });
+    await until(`a response from ${address}`, async () => seen.text || seen.isClosed || null);
+    return seen.isClosed ? null : seen;
+  };
+  const clients = await Promise.all(paths.map((path) => until("the port", () => listen(path))));
+  await services.docker("service", "rm", "slow");
+  await expect
+    .poll(() => clients, { timeout: 20_000 })
+    .toEqual(paths.map(() => ({ text: "begin\nend\n", isClosed: true })));
+});

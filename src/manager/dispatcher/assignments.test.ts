@@ -7,7 +7,7 @@ import type { Network } from "../../model/network.ts";
 import type { Service } from "../../model/service.ts";
 import type { Attachment, Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
-import { insertRow, updateRow } from "../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { View } from "../../store/types.ts";
 import { createTestClock } from "../testing/clock.ts";
@@ -112,6 +112,19 @@ describe("assignmentsFor", () => {
       ["net1/b", false],
     ]);
     expect(peers.get("net1/a")?.containerName).toBe("web.1.a");
+  });
+
+  test("other nodes keep the ingress network until the last task of a removed service is gone", () => {
+    const t = setUp();
+    const ingress = network("ingress", 9);
+    t.proposer.commit([
+      insertRow("networks", { ...ingress, spec: { ...ingress.spec, ingress: true } }),
+    ]);
+    const attachments = [attachment("ingress", 2)];
+    t.put("a", { nodeId: "n1", status: inState("running"), desired: "remove", attachments });
+    expect([...readAssignments(t.store.view(), "n2").peers.keys()]).toEqual(["ingress/a"]);
+    t.proposer.commit([removeRow("tasks", t.task("a"))]);
+    expect([...readAssignments(t.store.view(), "n2").networks.keys()]).toEqual([]);
   });
 
   test.each<[string, Partial<Task>, string, boolean | null]>([

@@ -72,13 +72,17 @@ const emptySet: AssignmentSet = {
 
 /**
  * Returns the ingress network if a service publishes an ingress port, because every node then needs
- * it. Otherwise returns null.
+ * it. The tasks of a removed service still answer their clients while they stop, so they count too.
+ * Otherwise returns null.
  */
 export function activeIngressNetwork(view: View): Network | null {
   const ingress = ingressNetwork(view);
   if (ingress === null) return null;
-  const isPublished = view.table("services").by("network", ingress.id).next().done !== true;
-  return isPublished ? ingress : null;
+  const users = [
+    view.table("services").by("network", ingress.id),
+    view.table("tasks").by("network", ingress.id),
+  ];
+  return users.some((rows) => rows.next().done !== true) ? ingress : null;
 }
 
 type TasksAndDependencies = Pick<MutableAssignments, "tasks" | "networks" | "secrets" | "configs">;
