@@ -107,7 +107,8 @@ export class IssuerFixture {
     const openTransport = () => {
       const transport = new Transport({});
       const send: Transport["send"] = async (request, tls) => {
-        const response = await this.intercept(request, () => transport.send(request, tls));
+        const sendOn = async () => refuseReuse(request, await transport.send(request, tls));
+        const response = await this.intercept(request, sendOn);
         if (request.method !== "HEAD") this.requests.push(request);
         if (response.status === 201 && request.url.endsWith("/order-plz")) this.orderCount++;
         return response;
@@ -187,6 +188,18 @@ export class IssuerFixture {
   failure(name: string, count: number): Promise<Issuance> {
     return this.until(name, ({ issuance }) => issuance?.failureCount === count && issuance);
   }
+}
+
+/**
+ * Pebble reuses one valid authorization in a hundred, even if it is told to reuse none. Such an order
+ * needs no challenge, so this makes the client send it again.
+ */
+async function refuseReuse({ url }: HttpRequest, response: HttpResponse): Promise<HttpResponse> {
+  if (response.status !== 201 || !url.endsWith("/order-plz")) return response;
+  const order = JSON.parse(await readBody(response));
+  return order.status === "ready"
+    ? respond(400, { type: "urn:ietf:params:acme:error:badNonce" })
+    : { ...response, body: respond(201, order).body };
 }
 
 export function respond(
