@@ -1,7 +1,7 @@
 /** The notice that `docker service ps`, `shoal service explain` and the dashboard show for a task. */
 
 import { madeRoomFor } from "./mentions.ts";
-import { displaySlot, isSuspended, type Task } from "./task.ts";
+import { displaySlot, isDiscarded, isSuspended, type Task } from "./task.ts";
 import { isBefore } from "./task-state.ts";
 import { describeVolumes, isSeparatedFromData } from "./task-volumes.ts";
 
@@ -46,6 +46,6 @@ function stopNotice(task: Task): string | null {
   if (stopReason === "job-timeout") return "stopped because the run exceeded shoal.job.timeout";
   if (stopReason === "node-blocked") return "withdrawn because its node could not start it";
   // A task on a silent node has no notice, so that API clients see the same as with Docker.
-  if (stopReason !== "original-returned" || isSuspended(task)) return null;
+  if (!isDiscarded(task) || isSuspended(task)) return null;
   return "stopped because the node of the original task came back";
 }

@@ -411,6 +411,11 @@ export interface Task extends Stored {
   readonly attached?: AttachedContainer;
 }
 
+/** Returns true for a replacement that was stopped because the original task came back. */
+export function isDiscarded({ stopReason }: Pick<Task, "stopReason">): boolean {
+  return stopReason === "original-returned";
+}
+
 /** Returns true if the task continues when its silent node returns in time. */
 export function isSuspended({ suspension, desired, status }: Task): boolean {
   return suspension != null && desired === "shutdown" && !isTerminal(status.state);

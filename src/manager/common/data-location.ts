@@ -5,7 +5,7 @@
 
 import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
-import type { DataLocation, Task } from "../../model/task.ts";
+import { type DataLocation, isDiscarded, type Task } from "../../model/task.ts";
 import { localVolumes } from "../../model/task-volumes.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
@@ -21,7 +21,7 @@ export function dataLocation(service: Service, slot: number, view: View): DataLo
   const volumeNames = slot === 0 ? [] : unmanagedVolumes(service, slot, view);
   if (volumeNames.length === 0) return null;
   const tasks = [...view.table("tasks").by("slot", `${service.id}/${slot}`)].filter(
-    ({ stopReason }) => stopReason !== "original-returned",
+    (task) => !isDiscarded(task),
   );
   const candidates = [
     service.dataLocations?.[slot],

@@ -14,7 +14,7 @@ import {
   usesStartFirstOnShutdown,
 } from "../../model/placement-labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import { compareAge, isSuspended, slotKey, type Task } from "../../model/task.ts";
+import { compareAge, isDiscarded, isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import { clockSkewMsMax, stopMarginMs } from "./limits.ts";
@@ -88,7 +88,7 @@ export function buildSlot(key: string, rows: readonly Task[]): Slot {
     tasks,
     live: kept.filter(isLive),
     suspended: kept.filter(isSuspended),
-    newest: kept.findLast(({ stopReason }) => stopReason !== "original-returned") ?? null,
+    newest: kept.findLast((task) => !isDiscarded(task)) ?? null,
   };
 }
 

@@ -1,6 +1,6 @@
 /** Decides which tasks belong to the current update of a service. */
 import type { Service } from "../../model/service.ts";
-import type { Task } from "../../model/task.ts";
+import { isDiscarded, type Task } from "../../model/task.ts";
 
 /** Returns true if the current update or rollback, or a restart during it, created the task. */
 export function isCreatedByUpdate(task: Task, { specVersion, updateStatus }: Service): boolean {
@@ -19,5 +19,5 @@ export function isCreatedByUpdate(task: Task, { specVersion, updateStatus }: Ser
  * returning task of a silent node does not, because that task may have the earlier spec.
  */
 export function isAttemptOfUpdate(task: Task, service: Service): boolean {
-  return task.stopReason !== "original-returned" && isCreatedByUpdate(task, service);
+  return !isDiscarded(task) && isCreatedByUpdate(task, service);
 }

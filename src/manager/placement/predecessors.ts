@@ -1,7 +1,7 @@
 /** Tells the scheduler which task a new task of an update replaces. */
 
 import { compareCreation } from "../../model/stored.ts";
-import { slotKey, type Task } from "../../model/task.ts";
+import { isDiscarded, slotKey, type Task } from "../../model/task.ts";
 import { isActive, isFailure } from "../../scheduler/node-view.ts";
 import type { PendingTask } from "../../scheduler/vacancies.ts";
 import type { View } from "../../store/types.ts";
@@ -28,16 +28,23 @@ function findPredecessor(task: Task, view: View): Task | null {
   if (task.startNotBefore === null || task.replaces !== undefined || task.nodeId !== null)
     return null;
   const placed = listSlot(task, view)
-    .filter(({ nodeId, stopReason }) => nodeId !== null && stopReason !== "original-returned")
+    .filter((other) => other.nodeId !== null && !isDiscarded(other))
     .sort(compareCreation);
   // A task that has outlived a failed update is not the newest of its slot.
   const previous =
     placed.findLast(
       ({ status, specVersion }) => status.state === "running" || specVersion === task.specVersion,
     ) ?? placed.at(-1);
-  if (previous === undefined || isFailure(previous)) return null;
+  if (previous === undefined || isFailure(previous) || isFallback(previous, placed)) return null;
   const isForced = previous.spec.forceUpdate !== task.spec.forceUpdate;
   return previous.specVersion === task.specVersion || isForced ? null : previous;
+}
+
+/** Returns true if the task has its node only because its version has failed on a preferred one. */
+function isFallback({ nodeId, specVersion }: Task, slot: readonly Task[]): boolean {
+  return slot.some(
+    (other) => isFailure(other) && other.specVersion === specVersion && other.nodeId !== nodeId,
+  );
 }
 
 function countLeavingTasks(serviceId: string, nodeId: string, view: View): number {

@@ -107,6 +107,21 @@ test.each([
   expect(cluster.nodesOf("web")).toEqual([nodeId]);
 });
 
+test("a new version is tried on the idle node on which the old one has failed", async () => {
+  const cluster = new PlacedCluster();
+  await cluster.create("other", spec(3, {}, placedBy("node.id==m1")));
+  const end = { afterMs: 0, state: "failed" } as const;
+  const fails = (task: Task) =>
+    task.nodeId === "w1" && task.spec.container.image !== newImage.container.image;
+  cluster.world.plan = { ...healthyPlan, end: (task) => (fails(task) ? end : null) };
+  await cluster.create("web", spec(1, {}, placedBy("node.id!=w2")));
+  await cluster.world.clock.advance(updateMs);
+  expect(cluster.nodesOf("web")).toEqual(["m1"]);
+  update(cluster, "web", newImage);
+  await cluster.world.clock.advance(updateMs);
+  expect(cluster.nodesOf("web")).toEqual(["w1"]);
+});
+
 test("a start-first update still counts the old task for the limit of replicas per node", async () => {
   const cluster = new PlacedCluster();
   const placement = { ...placedBy().placement, maxReplicas: 1 };
