@@ -3,7 +3,7 @@
 import type { LossForecast } from "../backend/nodes.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
-import { filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import type { Node } from "../model/node.ts";
 import { isAsleep } from "../model/sleep.ts";
 import type { Task } from "../model/task.ts";
@@ -107,12 +107,12 @@ function* listSleptTasks(view: View): Steps<readonly Task[]> {
 
 /** Returns the pending tasks that have data in ordinary volumes. Each names the node of its data. */
 function* listWaitingTasks(view: View): Steps<readonly Task[]> {
-  const tasks = yield* mapInSteps(view.table("tasks").by("state", "pending"), (task) =>
-    task.data !== undefined && !task.oneOff && isLive(task)
-      ? [{ ...task, nodeId: task.data.nodeId }]
-      : [],
-  );
-  return tasks.flat();
+  const tasks: Task[] = [];
+  yield* eachInSteps(view.table("tasks").by("state", "pending"), (task) => {
+    if (task.data === undefined || task.oneOff || !isLive(task)) return;
+    tasks.push({ ...task, nodeId: task.data.nodeId });
+  });
+  return tasks;
 }
 
 function detectionMs(view: View, losesLeader: boolean): number {
