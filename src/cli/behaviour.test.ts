@@ -309,6 +309,13 @@ it("refuses a removal that is not confirmed", async () => {
   expect((await runCli(["machine", "-s", storage, "rm", "a"], {})).code).toBe(1);
 });
 
+it("does not claim to have removed a machine that does not exist", async () => {
+  const storage = mkdtempSync(join(tmpdir(), "shoal-cli-none-"));
+  onTestFinished(() => rmSync(storage, { recursive: true, force: true }));
+  const { code, out } = await runCli(["machine", "-s", storage, "rm", "-f", "a"], {});
+  expect([code, out.trimEnd().split("\n").at(-1)]).toEqual([0, "There is no machine a"]);
+});
+
 it("adds the machine's address to NO_PROXY only once", () => {
   expect(noProxy({}, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });
   expect(noProxy({ no_proxy: "a,b" }, "10.0.0.1")).toEqual({ no_proxy: "a,b,10.0.0.1" });

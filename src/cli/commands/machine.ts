@@ -228,8 +228,8 @@ const rm: CommandSpec = {
     printLine(cli, "WARNING: This action will delete both local reference and remote instance.");
     if (!(await confirmAction(cli, flags))) return 1;
     return await forEachMachine(cli, args, async (name) => {
-      await machines.remove(name, flags.isEnabled("force"));
-      printLine(cli, `Successfully removed ${name}`);
+      const existed = await machines.remove(name, flags.isEnabled("force"));
+      printLine(cli, existed ? `Successfully removed ${name}` : `There is no machine ${name}`);
     });
   },
 };

@@ -267,11 +267,12 @@ export class Machines {
 
   /**
    * Removes a machine in any state, and can be retried after a failure. With `force`, the record is
-   * removed even if the cleanup fails.
+   * removed even if the cleanup fails, and the result is false if there was no such machine.
    */
-  async remove(name: string, force: boolean): Promise<void> {
+  async remove(name: string, force: boolean): Promise<boolean> {
     checkMachineName(name);
-    await this.store.withMachineLock(name, async () => {
+    return await this.store.withMachineLock(name, async () => {
+      const exists = (await this.store.names()).includes(name);
       let record: MachineRecord | null = null;
       try {
         record = await this.store.find(name);
@@ -279,7 +280,7 @@ export class Machines {
         if (!force) throw error;
       }
       if (record === null) {
-        if (!force && !(await this.store.names()).includes(name)) await this.store.get(name);
+        if (!force && !exists) await this.store.get(name);
         await this.store.rejectForeignDirectory(name);
       } else {
         try {
@@ -300,6 +301,7 @@ export class Machines {
         for (const driver of this.#drivers) await driver.removeShared();
         await this.store.removeNetwork();
       });
+      return exists;
     });
   }
 
