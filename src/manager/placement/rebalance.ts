@@ -4,12 +4,12 @@
  */
 
 import { after, type InstantMs } from "../../lib/clock.ts";
-import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
+import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import { isSticky, parseAffinityRules, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
-import type { Task } from "../../model/task.ts";
+import { compareAge, type Task } from "../../model/task.ts";
 import { failureWindowMs } from "../../scheduler/node-view.ts";
 import { type PlannedMove, planMoves } from "../../scheduler/rebalance.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
@@ -105,7 +105,8 @@ export function* planRebalance(
       const replacement = { ...task, spec: service.spec.task, specVersion: service.specVersion };
       tasks.push(toScheduledTask(view, replacement));
     });
-    movable.push({ tasks, max: getServiceMax(service) });
+    // The oldest task of a node moves first, because a prediction reads rows in another order.
+    movable.push({ tasks: yield* sortInSteps(tasks, compareAge), max: getServiceMax(service) });
   }
   const moves = yield* planMoves(movable, yield* nodeViewsInSteps(view, now), movesMax);
   return moves.flatMap((move) => {
