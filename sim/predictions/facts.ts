@@ -150,16 +150,22 @@ export function predictedLoss({ tasks }: LossForecast): Facts {
 }
 
 export function actualLoss(change: Change, nodeId: string): Facts {
-  const lost = [...change.before.values()].filter((task) => isLive(task) && task.nodeId === nodeId);
-  return [...new Set([...lost, ...evictedTasks(change)])].map((task) => {
+  const live = [...change.before.values()].filter(isLive);
+  const lost = live.filter((task) => task.nodeId === nodeId);
+  // A pending task whose data is on the node is affected too.
+  const waiting = live
+    .filter((task) => isPending(task) && task.data?.nodeId === nodeId)
+    .filter((task) => !lost.some((other) => slotName(other) === slotName(task)));
+  return [...new Set([...lost, ...waiting, ...evictedTasks(change)])].map((task) => {
+    const isWaiting = waiting.includes(task);
     const successor = [...change.after.values()].findLast(
       (other) =>
-        other.id !== task.id &&
+        (isWaiting || other.id !== task.id) &&
         slotName(other) === slotName(task) &&
         ((isLive(other) && other.status.state === "running") ||
           (other.status.state === "complete" && !change.before.has(other.id))),
     );
-    return `${shortName(task)} from ${host(task.nodeId)} to ${nodeOf(successor)}`;
+    return `${shortName(task)} from ${host(isWaiting ? nodeId : task.nodeId)} to ${nodeOf(successor)}`;
   });
 }
 

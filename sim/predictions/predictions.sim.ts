@@ -5,8 +5,11 @@ import { kinds } from "./episode.ts";
 import { features } from "./features.ts";
 import { judgeSeed } from "./proof.ts";
 
-/** Together, these few swarms contain every feature twice. */
-const shortSeeds = [82, 93, 94, 141, 182, 256];
+/**
+ * Together, the first six swarms contain every feature twice. In 396 a task waits for the data on a
+ * node that is lost, and in 491 a rebalance takes two rounds.
+ */
+const shortSeeds = [82, 93, 94, 141, 182, 256, 396, 491];
 const range =
   process.env["PREDICTION_SEEDS"] ?? (process.env["SHOAL_LONG_TESTS"] === "1" ? "1-500" : null);
 const [first = 0, last = 0] = range?.split("-").map(Number) ?? [];
