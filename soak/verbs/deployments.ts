@@ -208,9 +208,14 @@ const exportStack: Verb = {
     // The export warns of a service that was created by hand with settings that no file can express.
     const isInexpressible = (name: string) =>
       `${exported.out}${exported.err}`.includes(`service ${name}: a stack file cannot express`);
+    // It also warns of a user namespace that only a rule of the swarm has given to a service.
+    const isWarnedOf = (name: string, { Field }: { Field: string }) =>
+      Field === "Labels.shoal.userns.source" &&
+      exported.out.includes(`service ${name}: its user namespace does not come from a label`);
     const changed = plan?.Services.find(
       ({ Name, Changes }) =>
-        !Changes.every(isLifted) && !(Name.endsWith("_fix") && isInexpressible(Name)),
+        !Changes.every((change) => isLifted(change) || isWarnedOf(Name, change)) &&
+        !(Name.endsWith("_fix") && isInexpressible(Name)),
     );
     if (plan !== null && changed === undefined) return;
     const details = JSON.stringify(changed) ?? err;
