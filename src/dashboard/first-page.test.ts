@@ -110,6 +110,8 @@ describe.runIf(canRun)("the first page", { timeout }, () => {
     await pressOn("[name=replicas]");
     await untilFocused("dialog button");
     await browser.pressKey("Escape");
+    // The page removes a closed dialog one frame later, and focuses its opener once more.
+    await browser.until(`document.querySelector("dialog") === null`);
     await untilFocused("[name=replicas]");
     await pressOn(".tabs a:last-child");
     await untilFocused(".tabs a[aria-current]:last-child");
