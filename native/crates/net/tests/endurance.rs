@@ -3,7 +3,7 @@
 mod common;
 
 use common::network::Network;
-use common::servers::{Server, ask};
+use common::servers::{Server, ask, wait_until_free};
 use common::{Fixture, apply_all, can_run, inside, run};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -173,8 +173,7 @@ fn a_restarted_core_adopts_everything_and_breaks_no_connection() {
         json!([{"op": "port-remove", "protocol": "tcp", "port": 8080}]),
     );
     talk();
-    let taken = inside(&hosts[0], || Ok(TcpListener::bind("0.0.0.0:8080").is_err()));
-    assert!(!taken, "the port is free");
+    wait_until_free(&hosts[0], 8080);
     drop(two);
 }
 

@@ -3,7 +3,7 @@
 mod common;
 
 use common::network::Network;
-use common::servers::{Server, ask, udp};
+use common::servers::{Server, ask, udp, wait_until_free};
 use common::{apply, apply_all, can_run, inside, run};
 use serde_json::{Value, json};
 use std::io;
@@ -185,7 +185,7 @@ fn a_port_has_only_one_owner() {
             json!([{"op": "port-remove", "protocol": "tcp", "port": 8001}]),
         );
     }
-    listen(8001).unwrap();
+    wait_until_free(h1, 8001);
 }
 
 #[test]

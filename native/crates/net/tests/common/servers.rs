@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const WAIT: Duration = Duration::from_secs(3);
 
@@ -72,6 +72,16 @@ pub fn ask(from: &Path, to: &str) -> io::Result<String> {
             }),
         )
     })
+}
+
+/// Waits until a TCP port can be bound. A program that another test is starting holds a copy of
+/// every socket of this process until its `exec`, so a port can outlive its removal by a moment.
+pub fn wait_until_free(namespace: &Path, port: u16) {
+    let deadline = Instant::now() + WAIT;
+    while let Err(error) = inside(namespace, || Ok(TcpListener::bind(("0.0.0.0", port)))) {
+        assert!(Instant::now() < deadline, "port {port} is in use: {error}");
+        thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// Binds a UDP socket inside a namespace.
