@@ -10,7 +10,7 @@ import { currentPackage, earlierPackage, layeredImage } from "./artifacts.ts";
 import { eventually, Guest, once, removeGuests, storage } from "./guest.ts";
 import { installPackage, ufwCommands, webPort } from "./steps.ts";
 
-const lastRelease = "5d212bb8";
+const lastRelease = "f9684651";
 const requestIntervalMs = 1_000;
 const requestMsMax = 30_000;
 const commandMsMax = 3_000_000;

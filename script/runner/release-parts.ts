@@ -3,7 +3,13 @@ import { createHash } from "node:crypto";
 import { seedLimit } from "./request.ts";
 
 /** The commits from which a swarm can be upgraded. */
-export const releasedCommits: readonly string[] = ["52d8ce6", "1740eea", "6f0cfbd0", "5d212bb8"];
+export const releasedCommits: readonly string[] = [
+  "52d8ce6",
+  "1740eea",
+  "6f0cfbd0",
+  "5d212bb8",
+  "f9684651",
+];
 
 export interface Part {
   readonly name: string;
@@ -70,14 +76,14 @@ export function listParts(layout: Layout, isExhaustive: boolean): readonly Part[
     part("native", 6, `${test} native`, isNative),
     ...clusterGroups.map(({ name, minutes, folders }) => cluster(name, minutes, folders)),
     cluster("other", 19, [...new Set(otherFolders)].sort()),
-    ...releasedCommits.map((commit) => part(`upgrade-${commit}`, 2, `script/upgrade ${commit}`)),
+    ...releasedCommits.map((commit) => part(`upgrade-${commit}`, 1, `script/upgrade ${commit}`)),
     ...[client("docker-py", 3), client("dockerode", 1), client("compose", 2)],
     client("pre-start", 1),
     ...[client("ansible", null), client("testcontainers", null)],
-    part("differential", 2, `script/conformance differential --seeds ${pick(20, 300)}`),
+    part("differential", 1, `script/conformance differential --seeds ${pick(20, 300)}`),
     part("faults", 3, `script/faults --from ${seed} --seeds 1`),
     part("fuzz", null, "script/fuzz --minutes 1", isNative),
-    part("soak-simulator", 2, `script/soak --simulator --seed ${seed} --seeds ${pick(40, 400)}`),
+    part("soak-simulator", 6, `script/soak --simulator --seed ${seed} --seeds ${pick(40, 400)}`),
     part("soak", 6, `script/soak --seed ${seed} --minutes ${pick(5, 30)}`),
     ...layout.otherHostsParts.map((name) => hosts(name, name === "https" ? 10 : null, name)),
     hosts("servers", null, layout.serverParts.join(" ")),
