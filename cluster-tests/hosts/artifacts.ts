@@ -32,7 +32,10 @@ export async function earlierPackage(commit: string): Promise<string> {
   const earlier = await must("bash", ["-c", `cd "$0"; ${script}`, checkout, commit], {
     timeoutMs: 3 * stepMs,
   });
-  await rename(await buildPackage(earlier, commit, { PATH: hostPath }), file);
+  const env = { PATH: hostPath };
+  // The build has used this checkout's Node.js. A release that pins one installs its own now.
+  await must(join(earlier, "script/setup"), [], { env, timeoutMs: stepMs });
+  await rename(await buildPackage(earlier, commit, env), file);
   return file;
 }
 
