@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { currentLevel, featureLevels } from "./feature-level.ts";
 
 /** Add the current level to this list when it has been released. */
-const releasedLevels = [1, 2, 7, 15];
+const releasedLevels = [1, 2, 7, 15, 16];
 
 test("a release has at most one new feature level", () => {
   expect(currentLevel).toBeLessThanOrEqual(Math.max(...releasedLevels) + 1);

@@ -66,11 +66,13 @@ export const featureLevels = {
   userNamespaces: 16,
   /** Snapshots and backups in which the tasks are packed. */
   packedSnapshots: 16,
+  /** One writer for a database, and the data and records that outlive the edits of a project. */
+  safeEdits: 17,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.labelNames;
+export const currentLevel: FeatureLevel = featureLevels.safeEdits;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {
