@@ -25,7 +25,8 @@ import type { Service } from "../model/service.ts";
 import { slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import { localVolumes } from "../model/task-volumes.ts";
-import { writtenSources, writtenVolumeNames } from "../model/volume-writers.ts";
+import { writtenSources } from "../model/volume-writers.ts";
+import { listWrittenData } from "../model/written-data.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export const indexedContainerDigits = 2;
@@ -197,11 +198,13 @@ export const tableIndexes: TableIndexes = {
       },
     },
     exclusive: { unique: null, indexValues: exclusiveKeys },
-    // The volumes that a task writes to, until it has both ended and been replaced.
+    // The volumes and host paths that a task writes to, until it has both ended and been replaced.
     "writes-volume": {
       unique: null,
       indexValues: (row: Task) =>
-        isTerminal(row.status.state) && isTerminal(row.desired) ? [] : writtenVolumeNames(row),
+        isTerminal(row.status.state) && isTerminal(row.desired)
+          ? []
+          : listWrittenData(row.spec.container, row),
     },
     // The only value is "yes", for assigned tasks that have a lease and have not ended.
     leased: { unique: null, indexValues: (row: Task) => (holdsLease(row) ? ["yes"] : []) },

@@ -14,6 +14,7 @@ import { meetsConstraints } from "../common/constraints.ts";
 import { dataLocation } from "../common/data-location.ts";
 import { isDirty } from "../common/dirty.ts";
 import { isLive, type Slot } from "../common/slots.ts";
+import { handsOverData } from "../common/succession.ts";
 import { findVolumeNodeId } from "../common/task-volumes.ts";
 import { slotHasOneWriter } from "../common/writers.ts";
 import { homeNodeId } from "./homes.ts";
@@ -24,7 +25,8 @@ import { homeNodeId } from "./homes.ts";
  * task waiting for the other.
  */
 export function canStartFirst(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
-  if (slotHasOneWriter(service, slot.number, view)) return false;
+  if (slotHasOneWriter(service, slot.number, view) || handsOverData(service, slot, view))
+    return false;
   const volumeNodeId = findVolumeNodeId(service, slot.number, view);
   const dataNodeId = volumeNodeId ?? dataLocation(service, slot.number, view)?.nodeId;
   const dataNode = view.table("nodes").get(dataNodeId ?? "");

@@ -17,6 +17,7 @@ import type { View } from "../../store/types.ts";
 import { describeDiskHold, findDiskHold } from "../common/disk-hold.ts";
 import { describeLostData, findLostData } from "../common/lost-data.ts";
 import { isLive } from "../common/slots.ts";
+import { successionWaitReason } from "../common/succession.ts";
 import { writerWaitReason } from "../common/writers.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
 import { exclusiveWaitReason } from "./exclusive-hold.ts";
@@ -29,7 +30,10 @@ export type Hold =
 
 /** Returns the hold on a task, or null if the scheduler may place it freely. */
 export function findHold(task: Task, view: View): Hold | null {
-  const exclusiveReason = exclusiveWaitReason(task, view) ?? writerWaitReason(task, view);
+  const exclusiveReason =
+    exclusiveWaitReason(task, view) ??
+    writerWaitReason(task, view) ??
+    successionWaitReason(task, view);
   if (exclusiveReason !== null) return waitHold(exclusiveReason);
   const service = view.table("services").get(task.serviceId);
   if (service === undefined || task.oneOff?.kind === "pull") return null;

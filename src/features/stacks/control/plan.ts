@@ -51,6 +51,7 @@ import {
   ScratchStore,
 } from "./rehearsal.ts";
 import { archiveSpec } from "./service-revisions.ts";
+import { checkSuccessions } from "./succession.ts";
 import { compareTasks, noTaskChanges, type TaskChanges } from "./task-changes.ts";
 
 export interface PlanContext extends StepContext {
@@ -130,6 +131,11 @@ export function* collectWarnings(
   steps: readonly RehearsedStep[],
   now: InstantMs,
 ): Steps<string[]> {
+  checkSuccessions(
+    view,
+    written,
+    steps.map(({ step }) => step),
+  );
   const warnings: string[] = [];
   const copies = new Set<string>();
   for (const { step, id } of steps) {

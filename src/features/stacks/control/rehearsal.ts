@@ -30,6 +30,7 @@ import {
   type StepContext,
   type StepDecision,
 } from "./deployment-steps.ts";
+import { findFirstEarlySuccessor } from "./succession.ts";
 
 /** The tables that no step and no scheduling decision reads. */
 const unusedTables: readonly TableName[] = [
@@ -77,7 +78,8 @@ export class ScratchStore {
 /**
  * Applies the steps, and returns them in an order in which they succeed. Only the end state has to
  * be valid: a service that fails is tried again after the others, which may release the port or the
- * quota that it needs, and the services that still fail are written together.
+ * quota that it needs, and the services that still fail are written together. So are those that hand
+ * data over, so that no state gives it to both.
  */
 export function* rehearseSteps(
   scratch: ScratchStore,
@@ -93,7 +95,9 @@ export function* rehearseSteps(
       ? { spec: step.spec, before: findSpec(step.spec.name) }
       : [],
   );
-  let pending = withAutomaticPortsLast(steps);
+  const ordered = withAutomaticPortsLast(steps);
+  const jointStart = findFirstEarlySuccessor(scratch.view(), context.stack, ordered);
+  let pending = ordered.slice(0, jointStart);
   for (let pass = 0; pass < 2; pass += 1) {
     const failed: DeploymentStep[] = [];
     for (const step of pending) {
@@ -107,7 +111,9 @@ export function* rehearseSteps(
     }
     pending = failed;
   }
-  rehearsed.push(...(yield* rehearseTogether(scratch, pending, context)));
+  rehearsed.push(
+    ...(yield* rehearseTogether(scratch, [...pending, ...ordered.slice(jointStart)], context)),
+  );
   for (const { spec, before } of changes) {
     for (const hooks of hooksOf(scratch.view(), "admission")) {
       hooks.checkDeployedService?.(scratch.view(), spec, before);

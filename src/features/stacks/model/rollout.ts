@@ -1,5 +1,6 @@
 /** The progress of an atomic deployment. It is stored in the revision, so a new leader continues it. */
 import type { InstantMs } from "../../../lib/clock.ts";
+import type { ServiceSpec } from "../../../model/service.ts";
 
 export type RolloutPhase =
   /** The manager that received the request is still writing the services. */
@@ -29,10 +30,20 @@ export interface Rollout {
   readonly watched: readonly string[];
   /** The IDs of the services that are removed when all else has succeeded. */
   readonly removals: readonly string[];
+  /** The services that give their data to others. In a restoration, those that it creates again. */
+  readonly handovers?: readonly Handover[];
   readonly backups: readonly RolloutBackup[];
   readonly failure?: RolloutFailure;
   /** Why the leader could not return the stack to the last good revision. */
   readonly restoreError?: string;
+}
+
+export interface Handover {
+  readonly name: string;
+  /** The names of the services that start only when this one has stopped writing. */
+  readonly successors: readonly string[];
+  /** The archived spec of a service that is removed, with which a failure brings it back. */
+  readonly spec: ServiceSpec | null;
 }
 
 export interface RolloutBackup {

@@ -24,6 +24,7 @@ import { checkWrite, type RehearsedStep } from "../rehearsal.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import { measureJson } from "../service-revisions.ts";
 import { listEarlyJobs } from "./gates.ts";
+import { planHandovers } from "./handovers.ts";
 
 export interface AtomicRequest {
   readonly stack: string;
@@ -45,8 +46,13 @@ export function planRollout(
     one.step.kind === "service" ? { ...one, spec: one.step.spec } : [],
   );
   const current = [...view.table("services").by("stack", stack)].map(({ spec }) => spec);
+  const handovers = planHandovers(
+    view,
+    stack,
+    rehearsed.map(({ step }) => step),
+  );
   if (
-    [current, services.map(({ spec }) => spec)].some(
+    [current, [...services.map(({ spec }) => spec), ...handovers]].some(
       (specs) => measureJson(specs) > stackRevisionBytesMax,
     )
   ) {
@@ -69,6 +75,7 @@ export function planRollout(
     defined: services.map(({ step }) => step.name),
     watched: services.filter(isWatched).map(({ step }) => step.name),
     removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
+    ...(handovers.length > 0 && { handovers }),
     backups: (backup?.names ?? []).map((volume) => ({ volume, jobId: null, snapshotId: null })),
   };
   const warnings = [

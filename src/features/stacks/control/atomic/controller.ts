@@ -1,11 +1,11 @@
 /** Drives the atomic deployment of a stack through its phases, and undoes it if one fails. */
+
 import { after, type InstantMs, laterInstant } from "../../../../lib/clock.ts";
 import type { Steps } from "../../../../lib/steps.ts";
 import { type Controller, inSteps } from "../../../../manager/common/controller.ts";
 import { progressDeadlineMs } from "../../../../manager/common/limits.ts";
 import { DecisionBuilder, setDesiredState } from "../../../../manager/common/rows.ts";
 import { isInFuture } from "../../../../manager/common/slots.ts";
-import { removeService } from "../../../../manager/control/services.ts";
 import { listOneOffTasks } from "../../../../manager/one-off/one-off-task.ts";
 import { findCheckJob } from "../../../../model/canary.ts";
 import { readLabel, shoalLabels } from "../../../../model/labels.ts";
@@ -17,11 +17,11 @@ import { getStack } from "../../../access/model/user.ts";
 import type { StackRevision } from "../../model/revision.ts";
 import { isActivePhase, type RolloutPhase, writingPauseMsMax } from "../../model/rollout.ts";
 import { findStackService } from "../deployment-steps.ts";
-import { recordRevisions } from "../service-revisions.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 import { backUpVolumes } from "./backup.ts";
 import { combine, type PhaseResult, type RolloutContext, updateRollout } from "./context.ts";
 import { awaitsUpdate, closeGate, openGate, runSteps } from "./gates.ts";
+import { removePredecessors, removeServices } from "./handovers.ts";
 import { pullImages } from "./images.ts";
 import { beginRestoration, continueRestoration } from "./restore.ts";
 import { judgeService } from "./verdict.ts";
@@ -110,7 +110,7 @@ function* advance(context: RolloutContext): Steps {
   if (result === "waiting") return;
   if (result !== "done") {
     builder.add([updateRollout(context, { phase: "failing", failure: result })]);
-  } else if (rollout.phase !== "update" || prune(context)) {
+  } else if (rollout.phase !== "update" || removeServices(context, rollout.removals)) {
     builder.add([updateRollout(context, { phase: findNextPhase(context) })]);
   }
 }
@@ -168,6 +168,7 @@ function* runPhase(context: RolloutContext, verdicts: "done" | "waiting"): Steps
       const checkJobs = listCheckJobs(context.view, revision.stack);
       const gates = services
         .filter((service) => checkJobs.has(service) || !awaitsUpdate(context, service))
+        .filter((service) => removePredecessors(context, service))
         .flatMap((service) => openGate(service, now) ?? []);
       for (const gate of gates) builder.add([checkRow("stackRevisions", revision), gate]);
       return gates.length > 0 ? "waiting" : verdicts;
@@ -189,15 +190,4 @@ function findStepsDeadline({ rollout, services }: RolloutContext): InstantMs {
 function findNextPhase({ rollout: { phase, backups } }: RolloutContext): RolloutPhase {
   if (phase === "images") return backups.length > 0 ? "backup" : "steps";
   return phase === "backup" ? "steps" : phase === "steps" ? "update" : "succeeded";
-}
-
-/** Removes the services that the file no longer has. Returns true once they are gone. */
-function prune({ revision, rollout, view, now, builder }: RolloutContext): boolean {
-  const ids = rollout.removals.filter((id) => view.table("services").get(id) !== undefined);
-  for (const id of ids) {
-    const { group } = removeService(view, id);
-    const history = recordRevisions(view, group, revision, now);
-    builder.add([checkRow("stackRevisions", revision), ...group, ...history]);
-  }
-  return ids.length === 0;
 }

@@ -1,4 +1,5 @@
 /** Lets the services of an atomic deployment run their steps, and then start their tasks. */
+
 import type { InstantMs } from "../../../../lib/clock.ts";
 import {
   hasCompleted,
@@ -6,6 +7,7 @@ import {
   listAwaitedJobs,
   listDependencies,
 } from "../../../../manager/common/dependencies.ts";
+import { slotHasOneWriter } from "../../../../manager/common/writers.ts";
 import { hasOutdatedTasks } from "../../../../manager/control/rollback-target.ts";
 import { readCanaryPolicy } from "../../../../model/canary.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
@@ -13,6 +15,7 @@ import { updateRow } from "../../../../store/actions.ts";
 import type { Action, View } from "../../../../store/types.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { RolloutContext } from "./context.ts";
+import { listUpdatedPredecessors, removePredecessors } from "./handovers.ts";
 
 /** Returns the jobs that run before any task is replaced: those that any service of the stack awaits. */
 export function listEarlyJobs(view: View, stack: string): readonly Service[] {
@@ -24,7 +27,8 @@ export function listEarlyJobs(view: View, stack: string): readonly Service[] {
  * Starts the steps and the awaited jobs, with those of their dependencies that have no running task
  * to replace. Returns true once all have succeeded.
  */
-export function runSteps({ revision, services, view, now, builder }: RolloutContext): boolean {
+export function runSteps(context: RolloutContext): boolean {
+  const { revision, services, view, now, builder } = context;
   const watched = new Set(services);
   const jobs = new Set(listEarlyJobs(view, revision.stack).filter((job) => watched.has(job)));
   const needed = new Set([...jobs, ...services.filter(({ release }) => release?.nextStep != null)]);
@@ -35,8 +39,16 @@ export function runSteps({ revision, services, view, now, builder }: RolloutCont
       needed.add(dependency);
       early.add(dependency);
     }
+    for (const other of early.has(service) ? listUpdatedPredecessors(context, service) : []) {
+      needed.add(other);
+      early.add(other);
+    }
   }
   for (const service of services) {
+    // Other steps run beside the predecessor, as they do beside the old tasks of their own service.
+    const needsData =
+      early.has(service) || (needed.has(service) && slotHasOneWriter(service, 1, view));
+    if (needsData && !removePredecessors(context, service)) continue;
     const action = early.has(service) ? openGate(service, now) : beginSteps(service, now);
     if (action !== null) builder.add([action]);
   }

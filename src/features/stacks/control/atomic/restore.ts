@@ -5,16 +5,18 @@ import type { Steps } from "../../../../lib/steps.ts";
 import { withUpdatedSecrets } from "../../../../manager/common/updated-files.ts";
 import { sortByDependencies } from "../../../../model/depends-on.ts";
 import { checkRow, updateRow } from "../../../../store/actions.ts";
-import type { ActionGroup } from "../../../../store/types.ts";
+import type { ActionGroup, View } from "../../../../store/types.ts";
 import { findAuthorRights } from "../../../access/control/automatic-rollback.ts";
 import { withAccessRecords } from "../../../access/control/service-records.ts";
+import type { ArchivedSpec } from "../../model/revision.ts";
 import { type DeploymentStep, findStackService, type StepContext } from "../deployment-steps.ts";
 import { type RehearsedStep, rehearseSteps, ScratchStore } from "../rehearsal.ts";
 import { restoreFileNames } from "../restored-names.ts";
 import { readArchivedSpec, recordRevisions } from "../service-revisions.ts";
 import { beginStackRevision, finishStackRevision } from "../stack-revisions.ts";
-import { neverRan, planStackAbort } from "../stack-rollback.ts";
+import { neverRan, planStackAbort, type StackRollback } from "../stack-rollback.ts";
 import { type RolloutContext, updateRollout } from "./context.ts";
+import { listRemovedPredecessors } from "./handovers.ts";
 
 /** Adds the revision that undoes the deployment, as `shoal stack abort` does. */
 export function* beginRestoration(context: RolloutContext): Steps {
@@ -26,10 +28,13 @@ export function* beginRestoration(context: RolloutContext): Steps {
     return;
   }
   try {
-    const { target, steps: planned, isPartial } = planStackAbort(view, stack, now);
-    if (isPartial) throw neverRan(stack);
-    // A service that a user has removed, for example with its stack, stays removed.
-    const steps = planned.filter(({ name }) => findStackService(view, stack, name) !== undefined);
+    const removed = listRemovedPredecessors(context);
+    const { target, steps: planned } = planReturn(context, removed.length > 0);
+    const steps: DeploymentStep[] = [
+      // A service that a user has removed, for example with its stack, stays removed.
+      ...planned.filter(({ name }) => findStackService(view, stack, name) !== undefined),
+      ...removed.map((archived) => toStep(view, archived, target?.number ?? null)),
+    ];
     const rehearsed = yield* rehearse(context, steps);
     const services = steps.flatMap((step) => (step.kind === "service" ? step.spec : []));
     const restoration = {
@@ -39,6 +44,7 @@ export function* beginRestoration(context: RolloutContext): Steps {
       defined: services.map(({ name }) => name),
       watched: [],
       removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
+      handovers: removed.map(({ name }) => ({ name, successors: [], spec: null })),
       backups: [],
     } as const;
     const source = {
@@ -57,25 +63,46 @@ export function* beginRestoration(context: RolloutContext): Steps {
   }
 }
 
+/** A stack that another client has deployed has no earlier revision, but its predecessors have run. */
+function planReturn(
+  context: RolloutContext,
+  hasPredecessors: boolean,
+): Omit<StackRollback, "warnings"> {
+  const { revision, rollout, view, now } = context;
+  const { stack, number, meta } = revision;
+  const isNew = (name: string) =>
+    (findStackService(view, stack, name)?.meta.createdVersion ?? 0) > (meta.createdVersion ?? 0);
+  if (hasPredecessors && number === 1 && rollout.defined.every(isNew)) {
+    return {
+      target: null,
+      steps: rollout.defined.map((name) => ({ kind: "remove-service", name })),
+    };
+  }
+  const abort = planStackAbort(view, stack, now);
+  if (abort.isPartial) throw neverRan(stack);
+  return abort;
+}
+
+function toStep(view: View, archived: ArchivedSpec, number: number | null): DeploymentStep {
+  const spec = readArchivedSpec(view, withUpdatedSecrets(view, archived), number);
+  return { kind: "service", name: spec.name, spec, origin: "revision" };
+}
+
 /** Writes what still differs from the revision, so a write that has met a conflict is repeated. */
 export function* continueRestoration(context: RolloutContext): Steps {
   const { revision, rollout, view, now, builder } = context;
   const { stack, number, user, message, file } = revision;
   const removals = rollout.removals.flatMap((id) => view.table("services").get(id) ?? []);
-  const specs = (revision.services ?? []).filter(({ name }) => findStackService(view, stack, name));
+  const returning = new Set(rollout.handovers?.map(({ name }) => name));
+  const specs = (revision.services ?? []).filter(
+    ({ name }) => returning.has(name) || findStackService(view, stack, name),
+  );
   const stepContext = toStepContext(context);
   let groups: readonly ActionGroup[];
   try {
     const steps: DeploymentStep[] = [
       ...removals.map(({ spec: { name } }) => ({ kind: "remove-service", name }) as const),
-      ...sortByDependencies(specs).map((archived) => {
-        const spec = readArchivedSpec(
-          view,
-          withUpdatedSecrets(view, archived),
-          revision.rollbackTo,
-        );
-        return { kind: "service", name: spec.name, spec, origin: "revision" } as const;
-      }),
+      ...sortByDependencies(specs).map((spec) => toStep(view, spec, revision.rollbackTo)),
     ];
     const rehearsed = yield* rehearse(context, steps);
     // Each service is written once, even if its rollback pauses or a user changes it meanwhile.
@@ -85,6 +112,8 @@ export function* continueRestoration(context: RolloutContext): Steps {
     groups = rehearsed
       .filter((one) => one.group.length > 0 && isOpen(one))
       .map(({ group }) => group);
+    // A predecessor must not return while a conflict has left its successor in place.
+    if (returning.size > 0 && removals.length > 0) groups = groups.slice(0, removals.length);
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
     const failed = { ...rollout, phase: "failed", restoreError: error.message } as const;
