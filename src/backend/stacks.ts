@@ -2,6 +2,8 @@
 
 import type { ExpiryRequest } from "../features/expiry/model/lifetime.ts";
 import type { StackJson, StackRemovalJson } from "../features/expiry/model/stack-json.ts";
+import type { ReviewJson } from "../features/stacks/model/loss.ts";
+import type { LocalData, Origin } from "../features/stacks/model/origin.ts";
 import type {
   DeploymentJson,
   PlanJson,
@@ -26,12 +28,16 @@ export interface StackDefinition {
   readonly expires?: ExpiryRequest;
   /** The names of the services whose label `shoal.depends_on` stands for the key `depends_on` of a file. */
   readonly servicesWithDependsOn?: readonly string[];
+  readonly origin?: Origin | undefined;
+  readonly localData?: readonly LocalData[] | undefined;
 }
 
 export interface PlanOptions {
   /** Includes the values of environment variables and driver options. */
   readonly showValues: boolean;
   readonly signal: AbortSignal;
+  /** Includes the warnings of an atomic deployment. */
+  readonly isAtomic?: boolean;
 }
 
 export interface DeploymentOptions {
@@ -44,7 +50,20 @@ export interface DeploymentOptions {
   readonly file: string | null;
   /** Makes the leader deploy all services or none. It can back up the stack's volumes first. */
   readonly atomic?: { readonly wantsBackup: boolean } | undefined;
+  /** The IDs of the losses that the user has accepted. Any other is refused, unless this is absent. */
+  readonly acceptedLosses?: readonly string[] | undefined;
 }
+
+/** The change that a review is about. */
+export type ReviewedChange =
+  | {
+      readonly kind: "deploy";
+      readonly stack: StackDefinition;
+      /** True if the images have yet to be built, so that it is unknown which tasks are replaced. */
+      readonly isDraft: boolean;
+    }
+  | { readonly kind: "rollback"; readonly name: string; readonly revision: number | null }
+  | { readonly kind: "abort"; readonly name: string };
 
 export interface StackBackend extends DeploymentBackend, StackLifetimeBackend {}
 
@@ -61,6 +80,8 @@ export interface StackLifetimeBackend {
 export interface DeploymentBackend {
   /** Throws the same errors as `deploy`, and changes nothing. */
   plan(stack: StackDefinition, options: PlanOptions): Promise<PlanJson>;
+  /** Rehearses the change exactly as its own operation does, and changes nothing. */
+  review(change: ReviewedChange, options: DeploymentOptions): Promise<ReviewJson>;
   /** Validates all objects, and then writes them one by one. */
   deploy(stack: StackDefinition, options: DeploymentOptions): Promise<DeploymentJson>;
   planRollback(name: string, revision: number | null, options: PlanOptions): Promise<PlanJson>;

@@ -16,3 +16,19 @@ export async function confirmAction(cli: Cli, flags: Flags): Promise<boolean> {
     prompt.close();
   }
 }
+
+/** Asks on standard error. Ctrl-C, the end of the input and the deadline all mean no. */
+export async function askToContinue(cli: Cli, timeoutMs: number): Promise<boolean> {
+  const { createInterface } = await import("node:readline");
+  cli.err.write("Continue? [y/N] ");
+  // Without raw mode, the terminal itself edits the line, and sends the signal for Ctrl-C.
+  const lines = createInterface({ input: cli.input(), terminal: false, signal: cli.signal });
+  const timer = setTimeout(() => lines.close(), timeoutMs);
+  const answer = await new Promise<string | null>((resolve) => {
+    lines.once("line", resolve).once("close", () => resolve(null));
+  });
+  clearTimeout(timer);
+  lines.close();
+  if (answer === null) cli.err.write("\n");
+  return /^y(es)?$/i.test(answer?.trim() ?? "");
+}

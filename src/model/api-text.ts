@@ -13,15 +13,18 @@ export type ApiErrorKind =
   | "out-of-sequence"
   | "no-advertise-address"
   | "pull-denied"
+  | "unaccepted-loss"
   | "unknown-route"
   | "unknown-cluster-route"
   | "unknown-depends-on-field"
   | "unknown-atomic-field"
   | "unknown-expires-field"
   | "unknown-default-message-field"
+  | "unknown-origin-field"
   | "unknown-copy-operation";
 
 const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
+  ["unaccepted-loss", /the change has a loss that was not accepted/],
   ["no-leader", /The swarm does not have a leader/],
   ["worker-node", /Worker nodes can't be used/],
   ["not-a-manager", /swarm manager/],
@@ -37,6 +40,7 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   ["unknown-atomic-field", /unknown field "Atomic"/],
   ["unknown-expires-field", /unknown field "Expires"/],
   ["unknown-default-message-field", /unknown field "DefaultMessage"/],
+  ["unknown-origin-field", /unknown field "Origin"/],
   ["unknown-copy-operation", /^the other node requested an unknown operation$/],
 ];
 

@@ -63,6 +63,11 @@ interface LabelDeclaration<T> {
   readonly access: "free" | "admin" | "checked";
   /** The value can contain commands and variables, so viewers, plans and errors do not show it. */
   readonly isConfidential?: true;
+  /**
+   * The label keeps clients away from the service's `routes`, or from its `tasks`. A deployment that
+   * removes it has a loss.
+   */
+  readonly restricts?: "routes" | "tasks";
   /** The flag of `shoal swarm update` that sets the label on the swarm. */
   readonly flag?: string;
   /** A value that any replicated service can have without further setup. The soak test uses it. */

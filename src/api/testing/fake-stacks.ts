@@ -11,6 +11,7 @@ export const fakeStacks: StackBackend = {
   beginPeriod: notFound,
   remove: notFound,
   plan: notFound,
+  review: notFound,
   deploy: notFound,
   planRollback: notFound,
   rollBack: notFound,

@@ -41,6 +41,7 @@ export function formatPlan(plan: PlanJson, showsToken = true): string {
     ...details,
     ...(details.length > 0 ? [""] : []),
     ...summarize(plan),
+    ...(plan.Losses ? [`Losses: ${plan.Losses.length} of the warnings above.`] : []),
     ...(showsToken ? [`Token: ${plan.Token}`] : []),
   ];
   return lines.map((line) => `${escapeLine(line)}\n`).join("");
@@ -65,7 +66,7 @@ function formatService(service: ServicePlanJson): string[] {
     ...Unschedulable.map(
       ({ Tasks, Reason }) => `Error: ${count(Tasks, "task")} would not fit: ${Reason}`,
     ),
-    ...Warnings.map(({ Message }) => `Warning: ${Message}`),
+    ...Warnings.map(({ Message, IsRoutine }) => `${IsRoutine ? "Note" : "Warning"}: ${Message}`),
   ];
   const heading = `${symbols[Action]} service ${Name}: ${describeAction(service)}`;
   return [heading, ...details.map((line) => `    ${line}`)];

@@ -107,17 +107,19 @@ export interface CliResult {
   readonly err: string;
 }
 
-/** Runs the CLI with the given arguments and environment, without a terminal. */
+/** Runs the CLI with the given arguments and environment. On a terminal, `input` is what the user types. */
 export async function runCli(
   args: readonly string[],
   env: Readonly<Record<string, string>>,
   input: string = "",
   signal: AbortSignal = new AbortController().signal,
+  isTTY = false,
 ): Promise<CliResult> {
   const out = collector();
   const err = collector();
   const stdin = new PassThrough();
   stdin.end(input);
+  if (isTTY) for (const stream of [stdin, err.stream]) Object.assign(stream, { isTTY });
   const terminal = {
     out: out.stream,
     err: err.stream,

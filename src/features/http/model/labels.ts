@@ -33,6 +33,7 @@ export const http: LabelDefinition<readonly syntax.HttpRoute[] | null> = label({
 export const httpAllow: LabelDefinition<readonly string[] | null> = label({
   ...common,
   key: "shoal.http.allow",
+  restricts: "routes",
   parser: syntax.allowedSubnets,
   default: null,
   access: "free",
@@ -43,6 +44,7 @@ export const httpAllow: LabelDefinition<readonly string[] | null> = label({
 export const httpAuth: LabelDefinition<string | null> = label({
   ...common,
   key: "shoal.http.auth",
+  restricts: "routes",
   parser: syntax.passwordSecret,
   default: null,
   access: "checked",
@@ -161,6 +163,7 @@ export const httpRateLimit: LabelDefinition<site.RateLimit | null> = label({
 export const httpForwardAuth: LabelDefinition<site.ForwardAuth | null> = label({
   ...siteRule,
   key: "shoal.http.forward-auth",
+  restricts: "routes",
   parser: site.forwardAuth,
   default: null,
   values: "SERVICE:PORT/PATH and further headers to copy, such as `sso:4180/oauth2/auth`",
@@ -170,6 +173,7 @@ export const httpForwardAuth: LabelDefinition<site.ForwardAuth | null> = label({
 export const httpLogin: LabelDefinition<readonly LoginRule[] | null> = label({
   ...siteRule,
   key: "shoal.http.login",
+  restricts: "routes",
   level: featureLevels.logins,
   parser: site.loginRules,
   default: null,

@@ -43,12 +43,9 @@ export interface SiteRules {
 export const ruleTextsLengthMax: number = 4 * 1024 * 1024;
 
 /** The labels that keep clients out of a route. */
-export const restrictingLabels: readonly LabelDefinition[] = [
-  shoalLabels.httpAllow,
-  shoalLabels.httpAuth,
-  shoalLabels.httpForwardAuth,
-  shoalLabels.httpLogin,
-];
+export const restrictingLabels: readonly LabelDefinition[] = allLabels.filter(
+  ({ restricts }) => restricts === "routes",
+);
 
 /** Their keys as a list in a sentence. */
 export const restrictingKeys: string = restrictingLabels

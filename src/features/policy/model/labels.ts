@@ -11,6 +11,7 @@ const networkPolicy: parse.LabelParser<"stack" | "http"> = {
 
 export const allowFrom: LabelDefinition<readonly AllowRule[] | null> = label({
   key: "shoal.allow-from",
+  restricts: "tasks",
   parser: allowFromRules,
   default: null,
   targets: ["service"],

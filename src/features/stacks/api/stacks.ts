@@ -26,6 +26,7 @@ import type { ServiceSpec } from "../../../model/service.ts";
 import { checkLogPatterns } from "../../../patterns/log-patterns.ts";
 import { stackLabel } from "../../access/model/user.ts";
 import { parseExpiry } from "../../expiry/model/lifetime.ts";
+import { originLengthMax } from "../model/origin.ts";
 import { revisionMessageLengthMax } from "../model/revision.ts";
 
 export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
@@ -56,9 +57,26 @@ export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
       sendJson(reply, await getBackend(request).stacks.remove(readStackName(request))),
   );
   routes.post(`${path}/plan`, { ...simulate, role: "deployer" }, async (request, reply) => {
-    const { stack } = await readStackRequest(request);
-    const options = readPlanOptions(request, reply, closing);
+    const { stack, options: requested } = await readStackRequest(request);
+    const options = { ...readPlanOptions(request, reply, closing), isAtomic: !!requested.atomic };
     return sendJson(reply, await getBackend(request).stacks.plan(stack, options));
+  });
+  const review = { ...simulate, role: "deployer" } as const;
+  routes.post(`${path}/deploy/review`, review, async (request, reply) => {
+    const { stack, options } = await readStackRequest(request);
+    const change = { kind: "deploy", stack, isDraft: getQuery(request).flag("draft") } as const;
+    return sendJson(reply, await getBackend(request).stacks.review(change, options));
+  });
+  routes.post(`${path}/rollback/review`, review, async (request, reply) => {
+    const [name, revision] = [readStackName(request), readRevision(request)];
+    const options = await readRollbackOptions(request, "stack rollback");
+    const change = { kind: "rollback", name, revision } as const;
+    return sendJson(reply, await getBackend(request).stacks.review(change, options));
+  });
+  routes.post(`${path}/abort/review`, review, async (request, reply) => {
+    const change = { kind: "abort", name: readStackName(request) } as const;
+    const options = await readRollbackOptions(request, "stack abort");
+    return sendJson(reply, await getBackend(request).stacks.review(change, options));
   });
   routes.post(`${path}/deploy`, { ...update, role: "deployer" }, async (request, reply) => {
     const { stack, options } = await readStackRequest(request);
@@ -180,7 +198,29 @@ function readDeploymentOptions(fields: GoJsonReader): Omit<DeploymentOptions, "f
   if (message.length > revisionMessageLengthMax) {
     throw failure("invalid", `the message is longer than ${revisionMessageLengthMax} characters`);
   }
-  return { ifUnchanged: fields.textOrNull("IfUnchanged"), message };
+  const acceptedLosses = fields.has("AcceptedLosses")
+    ? fields.strings("AcceptedLosses")
+    : undefined;
+  return { ifUnchanged: fields.textOrNull("IfUnchanged"), message, acceptedLosses };
+}
+
+function readOrigin(fields: GoJsonReader | null): Pick<StackDefinition, "origin" | "localData"> {
+  if (fields === null) return {};
+  const git = fields.object("Repository");
+  const folder = git?.has("Folder") ? git.text("Folder") : null;
+  const repository = git && { remotes: git.strings("Remotes"), folder };
+  const origin = { files: fields.strings("Files"), ...(repository && { repository }) };
+  const localData = fields.objects("LocalData", (entry) => ({
+    volume: entry.text("Volume"),
+    path: entry.text("Path"),
+  }));
+  git?.rejectUnknownFields();
+  fields.rejectUnknownFields();
+  if (JSON.stringify(origin).length <= originLengthMax) return { origin, localData };
+  throw failure(
+    "invalid",
+    `the names of the Compose files and the Git remotes have more than ${originLengthMax} characters; use fewer files`,
+  );
 }
 
 async function readRollbackOptions(
@@ -210,6 +250,7 @@ async function readStackRequest(
     services: await readObjects(fields, "Services", (item) => readService(item, credentials)),
     prune: fields.flag("Prune"),
     servicesWithDependsOn: fields.strings("ServicesWithDependsOn"),
+    ...readOrigin(fields.object("Origin")),
   };
   const [isAtomic, wantsBackup] = [fields.flag("Atomic"), fields.flag("Backup")];
   const atomic = isAtomic || wantsBackup ? { wantsBackup } : undefined;

@@ -33,15 +33,16 @@ test("a directory that no task has used is replaced with a warning", async () =>
 
 test.each([
   [["files:/app"], ["files:/app", "files.data:/app/data"], "hides what the tasks have written"],
-  [["files:/app", "files.data:/app/data"], ["files:/app"], "no longer get the data of volume"],
+  [["files:/app", "files.data:/app/data"], ["files:/app"], "no volume instead of the data of"],
   [["files:/data"], ["files.data:/data"], "instead of the data of volume st_files,"],
   [["files:/data"], ["/srv/data:/data"], "the node's /srv/data instead of"],
 ])("a deployment warns once if %j becomes %j", async (before, after, text) => {
   const stack = new ReleaseFixture();
   await stack.deploy(file(before));
   const plan = await stack.plan(file(after));
-  expect(JSON.stringify(plan).split(/at \/\S+, /)).toHaveLength(2);
-  expect((await stack.deploy(file(after))).Warnings).toEqual([expect.stringContaining(text)]);
+  expect(JSON.stringify([plan.Services, plan.Warnings]).split(/at \/\S+, /)).toHaveLength(2);
+  const { Losses } = await stack.deploy(file(after));
+  expect(Losses?.map(({ Message }) => Message)).toEqual([expect.stringContaining(text)]);
   expect((await stack.deploy(file(after))).Warnings).toEqual([]);
 });
 

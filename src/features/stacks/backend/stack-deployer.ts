@@ -12,6 +12,7 @@ import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Steps } from "../../../lib/steps.ts";
+import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { managersHaveLevel, requireLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
@@ -28,7 +29,14 @@ import {
   isUnscheduledJob,
   type StepContext,
 } from "../control/deployment-steps.ts";
-import { collectWarnings, computePlan } from "../control/plan.ts";
+import {
+  type KnownHoldings,
+  listKnownHoldings,
+  refuseNewHoldings,
+  requireAccepted,
+} from "../control/losses/guard.ts";
+import { findOriginChanges } from "../control/losses/identity.ts";
+import { computePlan } from "../control/plan.ts";
 import {
   describeStepError,
   type RehearsedStep,
@@ -42,9 +50,12 @@ import {
   hasDrifted,
   listStackRevisions,
 } from "../control/stack-revisions.ts";
+import type { ClientFacts } from "../control/warnings.ts";
+import { describeLoss, type LossJson, type ReviewJson } from "../model/loss.ts";
 import { stackFileBytesMax } from "../model/revision.ts";
 import { isActivePhase, type Rollout } from "../model/rollout.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+import { findDeploymentWarnings, type PredictionScope } from "./deployment-warnings.ts";
 import { computeToken, tokenLength } from "./plan-token.ts";
 
 /** Each rehearsal holds a copy of the store, so all requests of the daemon share this limit. */
@@ -66,7 +77,7 @@ export interface StackDeployerOptions {
 type Review = (now: InstantMs) => Promise<readonly string[]>;
 
 /** The steps of a deployment, and what its revision records. */
-interface Selection {
+interface Selection extends ClientFacts {
   readonly steps: readonly DeploymentStep[];
   readonly rollbackTo: number | null;
   readonly file: string | null;
@@ -93,8 +104,15 @@ interface PreparedDeployment extends Selection {
   readonly joinsRollout: boolean;
   readonly rollout: Rollout | null;
   readonly lifetime: LifetimePlan;
+  /** The end date of the stack before the deployment. */
+  readonly earlierExpiresAt: InstantMs | undefined;
   readonly warnings: readonly string[];
+  readonly losses: readonly LossJson[];
+  /** Empty unless the request lists the losses that it accepts. */
+  readonly holdings: KnownHoldings;
 }
+
+type Options = Omit<DeploymentOptions, "file">;
 
 export class StackDeployer {
   readonly #options: StackDeployerOptions;
@@ -116,45 +134,77 @@ export class StackDeployer {
 
   async plan(
     stack: string | null,
-    select: (view: View) => readonly DeploymentStep[],
-    { showValues, signal }: PlanOptions,
+    select: (view: View) => Pick<Selection, "steps"> & Partial<Selection>,
+    { showValues, signal, isAtomic }: PlanOptions,
     definition?: StackDefinition,
   ): Promise<PlanJson> {
+    const { store, review: startReview } = this.#options;
     const context = this.createContext(stack);
-    const expires = definition && (definition.expires ?? null);
-    const findLifetime = (view: View) =>
+    const planLifetime = (view: View, expires: ExpiryRequest | undefined) =>
       stack === null ? undefined : this.#planLifetime(view, stack, expires);
+    let review: Review = async () => [];
     function* planSteps(view: View): Steps<PlanJson> {
-      const steps = select(view);
+      const { steps, expires, warnings, rollbackTo = null } = select(view);
       const plan = yield* computePlan(view, steps, {
         ...context,
         definition,
-        lifetime: findLifetime(view),
+        isAtomic,
+        warnings,
+        lifetime: planLifetime(view, expires),
         listChanges: (before, after) => listSpecChanges(before, after, showValues),
+        onWritten(written) {
+          review = startReview(written, view, listSpecs(steps));
+        },
       });
-      return { Token: yield* computeToken(view, stack, steps, expires), ...plan };
+      const Token = yield* computeToken(view, stack, steps, expires);
+      return { Token, ...(rollbackTo !== null && { RollbackTo: rollbackTo }), ...plan };
     }
-    return await predict(this.#options.store, planSteps, signal);
+    const plan = await predict(store, planSteps, signal);
+    return { ...plan, Warnings: [...plan.Warnings, ...(await review(context.now))] };
+  }
+
+  /** Throws the same errors as `deploy` before its first write. */
+  async review(
+    stack: string,
+    select: (view: View) => Selection,
+    options: Options,
+    isDraft = false,
+  ): Promise<ReviewJson> {
+    const prepared = await this.#rehearse(stack, select, options, isDraft ? "none" : "all");
+    const { warnings, losses, earlierExpiresAt } = prepared;
+    return {
+      Warnings: [...warnings, ...(await prepared.review(this.#options.clock.now()))],
+      Losses: losses,
+      ...(earlierExpiresAt !== undefined && { ExpiresAt: formatTime(earlierExpiresAt) }),
+    };
   }
 
   async deploy(
     stack: string,
     select: (view: View) => Selection,
-    options: Omit<DeploymentOptions, "file">,
+    options: Options,
   ): Promise<DeploymentJson> {
     const { store } = this.#options;
-    const rehearsed = await rehearsals.run(() =>
-      store.readAll((view) => this.#prepare(view, stack, select(view), options)),
-    );
+    const { acceptedLosses } = options;
+    // A client that lists the accepted losses has already read the other warnings in a review.
+    const scope = acceptedLosses === undefined ? "all" : "losses";
+    const rehearsed = await this.#rehearse(stack, select, options, scope);
+    const { losses, holdings, origin } = rehearsed;
+    if (acceptedLosses !== undefined) requireAccepted(losses, acceptedLosses);
     const prepared = { ...rehearsed, lifetime: await this.#writeLifetime(rehearsed) };
     const { expiresAt } = prepared.lifetime;
     const { message, rollbackTo, latestRevision, file, isAbort, rollout } = prepared;
     const now = this.#options.clock.now();
-    const warnings = [...prepared.warnings, ...(await prepared.review(now))];
+    const warnings = [
+      ...prepared.warnings,
+      ...(await prepared.review(now)),
+      ...losses.map(describeLoss),
+    ];
     const atomic = (rollout !== null || prepared.joinsRollout) && ({ IsAtomic: true } as const);
     const result = {
       RollbackTo: rollbackTo,
       Warnings: warnings,
+      ...(losses.length > 0 && { Losses: losses }),
       StartedAt: formatTime(now),
       ...atomic,
       ...(expiresAt !== null && { ExpiresAt: formatTime(expiresAt) }),
@@ -171,14 +221,17 @@ export class StackDeployer {
       ...(isAbort && { isAbort }),
       ...(prepared.imageUpdate && { isImageUpdate: true as const }),
       ...(rollout && { rollout }),
+      ...(origin && { origin }),
     };
     const record = (written: Parameters<typeof finishStackRevision>[3]) =>
       store.change(stack, (view) =>
         finishStackRevision(view, stack, number, written, this.#options.clock.now()),
       );
-    await store.change(stack, (view) => ({
-      group: beginStackRevision(view, stack, number, source, this.#options.clock.now()),
-    }));
+    await store.change(stack, (view) => {
+      const group = beginStackRevision(view, stack, number, source, this.#options.clock.now());
+      refuseNewHoldings(view, stack, holdings);
+      return { group };
+    });
     const Steps = await this.#execute(prepared).catch(async (error: unknown) => {
       // If this write fails too, the revision stays incomplete, and the first error matters more.
       await record(null).catch(() => {});
@@ -199,15 +252,30 @@ export class StackDeployer {
     return { ...result, Revision: number, Steps, Warnings };
   }
 
+  #rehearse(
+    stack: string,
+    select: (view: View) => Selection,
+    options: Options,
+    scope: PredictionScope,
+  ): Promise<PreparedDeployment> {
+    return rehearsals.run(() =>
+      this.#options.store.readAll((view) =>
+        this.#prepare(view, stack, select(view), options, scope),
+      ),
+    );
+  }
+
   #planLifetime(view: View, stack: string, expires: ExpiryRequest | undefined): LifetimePlan {
     const { clock, random } = this.#options;
     return planLifetime(view, stack, expires, readTime(clock), random);
   }
 
   /** It comes first, so that whatever a failed deployment leaves expires too. */
-  async #writeLifetime({ stack, expires, lifetime }: PreparedDeployment): Promise<LifetimePlan> {
+  async #writeLifetime(deployment: PreparedDeployment): Promise<LifetimePlan> {
+    const { stack, expires, lifetime, holdings } = deployment;
     if (lifetime.group.length === 0) return lifetime;
     return await this.#options.store.change(stack, (view) => {
+      refuseNewHoldings(view, stack, holdings);
       const current = this.#planLifetime(view, stack, expires);
       if ((current.lifetimeId === null) === (lifetime.lifetimeId === null)) return current;
       throw failure(
@@ -221,9 +289,10 @@ export class StackDeployer {
     view: View,
     stack: string,
     selection: Selection,
-    { ifUnchanged, message, defaultMessage = "", atomic }: Omit<DeploymentOptions, "file">,
+    { ifUnchanged, message, defaultMessage = "", atomic, acceptedLosses }: Options,
+    scope: PredictionScope,
   ): Steps<PreparedDeployment> {
-    const { steps, rollbackTo, expires } = selection;
+    const { steps, rollbackTo, expires, origin, localData } = selection;
     if (
       ifUnchanged !== null &&
       ifUnchanged !== (yield* computeToken(view, stack, steps, expires))
@@ -252,6 +321,7 @@ export class StackDeployer {
       message === "" &&
       rollbackTo === null &&
       selection.isAbort !== true &&
+      (origin === undefined || findOriginChanges(view, stack, origin).length === 0) &&
       rehearsed.every(
         ({ id, action }) => action === "none" || latest.rollout?.removals.includes(id) === true,
       ) &&
@@ -268,6 +338,13 @@ export class StackDeployer {
     const isNew = !repeatsLatest || followsFailure || hasWork;
     const recordsRevision =
       managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && isNew;
+    const written = scratch.view();
+    const earlier = [...(planned?.warnings ?? []), ...(selection.warnings ?? [])];
+    const { warnings, losses } = yield* findDeploymentWarnings(
+      { view, written, steps: rehearsed, earlier, origin, localData },
+      context,
+      selection.imageUpdate === undefined ? scope : "none",
+    );
     return {
       ...selection,
       file,
@@ -277,23 +354,17 @@ export class StackDeployer {
       joinsRollout,
       lifetime,
       rollout: recordsRevision ? (planned?.rollout ?? null) : null,
-      review: this.#options.review(
-        scratch.view(),
-        view,
-        steps.flatMap((step) => (step.kind === "service" ? step.spec : [])),
-      ),
+      review: this.#options.review(written, view, listSpecs(steps)),
       specVersions:
         ifUnchanged === null && selection.imageUpdate === undefined
           ? new Map()
           : listSpecVersions(view, stack, rehearsed),
       latestRevision: latest?.number ?? null,
       recordsRevision,
-      warnings: [
-        ...lifetime.warnings,
-        ...(planned?.warnings ?? []),
-        ...(selection.warnings ?? []),
-        ...(yield* collectWarnings(view, scratch.view(), rehearsed, context.now)),
-      ],
+      earlierExpiresAt: findLifetime(view, stack)?.expiry?.expiresAt,
+      warnings,
+      losses,
+      holdings: acceptedLosses ? listKnownHoldings([view, written], rehearsed) : new Map(),
     };
   }
 
@@ -346,6 +417,10 @@ export class StackDeployer {
         if (!isGuarded || current === specVersions.get(name)) continue;
         const subject = name === step.name ? "the service" : `service ${name}`;
         throw failure("conflict", `${subject} has changed since the plan`);
+      }
+      if (step.kind.endsWith("service")) {
+        const names = [step, ...together].map(({ name }) => name);
+        refuseNewHoldings(view, stack, deployment.holdings, names);
       }
       const context = this.createContext(stack);
       const decision = decideStep(view, step, context);
@@ -405,6 +480,10 @@ function* rehearseAtomically(
     const remark = `an atomic deployment removes service ${pruned.name} only after the others work, so remove it first, or deploy with --atomic=false`;
     throw failure(error.code, `${error.message}; ${remark}`);
   }
+}
+
+function listSpecs(steps: readonly DeploymentStep[]): readonly ServiceSpec[] {
+  return steps.flatMap((step) => (step.kind === "service" ? step.spec : []));
 }
 
 function listServiceNames(steps: readonly DeploymentStep[]): ReadonlySet<string> {

@@ -1,7 +1,7 @@
 /** The backend operations for plans, deployments and revisions, based on this manager's store. */
 
 import { formatTime } from "../../../api/convert/time.ts";
-import type { DeploymentBackend } from "../../../backend/stacks.ts";
+import type { DeploymentBackend, StackDefinition } from "../../../backend/stacks.ts";
 import { present } from "../../../lib/assert.ts";
 import { failure } from "../../../lib/errors.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
@@ -55,6 +55,23 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       remarks,
     };
   };
+  const selectDeployment = (stack: StackDefinition, file: string | null) => (view: View) => ({
+    steps: listSteps(view, stack),
+    rollbackTo: null,
+    file,
+    expires: stack.expires ?? null,
+    origin: stack.origin,
+    localData: stack.localData,
+  });
+  const selectAbort = (name: string) => (view: View) => {
+    if (listStackRevisions(view, name).length === 0) requireServices(view, name);
+    requireLevel(view, featureLevels.teams, "shoal stack abort");
+    const { target, steps } = planStackAbort(view, name, clock.now());
+    const [rollbackTo, file] = [target?.number ?? null, target?.file ?? null];
+    const remarks = describeKeptData(view, name, steps, target);
+    const warnings = warnAboutRunningSteps(view, name);
+    return { steps, rollbackTo, file, remarks, warnings, isAbort: true } as const;
+  };
   const writeHistory = (view: View, name: string, revisions: readonly StackRevision[]) => {
     const outcomes = listStackOutcomes(view, revisions, clock.now());
     return revisions.map((revision, index) => {
@@ -71,19 +88,23 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
   return {
     async plan(stack, planOptions) {
       requireOwnStack(stack.name);
-      return await deployer.plan(stack.name, (view) => listSteps(view, stack), planOptions, stack);
+      return await deployer.plan(stack.name, selectDeployment(stack, null), planOptions, stack);
+    },
+    async review(change, { file, ...rest }) {
+      const name = change.kind === "deploy" ? change.stack.name : change.name;
+      requireOwnStack(name);
+      if (change.kind === "abort") return await deployer.review(name, selectAbort(name), rest);
+      if (change.kind === "rollback") {
+        return await deployer.review(name, selectRollback(name, change.revision), rest);
+      }
+      await waitForName(store, clock, name);
+      const select = selectDeployment(change.stack, file);
+      return await deployer.review(name, select, rest, change.isDraft);
     },
     async deploy(stack, { file, ...rest }) {
       requireOwnStack(stack.name);
       await waitForName(store, clock, stack.name);
-      const expires = stack.expires ?? null;
-      const select = (view: View) => ({
-        steps: listSteps(view, stack),
-        rollbackTo: null,
-        file,
-        expires,
-      });
-      return await deployer.deploy(stack.name, select, rest);
+      return await deployer.deploy(stack.name, selectDeployment(stack, file), rest);
     },
     async revision(name, number) {
       requireOwnStack(name);
@@ -91,15 +112,7 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
     },
     async planRollback(name, revision, planOptions) {
       requireOwnStack(name);
-      let selection: ReturnType<ReturnType<typeof selectRollback>> | undefined;
-      const select = (view: View) => {
-        selection = selectRollback(name, revision)(view);
-        return selection.steps;
-      };
-      const plan = await deployer.plan(name, select, planOptions);
-      const { rollbackTo = null, warnings = [] } = selection ?? {};
-      const Warnings = [...warnings, ...plan.Warnings];
-      return { ...plan, ...(rollbackTo !== null && { RollbackTo: rollbackTo }), Warnings };
+      return await deployer.plan(name, selectRollback(name, revision), planOptions);
     },
     async rollBack(name, revision, deploymentOptions) {
       requireOwnStack(name);
@@ -107,16 +120,7 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
     },
     async abort(name, deploymentOptions) {
       requireOwnStack(name);
-      const select = (view: View) => {
-        if (listStackRevisions(view, name).length === 0) requireServices(view, name);
-        requireLevel(view, featureLevels.teams, "shoal stack abort");
-        const { target, steps } = planStackAbort(view, name, clock.now());
-        const [rollbackTo, file] = [target?.number ?? null, target?.file ?? null];
-        const remarks = describeKeptData(view, name, steps, target);
-        const warnings = warnAboutRunningSteps(view, name);
-        return { steps, rollbackTo, file, remarks, warnings, isAbort: true } as const;
-      };
-      return await deployer.deploy(name, select, deploymentOptions);
+      return await deployer.deploy(name, selectAbort(name), deploymentOptions);
     },
     async promote(name) {
       requireOwnStack(name);
@@ -179,12 +183,13 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
           const { spec: current, previousSpec } = findService(view, reference);
           const { name } = current;
           if (spec === "previous") {
-            return [{ kind: "service", name, spec: previousSpec ?? current, origin: "previous" }];
+            const earlier = previousSpec ?? current;
+            return { steps: [{ kind: "service", name, spec: earlier, origin: "previous" }] };
           }
           if (spec.name !== name) {
             throw failure("not-implemented", "renaming services is not supported");
           }
-          return [{ kind: "service", name, spec, origin: "update" }];
+          return { steps: [{ kind: "service", name, spec, origin: "update" }] };
         },
         planOptions,
       ),

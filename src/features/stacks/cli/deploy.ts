@@ -2,6 +2,7 @@
 
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
+import type { LossConfirmation } from "../../../cli/losses.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -18,15 +19,21 @@ import {
 import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
 import { getStepImages } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
+import type { ReviewJson } from "../model/loss.ts";
+import type { OriginJson } from "../model/origin.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 import { withDependencyHashes } from "../project/pins.ts";
+import { isUnknownRoute, requestReview, sendReviewed } from "./review.ts";
 import { checkStackName } from "./stack-name.ts";
 import { warnAboutStepRegistries } from "./step-images.ts";
+
+const buildAllowanceMs = 3_600_000;
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;
   /** The value of `--expires`. */
   readonly expires?: string;
+  readonly origin?: OriginJson;
   /** For each service, those whose update also replaces its tasks. */
   readonly restartsWith?: ReadonlyMap<string, readonly string[]>;
 }
@@ -50,14 +57,21 @@ export function stackPath(name: string, operation: string): string {
 export async function planStack(
   cli: Cli,
   stack: DesiredStack,
-  options: StackOptions & { readonly showValues: boolean },
+  options: StackOptions & { readonly showValues: boolean; readonly isAtomic?: boolean },
 ): Promise<PlanJson> {
   const { body } = await prepare(cli, stack, options);
   const query = { values: options.showValues ? "1" : null };
   const send = (body: object) =>
     cli.engine().unversionedJson<PlanJson>("POST", stackPath(stack.name, "plan"), { body, query });
+  const request = toPlanRequest(stack, body);
   try {
-    return await send(toPlanRequest(stack, body));
+    return await send({ ...request, Origin: options.origin, Atomic: options.isAtomic }).catch(
+      (error: unknown) => {
+        const kind = classifyApiError(error);
+        if (kind !== "unknown-origin-field" && kind !== "unknown-atomic-field") throw error;
+        return send(request);
+      },
+    );
   } catch (error) {
     if (isUnknownRoute(error)) throw unsupportedError("plans");
     if (classifyApiError(error) === "unknown-expires-field") throw unsupportedError("--expires");
@@ -69,11 +83,27 @@ export async function planStack(
   }
 }
 
+/** Reviews a project whose images have yet to be built. Returns null if the daemon has no reviews. */
+export async function reviewDraft(
+  cli: Cli,
+  stack: DesiredStack,
+  options: StackOptions,
+): Promise<ReviewJson | null> {
+  const offline = { ...options, resolveImage: "never", withRegistryAuth: false } as const;
+  const { body } = await prepare(cli, stack, offline);
+  return await requestReview(cli, {
+    path: stackPath(stack.name, "deploy"),
+    query: { draft: "1" },
+    body: { ...body, Origin: options.origin },
+  });
+}
+
 /** Returns null for a daemon that has received the objects one by one. */
 export async function deployStack(
   cli: Cli,
   stack: DesiredStack,
   options: StackOptions & RevisionOptions,
+  confirmation: LossConfirmation,
 ): Promise<DeploymentJson | null> {
   const { ifUnchanged, message, defaultMessage, file, isAtomic, wantsBackup } = options;
   const { deployment, state, body } = await prepare(cli, stack, options);
@@ -81,7 +111,9 @@ export async function deployStack(
   // A manager of an earlier release refuses these fields.
   const atomic = isAtomic && { Atomic: true, Backup: wantsBackup };
   const send = (fields: object) =>
-    cli.engine().unversionedJson<DeploymentJson>("POST", stackPath(stack.name, "deploy"), {
+    sendReviewed(cli, confirmation, {
+      path: stackPath(stack.name, "deploy"),
+      reviewedFields: { Origin: options.origin },
       body: {
         ...body,
         IfUnchanged: ifUnchanged,
@@ -114,6 +146,7 @@ export async function deployStack(
     return null;
   }
   printDeployment(cli, result);
+  confirmation.warn(result.Warnings);
   if (result.ExpiresAt !== undefined) {
     printLine(cli, `Stack ${stack.name} ${describeExpiry(result.ExpiresAt)}`);
   } else if (options.expires === "never") printLine(cli, `Stack ${stack.name} does not expire`);
@@ -123,13 +156,18 @@ export async function deployStack(
   return result;
 }
 
-/** Begins the period of an expiring stack before its builds, so that their images expire with it. */
+/**
+ * Begins the period of an expiring stack before its builds, so that their images expire with it. An
+ * end date that leaves time for the builds stays as it is until the deployment is accepted.
+ */
 export async function beginPeriod(
   cli: Cli,
   name: string,
   { expires }: StackOptions,
+  review: ReviewJson | null,
 ): Promise<void> {
   if (expires === undefined || expires === "never") return;
+  if (Date.parse(review?.ExpiresAt ?? "") - cli.now() > buildAllowanceMs) return;
   await cli
     .engine()
     .unversionedJson("POST", stackPath(name, "expiry"), { body: { Expires: expires } })
@@ -138,7 +176,7 @@ export async function beginPeriod(
     });
 }
 
-export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): void {
+export function printDeployment(cli: Cli, { Steps }: DeploymentJson): void {
   for (const { Kind, Name, ID, Action, RunsAgain, IsDeferred } of Steps) {
     if (IsDeferred) printLine(cli, `Service ${Name} is removed once the deployment has succeeded`);
     else if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
@@ -148,7 +186,6 @@ export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): 
     } else if (Action === "update") printLine(cli, `Updating service ${Name} (id: ${ID})`);
     else printLine(cli, `Service ${Name} is unchanged${RunsAgain ? ", and runs again" : ""}`);
   }
-  for (const warning of Warnings) warn(cli, escapeLine(warning));
 }
 
 /** Resolves the images, and builds the request for the manager. */
@@ -200,14 +237,6 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
 /** Only the translation of a project, and its export, give a service this hosts entry. */
 function hasOwnNames({ TaskTemplate }: ServiceSpecJson): boolean {
   return (TaskTemplate.ContainerSpec?.Hosts ?? []).some((line) => readOwnNames(line) !== null);
-}
-
-export function isUnknownRoute(error: unknown): boolean {
-  return (
-    error instanceof DaemonError &&
-    error.status === 404 &&
-    classifyApiError(error) === "unknown-route"
-  );
 }
 
 function unsupportedError(feature: string): Error {

@@ -1,22 +1,25 @@
 /** Gets what `shoal stack deploy` and `plan` work on, from stack files or from a Compose project. */
 
+import { dirname, resolve } from "node:path";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import type { Flags } from "../../../cli/flag.ts";
-import { escapeLine } from "../../../cli/output/escape.ts";
+import type { LossConfirmation } from "../../../cli/losses.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { findSpecProblems } from "../backend/spec-problems.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import { stackLabel } from "../files/stack.ts";
+import type { OriginJson } from "../model/origin.ts";
 import { warnAboutDatabasePorts, warnAboutDatabaseStorage } from "../project/databases.ts";
 import { toObjectName } from "../project/names.ts";
 import type { ProjectNote } from "../project/note.ts";
-import { beginPeriod, planStack, type StackOptions } from "./deploy.ts";
+import { beginPeriod, planStack, reviewDraft, type StackOptions } from "./deploy.ts";
 import { isProjectMode, parseStackOptions } from "./flags.ts";
 import { loadStack, type StackInput } from "./load.ts";
-import { loadProject } from "./load-project.ts";
-import { type BuildJson, prepareImages } from "./project-images.ts";
+import { loadProject, type ProjectInput } from "./load-project.ts";
+import { findRepository, listRelativeFiles } from "./origin.ts";
+import { type BuildJson, prepareImages, toDraft } from "./project-images.ts";
 
 /** What a setting of a project has become. */
 export interface NoteJson {
@@ -37,20 +40,24 @@ export interface CommandInput extends StackInput {
   readonly warnings: readonly string[];
 }
 
+/** `confirmation` is null for a plan. */
 export async function readInput(
   cli: Cli,
   argument: string | null,
   flags: Flags,
-  command: "deploy" | "plan",
+  confirmation: LossConfirmation | null,
 ): Promise<CommandInput> {
-  const options = parseStackOptions(flags);
+  const flagOptions = parseStackOptions(flags);
   if (!isProjectMode(flags)) {
     const input = await loadStack(cli, argument, flags);
     const warnings = warnAboutDatabasePorts(input.stack.services, false);
+    confirmation?.warn(warnings);
+    const options = { ...flagOptions, origin: describeStackFiles(flags) };
     return { ...input, options, project: null, warnings };
   }
   const project = await loadProject(cli, argument, flags);
   const { directory, locate, restartsWith } = project;
+  const options = { ...flagOptions, origin: await describeProject(project) };
   const toName = (key: string | null) =>
     key === null ? null : toObjectName(project.stack.name, key);
   const warnings = [
@@ -65,15 +72,14 @@ export async function readInput(
     ...warnAboutDatabaseStorage(project.stack.services),
     ...(options.prune ? [] : await warnAboutOrphans(cli, project.stack)),
   ];
-  for (const warning of command === "deploy" ? warnings : [])
-    warn(cli, `WARNING: ${escapeLine(warning)}`);
+  confirmation?.warn(warnings);
   const prepare = async () => {
     // Only the manager may refuse a value, and it should do so before a long build.
     if (findSpecProblems(project.stack, []).next().done !== true) {
       await planStack(cli, project.stack, { ...options, resolveImage: "never", showValues: false });
     }
     const hasSources = project.builds.length + project.fileSources.length > 0;
-    if (hasSources && command === "deploy") await beginPeriod(cli, project.stack.name, options);
+    if (hasSources && confirmation) await precedeBuilds(cli, project, options, confirmation);
     return await prepareImages(cli, project, {
       runsBuilds: !flags.isEnabled("no-build"),
       withRegistryAuth: options.withRegistryAuth,
@@ -83,11 +89,11 @@ export async function readInput(
     });
   };
   const { stack, builds } = await prepare().catch((error: unknown) => {
-    if (cli.signal.aborted && command === "deploy") warn(cli, "Interrupted; nothing was deployed");
+    if (cli.signal.aborted && confirmation !== null) warn(cli, "Interrupted; nothing was deployed");
     throw locate(error);
   });
   const needed = builds.flatMap(({ Service, Status }) => (Status === "needed" ? Service : []));
-  if (command === "deploy" && needed.length > 0) {
+  if (confirmation !== null && needed.length > 0) {
     throw failure(
       "failed-precondition",
       `the swarm has no image of the current source of ${needed.join(", ")}; nothing was deployed; repeat the command without --no-build`,
@@ -105,6 +111,41 @@ export async function readInput(
     project: { directory, builds, notes },
     warnings,
   };
+}
+
+/** Asks about the losses before the user has to wait for builds, and before the stack gets an end date. */
+async function precedeBuilds(
+  cli: Cli,
+  project: ProjectInput,
+  options: StackOptions,
+  confirmation: LossConfirmation,
+): Promise<void> {
+  if (!confirmation.mayRefuse() && options.expires === undefined) return;
+  const review = await reviewDraft(cli, toDraft(project), options);
+  // The other warnings depend on which images change.
+  await confirmation.confirm(review && { ...review, Warnings: [] });
+  await beginPeriod(cli, project.stack.name, options, review);
+}
+
+async function describeProject({ directory, paths, notes }: ProjectInput): Promise<OriginJson> {
+  const Repository = await findRepository(directory);
+  return {
+    Files: listRelativeFiles(directory, paths),
+    ...(Repository && { Repository }),
+    LocalData: notes.flatMap(({ localData }) =>
+      localData === undefined ? [] : { Volume: localData.volume, Path: localData.path },
+    ),
+  };
+}
+
+/** The command names the stack, so its repository is not needed to tell it from others. */
+function describeStackFiles(flags: Flags): OriginJson {
+  const paths = flags
+    .list("compose-file")
+    .flatMap((input) => input.split(","))
+    .map((path) => (path === "-" ? path : resolve(path)));
+  const directory = dirname(paths.find((path) => path !== "-") ?? ".");
+  return { Files: listRelativeFiles(directory, paths), LocalData: [] };
 }
 
 /** A renamed service would otherwise keep running its old version unnoticed. */

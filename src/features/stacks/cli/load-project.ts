@@ -22,6 +22,8 @@ import { checkStackName } from "./stack-name.ts";
 
 export interface ProjectInput extends TranslatedProject {
   readonly directory: string;
+  /** The absolute paths of the Compose files, or `-`. */
+  readonly paths: readonly string[];
   readonly notes: readonly ProjectNote[];
   /** The files of the variables and of the secrets. */
   readonly privatePaths: readonly string[];
@@ -108,6 +110,7 @@ export async function loadProject(
   return {
     ...project,
     directory,
+    paths: found.paths,
     notes,
     privatePaths,
     locate: (error) =>

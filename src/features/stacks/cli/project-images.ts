@@ -80,6 +80,18 @@ export async function prepareImages(
   return { stack: { ...stack, services, keptImages }, builds };
 }
 
+/** Returns the stack as a plan has it while none of its images is built. */
+export function toDraft({ stack, builds, fileSources }: ProjectInput): DesiredStack {
+  const pins = new Map(
+    [...builds.map(({ source }) => source), ...fileSources].map(({ name }): [string, Pin] => [
+      normalizeImageReference(name),
+      { reference: `${name}@${unbuiltDigest}`, platforms: [] },
+    ]),
+  );
+  const findPin = (image: string) => pins.get(normalizeImageReference(image));
+  return { ...stack, services: stack.services.map((spec) => withPins(spec, findPin)) };
+}
+
 /**
  * Like Compose, prefers an image that was built or loaded under the name to the registry's. The
  * keys of the result are the policy and the image.

@@ -4,6 +4,7 @@ import { type Cli, printLine, printLines, warn } from "../../../cli/cli.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { listFormatFlag } from "../../../cli/common-flags.ts";
 import type { Flags } from "../../../cli/flag.ts";
+import { LossConfirmation, lossFlags } from "../../../cli/losses.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
@@ -27,6 +28,7 @@ import {
   showValuesFlag,
   waitFlags,
 } from "./flags.ts";
+import { sendReviewed } from "./review.ts";
 import type { StackGoal } from "./wait.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
@@ -59,6 +61,7 @@ export const stackRollback: CommandSpec = {
   flags: [
     { name: "dry-run", kind: "bool", help: "Show the plan of the rollback, and change nothing" },
     planFormatFlag,
+    ...lossFlags,
     messageFlag,
     showValuesFlag,
     { name: "to", kind: "string", help: "Revision to restore (default: the last that succeeded)" },
@@ -70,7 +73,9 @@ export const stackRollback: CommandSpec = {
     const wait = parseWaitFlags(flags);
     const engine = cli.engine();
     if (flags.isEnabled("dry-run")) {
-      const conflict = [messageFlag, ...waitFlags].find((flag) => flags.has(flag.name));
+      const conflict = [...lossFlags, messageFlag, ...waitFlags].find((flag) =>
+        flags.has(flag.name),
+      );
       if (conflict !== undefined) {
         throw failure("invalid", `--dry-run cannot be combined with --${conflict.name}`);
       }
@@ -86,15 +91,7 @@ export const stackRollback: CommandSpec = {
     }
     const unused = [planFormatFlag, showValuesFlag].find((flag) => flags.has(flag.name));
     if (unused !== undefined) throw failure("invalid", `--${unused.name} requires --dry-run`);
-    const result = await engine.unversionedJson<DeploymentJson>(
-      "POST",
-      stackPath(name, "rollback"),
-      {
-        query,
-        body: { Message: flags.text("message") },
-      },
-    );
-    printRollback(cli, name, result);
+    const result = await restore(cli, name, "rollback", flags, query);
     await wait?.(cli, name, toRollbackGoal(result));
     return 0;
   },
@@ -105,13 +102,10 @@ export const stackAbort: CommandSpec = {
   usage: "[OPTIONS] STACK",
   summary: "Undo an unfinished deployment in all services of a stack",
   arguments: [1, 1],
-  flags: [messageFlag, ...waitFlags],
+  flags: [...lossFlags, messageFlag, ...waitFlags],
   run: async ({ cli, args: [name = ""], flags }) => {
     const wait = parseWaitFlags(flags);
-    const body = { Message: flags.text("message") };
-    const path = stackPath(name, "abort");
-    const result = await cli.engine().unversionedJson<DeploymentJson>("POST", path, { body });
-    printRollback(cli, name, result);
+    const result = await restore(cli, name, "abort", flags);
     await wait?.(cli, name, toRollbackGoal(result));
     return 0;
   },
@@ -132,6 +126,21 @@ export const stackPromote: CommandSpec = {
     return 0;
   },
 };
+
+async function restore(
+  cli: Cli,
+  name: string,
+  operation: "rollback" | "abort",
+  flags: Flags,
+  query: Readonly<Record<string, string | null>> = {},
+): Promise<DeploymentJson> {
+  const confirmation = new LossConfirmation(cli, flags);
+  const [path, body] = [stackPath(name, operation), { Message: flags.text("message") }];
+  const result = await sendReviewed(cli, confirmation, { path, query, body });
+  confirmation.warn(result.Warnings);
+  printRollback(cli, name, result);
+  return result;
+}
 
 function printRollbackPlan(cli: Cli, plan: PlanJson): void {
   if (plan.RollbackTo !== undefined) {

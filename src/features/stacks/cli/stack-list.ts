@@ -19,7 +19,7 @@ import { parseFilterFlags } from "../../../specs/values.ts";
 import { formatExpiry } from "../../expiry/model/expiry-text.ts";
 import type { StackJson } from "../../expiry/model/stack-json.ts";
 import { stackLabel } from "../files/stack.ts";
-import { isUnknownRoute } from "./deploy.ts";
+import { isUnknownRoute } from "./review.ts";
 
 const dockerLayout: ListLayout<StackJson> = {
   columns: {

@@ -4,6 +4,7 @@ import { printLine, printLines, warn } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
+import { LossConfirmation, lossFlags } from "../../../cli/losses.ts";
 import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
 import { failure } from "../../../lib/errors.ts";
 import { removeWithVolumes } from "../../expiry/cli/remove.ts";
@@ -52,6 +53,7 @@ const deploy: CommandSpec = {
       shown: "token",
       help: "Deploy only if nothing has changed since the plan that printed this token",
     },
+    ...lossFlags,
     messageFlag,
     ...waitFlags.map(({ default: value, ...flag }) =>
       flag.name === "detach"
@@ -70,21 +72,23 @@ const deploy: CommandSpec = {
     if (wantsBackup && flags.has("atomic") && !flags.isEnabled("atomic")) {
       throw failure("invalid", "--backup cannot be combined with --atomic=false");
     }
+    const confirmation = new LossConfirmation(cli, flags);
     const { stack, file, locate, options, project } = await readInput(
       cli,
       args[0] ?? null,
       flags,
-      "deploy",
+      confirmation,
     );
-    const result = await deployStack(cli, stack, {
-      ...options,
+    const revisionOptions = {
       ifUnchanged,
       message,
       file,
       defaultMessage: project && message === null ? await describeCommit(project.directory) : null,
       isAtomic: wantsBackup || (flags.has("atomic") ? flags.isEnabled("atomic") : isProject),
       wantsBackup,
-    }).catch((error) => {
+    };
+    const request = { ...options, ...revisionOptions };
+    const result = await deployStack(cli, stack, request, confirmation).catch((error) => {
       throw locate(error);
     });
     const changed = (result?.Steps ?? []).filter(({ Action }) => Action !== "none");
@@ -127,10 +131,11 @@ const plan: CommandSpec = {
       cli,
       args[0] ?? null,
       flags,
-      "plan",
+      null,
     );
     const showValues = flags.isEnabled("show-values");
-    const planned = await planStack(cli, stack, { ...options, showValues }).catch((error) => {
+    const request = { ...options, showValues, isAtomic: project !== null };
+    const planned = await planStack(cli, stack, request).catch((error) => {
       throw locate(error);
     });
     const { builds = [], notes = [] } = project ?? {};

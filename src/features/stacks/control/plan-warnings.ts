@@ -4,22 +4,22 @@ import { nodeName } from "../../../manager/common/lookup.ts";
 import { connectionPoolWarnings } from "../../../manager/common/proxies.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { slotHasOneWriter } from "../../../manager/common/writers.ts";
+import { isBuiltFolder } from "../../../model/built-folders.ts";
 import { findChangedPaths } from "../../../model/changed-paths.ts";
-import { hasProjectFiles } from "../../../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import type { NetworkSpec } from "../../../model/network.ts";
 import { readScalePolicy } from "../../../model/scale-policy.ts";
 import type { Service } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
-import { mountedVolumes, readCopySource } from "../../../model/volume-declarations.ts";
-import { writtenMounts } from "../../../model/volume-writers.ts";
+import { mountedVolumes, stableName } from "../../../model/volume-declarations.ts";
+import { writtenVolumeNames } from "../../../model/volume-writers.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { policyWarnings } from "../../policy/control/refused-clients.ts";
-import { findListedCopies } from "../../volumes/control/node-lists.ts";
+import type { LossJson } from "../model/loss.ts";
 import type { PlanWarningJson } from "../model/stack-plan.ts";
-import { isProjectChange } from "./project-data.ts";
+import { createLoss, holdsData } from "./losses/change.ts";
 import { listServiceRevisions } from "./service-revisions.ts";
 import { listStackRevisions } from "./stack-revisions.ts";
 
@@ -60,37 +60,6 @@ export function findUndoneScaling(
   return [{ Kind: "replicas", Message }];
 }
 
-/** Reports a path at which the new tasks find other data, or none, instead of a named volume. */
-export function findReplacedVolumes(
-  view: View,
-  before: Service,
-  after: Service,
-): readonly PlanWarningJson[] {
-  const { mounts } = after.spec.task.container;
-  return writtenMounts(before.spec.task.container).flatMap((old) => {
-    const { source, target } = old;
-    if (mounts.some((mount) => mount.source === source && mount.target === target)) return [];
-    const next = mounts.find((mount) => mount.target === target);
-    // A deployment reports these too, so they are among the warnings of the whole plan.
-    if (hasProjectFiles(old) || (next !== undefined && isProjectChange(old, next))) return [];
-    const name = next?.kind === "volume" ? next.source : null;
-    const isNew =
-      name !== null &&
-      !name.includes("{{") &&
-      readCopySource(next?.volume?.labels ?? {}) === null &&
-      !findVolume(view, name) &&
-      findListedCopies(view, name).length === 0;
-    const found =
-      next === undefined
-        ? "no volume"
-        : name === null
-          ? "another mount"
-          : `${isNew ? "the new, empty " : ""}volume ${name}`;
-    const Message = `at ${target}, the new tasks get ${found} instead of the data of volume ${source}`;
-    return [{ Kind: "data", Message } as const];
-  });
-}
-
 /**
  * Reports the data of a stopped task that no task will use. `after` contains the rehearsed
  * placement, and `successor` is the slot's new task there.
@@ -100,17 +69,27 @@ export function findAbandonedData(
   after: View,
   task: Task,
   successor: Task | undefined,
-): readonly PlanWarningJson[] {
-  const { nodeId, spec } = task;
+): readonly (PlanWarningJson | LossJson)[] {
+  const { nodeId, spec, serviceName } = task;
   if (nodeId === null || spec.container.mounts.length === 0) return [];
   const node = nodeName(before, nodeId);
-  const warn = (Message: string) => [{ Kind: "data", Message } as const];
+  const warn = (Message: string) => ({ Kind: "data", Message }) as const;
+  const leave = (source: string, data: string, cause: string, nextId: string) => {
+    const message = `${data} is left behind on node ${node}, because ${cause} node ${nodeName(after, nextId)}`;
+    const isWritten = spec.container.mounts.some(
+      (mount) => holdsData(mount) && stableName(mount.source ?? "", task) === source,
+    );
+    if (!isWritten) return warn(message);
+    const remedy = `to keep using that data, add the constraint "node.hostname==${node}", or move the data first`;
+    return createLoss("data", serviceName, `${source}:${nodeId}`, message, remedy);
+  };
   const anonymous = spec.container.mounts
     .filter(({ kind, source }) => kind === "volume" && source === null && successor !== undefined)
-    .flatMap(({ target }) =>
-      warn(`the new tasks do not get the data of the anonymous volume at ${target}`),
-    );
-  const named = listVolumeNames(task).flatMap((name): PlanWarningJson[] => {
+    .map(({ target }) => ({
+      ...warn(`the new tasks do not get the data of the anonymous volume at ${target}`),
+      ...(isBuiltFolder(target) && ({ IsRoutine: true } as const)),
+    }));
+  const named = listVolumeNames(task).flatMap((name): (PlanWarningJson | LossJson)[] => {
     const volume = findVolume(after, name);
     if (volume !== undefined) {
       if (volume.nodeId === null || volume.nodeId === findVolume(before, name)?.nodeId) return [];
@@ -118,16 +97,16 @@ export function findAbandonedData(
       const Message = `the managed volume ${name} moves with its data from node ${node} to node ${volume.nodeName}`;
       return [{ Kind: "other", Message } as const];
     }
+    const data = `the data of volume ${name}`;
     if (successor !== undefined && listVolumeNames(successor).includes(name)) {
       if (successor.nodeId === null || successor.nodeId === nodeId) return [];
-      return warn(
-        `the data of volume ${name} is left behind on node ${node}, because its task moves to node ${nodeName(after, successor.nodeId)}`,
-      );
+      return [leave(name, data, "its task moves to", successor.nodeId)];
     }
     if (listVolumesInUse(after, nodeId).has(name)) return [];
-    return warn(
-      `the data of volume ${name} is left behind on node ${node}, where no task will use it`,
-    );
+    const isRemoved = after.table("services").get(task.serviceId) === undefined;
+    const heirId = isRemoved ? findNewWriterNode(before, after, name) : null;
+    if (heirId !== null) return [leave(name, data, "the service's successor starts on", heirId)];
+    return [warn(`${data} is left behind on node ${node}, where no task will use it`)];
   });
   const hostPaths = spec.container.mounts.flatMap(({ kind, source, readOnly }) => {
     const { nodeId: nextId = null, spec: next = null } = successor ?? {};
@@ -136,11 +115,20 @@ export function findAbandonedData(
     );
     if (kind !== "bind" || readOnly || !isCreated || nextId === null || nextId === nodeId)
       return [];
-    return warn(
-      `the data in ${source} is left behind on node ${node}, because its task moves to node ${nodeName(after, nextId)}`,
-    );
+    return leave(source ?? "", `the data in ${source}`, "its task moves to", nextId);
   });
   return [...anonymous, ...named, ...hostPaths];
+}
+
+/** Returns the node on which a new service writes to a volume of this name, or null. */
+function findNewWriterNode(before: View, after: View, name: string): string | null {
+  for (const { id } of after.table("services").by("mounts-volumes", "yes")) {
+    if (before.table("services").get(id) !== undefined) continue;
+    for (const task of after.table("tasks").by("service", id)) {
+      if (task.nodeId !== null && writtenVolumeNames(task).includes(name)) return task.nodeId;
+    }
+  }
+  return null;
 }
 
 function listVolumeNames(task: Task): readonly string[] {
@@ -199,5 +187,15 @@ export function describeReleaseSteps(
     before !== null && slotHasOneWriter(after, 1, view)
       ? "; the service is down meanwhile, because its volume allows one writer"
       : "";
-  return [{ Kind: "job", Message: `${subject} first${downtime}` }];
+  const Message = `${subject} first${downtime}`;
+  return [{ Kind: "job", Message, ...(downtime === "" && { IsRoutine: true }) }];
+}
+
+export function describeJobRun(view: View, before: Service, after: Service): PlanWarningJson[] {
+  if (before.job?.iteration === after.job?.iteration) return [];
+  const isRunning = [...view.table("tasks").by("service", before.id)].some(
+    ({ status, desired }) => status.state === "running" && desired !== "shutdown",
+  );
+  const Message = "the job runs again, and any run that is in progress is stopped";
+  return [{ Kind: "job", Message, ...(!isRunning && { IsRoutine: true }) }];
 }

@@ -1,4 +1,4 @@
-/** Guards the data that a service would no longer see after the mounts of its project have changed. */
+/** Refuses to exchange a node's directory for an empty volume when a stack becomes a project. */
 import { failure } from "../../../lib/errors.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -25,43 +25,6 @@ export function refuseEmptyStart(view: View, before: Service, after: ServiceSpec
   }
 }
 
-/** Returns the paths at which the tasks of a project find other data than before. */
-export function findHiddenData(view: View, before: Service, after: ServiceSpec): readonly string[] {
-  return after.task.container.mounts.flatMap((next) => {
-    const isNew = hasProjectFiles(next) && isNewVolume(view, next);
-    const old = findWrittenMount(before.spec, next.target);
-    if (old !== undefined) {
-      const isSame = old.kind === next.kind && old.source === next.source;
-      if (isSame || !isProjectChange(old, next)) return [];
-      // An existing volume means that an operator has already migrated the data.
-      if (old.kind === "bind" && hasProjectFiles(next) && !isNew) return [];
-      return `at ${next.target}, the new tasks get ${describe(next, isNew)} instead of the data of ${describe(old)}, which is kept`;
-    }
-    const { mounts } = before.spec.task.container;
-    if (!hasProjectFiles(next) || mounts.some(({ target }) => target === next.target)) return [];
-    const outer = mounts
-      .filter((mount) => isWritten(mount) && next.target.startsWith(`${mount.target}/`))
-      .sort((a, b) => b.target.length - a.target.length)[0];
-    if (outer === undefined) return [];
-    return `at ${next.target}, ${describe(next, isNew)} hides what the tasks have written there in ${describe(outer)}, which is kept`;
-  });
-}
-
-/** Returns the written folders of a project that the tasks no longer mount. */
-export function findUnmountedData(before: Service, after: ServiceSpec): readonly string[] {
-  const { mounts } = after.task.container;
-  return before.spec.task.container.mounts.flatMap((old) =>
-    hasProjectFiles(old) && !old.readOnly && !mounts.some(({ target }) => target === old.target)
-      ? `at ${old.target}, the new tasks no longer get the data of volume ${old.source}, which is kept`
-      : [],
-  );
-}
-
-/** Only a project has these volumes, and host paths that are created. */
-export function isProjectChange(old: Mount, next: Mount): boolean {
-  return [old, next].some((mount) => hasProjectFiles(mount) || mount.createSource);
-}
-
 function findWrittenMount({ task }: ServiceSpec, target: string): Mount | undefined {
   const trim = (path: string) => path.replace(/\/+$/, "");
   return task.container.mounts.find((mount) => isWritten(mount) && trim(mount.target) === target);
@@ -74,12 +37,4 @@ function isWritten({ kind, source, readOnly }: Mount): boolean {
 function isNewVolume(view: View, { source }: Mount): boolean {
   const name = source ?? "";
   return findVolume(view, name) === undefined && findListedCopies(view, name).length === 0;
-}
-
-function describe(mount: Mount, isNew = false): string {
-  if (mount.kind === "bind") return `the node's ${mount.source}`;
-  if (mount.kind !== "volume") return mount.kind === "image" ? "read-only files" : "a tmpfs";
-  return mount.source === null
-    ? "an anonymous volume"
-    : `${isNew ? "the new " : ""}volume ${mount.source}`;
 }

@@ -39,7 +39,9 @@ export function beginStackRevision(
   stack: string,
   number: number,
   source: RevisionSource &
-    Partial<Pick<StackRevision, "isAbort" | "isImageUpdate" | "rollout" | "services" | "file">>,
+    Partial<
+      Pick<StackRevision, "isAbort" | "isImageUpdate" | "rollout" | "services" | "file" | "origin">
+    >,
   now: InstantMs,
 ): ActionGroup {
   const revisions = listStackRevisions(view, stack);
@@ -51,12 +53,16 @@ export function beginStackRevision(
   const previousServices = (previous?.outcome === "deployed" ? [] : (previous?.services ?? [])).map(
     ({ name, outcome }) => ({ name, outcome: toFinalOutcome(outcome) }),
   );
+  const inherited = (revisions.find((one) => one.number === source.rollbackTo) ?? latest)?.origin;
+  // A client without Git knows only its files.
+  const origin = (source.origin ?? inherited) && { files: [], ...inherited, ...source.origin };
   return [
     ...(latest === undefined ? [] : endRollout(latest)),
     insertRow("stackRevisions", {
       services: null,
       file: null,
       ...source,
+      ...(origin && { origin }),
       id: `${stack}/${number}`,
       stack,
       number,

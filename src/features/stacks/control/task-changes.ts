@@ -18,14 +18,22 @@ import { isJob, type Service } from "../../../model/service.ts";
 import { slotKey, type Task } from "../../../model/task.ts";
 import type { View } from "../../../store/types.ts";
 import { planVolumePlacement } from "../../volumes/control/placement.ts";
+import type { LossJson } from "../model/loss.ts";
 import type { PlannedTaskJson, ServicePlanJson } from "../model/stack-plan.ts";
 import { findAbandonedData } from "./plan-warnings.ts";
 
 /** A warning names at most this many nodes. */
 const namedNodesMax = 5;
 
-export type TaskChanges = Pick<ServicePlanJson, "Tasks" | "Unschedulable" | "Warnings">;
-export const noTaskChanges: TaskChanges = { Tasks: [], Unschedulable: [], Warnings: [] };
+export interface TaskChanges extends Pick<ServicePlanJson, "Tasks" | "Unschedulable" | "Warnings"> {
+  readonly losses: readonly LossJson[];
+}
+export const noTaskChanges: TaskChanges = {
+  Tasks: [],
+  Unschedulable: [],
+  Warnings: [],
+  losses: [],
+};
 
 /** The change to one slot. `stopped` is empty for a new slot, and a removed one has no successor. */
 interface SlotChange {
@@ -55,21 +63,25 @@ export function* compareTasks(
     const changes = yield* findSlotChanges(slots, kept, service, rehearsal);
     const Tasks: PlannedTaskJson[] = [];
     const Warnings: TaskChanges["Warnings"][number][] = [];
+    const losses: LossJson[] = [];
     yield* eachInSteps(changes, (change) => {
       Tasks.push(...describeSlot(change, before));
       for (const task of change.stopped) {
-        Warnings.push(...findAbandonedData(before, rehearsal.view, task, change.successor));
+        for (const found of findAbandonedData(before, rehearsal.view, task, change.successor)) {
+          if ("ID" in found) losses.push(found);
+          else Warnings.push(found);
+        }
       }
     });
-    if (service === undefined) return { Tasks, Unschedulable: [], Warnings };
+    if (service === undefined) return { Tasks, Unschedulable: [], Warnings, losses };
     const { Unschedulable, waits } = yield* describePendingTasks(service, created, rehearsal);
     for (const Message of waits) Warnings.push({ Kind: "other", Message });
     const stall = describeStall(service, rehearsal);
     if (stall !== null) Warnings.push({ Kind: "other", Message: stall, IsStalled: true });
     for (const Message of describeUpdate(old, service, created, rehearsal)) {
-      Warnings.push({ Kind: "other", Message });
+      Warnings.push({ Kind: "other", Message, IsRoutine: true });
     }
-    return { Tasks, Unschedulable, Warnings };
+    return { Tasks, Unschedulable, Warnings, losses };
   };
 }
 

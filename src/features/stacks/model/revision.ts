@@ -3,6 +3,7 @@
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
 import type { Identity } from "../../login/model/identity.ts";
+import type { Origin } from "./origin.ts";
 import type { Rollout } from "./rollout.ts";
 
 /** @limit Stacks and revisions: Revisions of a service or a stack. The oldest one is removed. */
@@ -64,6 +65,8 @@ export interface StackRevision extends Stored, RevisionSource {
   readonly otherServices: readonly string[];
   /** The text of the stack file, if the client sent it. */
   readonly file: string | null;
+  /** The files that the services come from. A revision whose client names none inherits them. */
+  readonly origin?: Origin;
   readonly previousOutcome: RevisionOutcome | null;
   /** The services that explain `previousOutcome`, if it is not `deployed`. */
   readonly previousServices?: ServiceOutcomes;

@@ -1,5 +1,6 @@
 /** The JSON responses of the API's routes for plans, deployments and revisions. */
 import type { IdentityJson } from "../../login/model/identity.ts";
+import type { LossJson } from "./loss.ts";
 import type { RolloutPhase } from "./rollout.ts";
 
 export type PlanAction = "create" | "update" | "remove" | "none";
@@ -31,6 +32,8 @@ export interface PlanWarningJson {
   readonly Message: string;
   /** True if the warning says that the update would wait, pause or roll back. */
   readonly IsStalled?: true;
+  /** True if it only describes how the service is always updated, so a deployment does not print it. */
+  readonly IsRoutine?: true;
 }
 
 export interface ServicePlanJson {
@@ -64,6 +67,8 @@ export interface PlanJson {
   readonly Services: readonly ServicePlanJson[];
   readonly Objects: readonly ObjectPlanJson[];
   readonly Warnings: readonly string[];
+  /** The warnings that are losses. Each is also among those of the plan or of its service. */
+  readonly Losses?: readonly LossJson[];
 }
 
 export interface DeploymentJson {
@@ -82,6 +87,8 @@ export interface DeploymentJson {
     readonly IsDeferred?: true;
   }[];
   readonly Warnings: readonly string[];
+  /** The warnings that are losses. */
+  readonly Losses?: readonly LossJson[];
   /** The tasks of the deployment are created after this time. Absent in earlier releases. */
   readonly StartedAt?: string;
   /** The end date of a stack that expires. */

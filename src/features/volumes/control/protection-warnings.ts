@@ -23,7 +23,13 @@ const protections = [
  * Returns a warning for each protection that ends because `spec` mounts a volume without its label,
  * and for each label whose value replaces that of another service.
  */
-export function labelChangeWarnings(spec: ServiceSpec, view: View, after: View = view): string[] {
+export function labelChangeWarnings(
+  spec: ServiceSpec,
+  view: View,
+  after: View = view,
+  { omitsBackups = false }: { readonly omitsBackups?: boolean } = {},
+): string[] {
+  const checked = protections.filter(([label]) => !omitsBackups || label !== shoalLabels.backup);
   const [previous] = view.table("services").by("name", spec.name.toLowerCase());
   const names = { serviceId: previous?.id ?? "", serviceName: spec.name };
   const slot = { id: "", ...names, serviceLabels: spec.labels, slot: 1, nodeId: null };
@@ -38,17 +44,21 @@ export function labelChangeWarnings(spec: ServiceSpec, view: View, after: View =
       .filter(({ serviceId }) => serviceId !== planned?.id)
       .map((other) => other.labels);
     const isSource = volume.labelSource?.serviceId === names.serviceId;
-    return [...findLost(volume, labels, others, isSource), ...findReplaced(volume, labels, others)];
+    return [
+      ...findLost(checked, volume, labels, others, isSource),
+      ...findReplaced(volume, labels, others),
+    ];
   });
 }
 
 function findLost(
+  checked: readonly (typeof protections)[number][],
   volume: ManagedVolume,
   labels: Labels,
   others: readonly Labels[],
   isSource: boolean,
 ): string[] {
-  return protections.flatMap(([{ key }, effect]) => {
+  return checked.flatMap(([{ key }, effect]) => {
     const value = volume.labels[key];
     if (value === undefined || labels[key] !== undefined) return [];
     const values = others.flatMap((other) => other[key] ?? []);

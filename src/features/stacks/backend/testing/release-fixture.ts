@@ -1,5 +1,6 @@
 /** A stack whose tasks behave as their image or command says, for tests of releases. */
 
+import type { Controller } from "../../../../manager/common/controller.ts";
 import type { Task } from "../../../../model/task.ts";
 import { updateRow } from "../../../../store/actions.ts";
 import type { DeploymentJson } from "../../model/stack-plan.ts";
@@ -15,8 +16,8 @@ export class ReleaseFixture extends StackFixture {
   /** The tasks of other services that were told to start or to stop, in order, with those runs. */
   readonly events: string[] = [];
 
-  constructor() {
-    super();
+  constructor(otherControllers: readonly Controller[] = []) {
+    super(1, otherControllers);
     const { cluster } = this;
     cluster.plan = {
       startMs: () => 50,

@@ -7,6 +7,7 @@ import { YamlNode } from "../../files/yaml-node.ts";
 import { isDatabaseFile, isDataFile, looksLikeFile } from "./data-files.ts";
 import { type DeclaredMount, getDefinition } from "./declared-mounts.ts";
 import { type Listing, listFolder } from "./listing.ts";
+import { hasLocalData } from "./local-data.ts";
 import { displayPath, listSome, nameAfterPath, pathBelow } from "./paths.ts";
 import { getService, type TranslatedMount, type Translation } from "./translation.ts";
 
@@ -179,10 +180,12 @@ export class ProjectPaths {
       ? `; the file begins empty, and the local one is not sent${isJournaled ? "; mount its folder instead, because a journal beside it ends with each task" : ""}`
       : `${hasFiles ? `, with ${countFiles(listing)} of the project` : ""}${this.#describeLeftOut(path, listing)}${hasFiles || listing?.ignored.length ? advice : ""}`;
     const note = this.#note(mount, path, `keeps ${this.#show(path)} in volume ${volume}${details}`);
+    const hasData = path.realPath !== null && hasLocalData(path.realPath, listing, files);
+    const localData = hasData && { localData: { volume, path: this.#show(path) } };
     return {
       service: mount.service,
       value: this.#volumeValue(mount, path),
-      note: isJournaled ? { ...note, kind: "warning" } : note,
+      note: { ...note, ...(isJournaled && { kind: "warning" }), ...localData },
     };
   }
 

@@ -55,7 +55,7 @@ export function translateMounts(project: MountedProject): TranslatedMounts {
     if (note === undefined) continue;
     const volume = settled.get(getVolumeKey(mount) ?? "");
     const message = `${note.message}${volume?.text ?? ""}${unused}`;
-    notes.push({ kind: volume?.isWarning ? "warning" : note.kind, service, message });
+    notes.push({ ...note, kind: volume?.isWarning ? "warning" : note.kind, service, message });
   }
   const services = new YamlNode(project.file.services, "services")
     .entries()

@@ -1,0 +1,102 @@
+/** Prints the warnings of a change before its first write, and asks about its losses. */
+
+import {
+  describeLoss,
+  type LossJson,
+  type ReviewJson,
+  withService,
+} from "../features/stacks/model/loss.ts";
+import { failure } from "../lib/errors.ts";
+import { type Cli, warn } from "./cli.ts";
+import { askToContinue } from "./confirm.ts";
+import type { FlagSpec, Flags } from "./flag.ts";
+import { escapeLine } from "./output/escape.ts";
+
+/** @limit Stacks and revisions: Wait for the answer about losses, in milliseconds. The answer is then no. */
+export const answerWaitMsMax = 600_000;
+
+export const lossFlags: readonly FlagSpec[] = [
+  {
+    name: "fail-on-loss",
+    kind: "bool",
+    help: "Refuse a change with a loss, such as a volume or a password that a service no longer gets",
+  },
+  { name: "yes", short: "y", kind: "bool", help: "Accept all losses without asking" },
+];
+
+/** Remembers what one command has printed, and what its user has accepted. */
+export class LossConfirmation {
+  readonly #cli: Cli;
+  readonly #flags: Flags;
+  readonly #printed = new Set<string>();
+  readonly #accepted = new Set<string>();
+
+  constructor(cli: Cli, flags: Flags) {
+    if (flags.isEnabled("yes") && flags.isEnabled("fail-on-loss")) {
+      throw failure(
+        "invalid",
+        "--yes accepts all losses, and --fail-on-loss refuses them; use only one of the two",
+      );
+    }
+    this.#cli = cli;
+    this.#flags = flags;
+  }
+
+  /** Returns true if a loss would end the command, or lead to a question. */
+  mayRefuse(): boolean {
+    if (this.#flags.isEnabled("fail-on-loss")) return true;
+    return !this.#flags.isEnabled("yes") && canAsk(this.#cli);
+  }
+
+  /** Prints those that it has not printed yet. */
+  warn(warnings: readonly string[]): void {
+    for (const warning of warnings) {
+      if (!this.#printed.has(warning)) warn(this.#cli, `WARNING: ${escapeLine(warning)}`);
+      this.#printed.add(warning);
+    }
+  }
+
+  /** Throws unless all losses are accepted. `review` is null for a daemon that has no reviews. */
+  async confirm(review: ReviewJson | null): Promise<void> {
+    const failsOnLoss = this.#flags.isEnabled("fail-on-loss");
+    if (review === null && failsOnLoss) {
+      throw failure(
+        "not-implemented",
+        "this daemon does not support --fail-on-loss; nothing was changed; upgrade it first, or repeat the command without the flag",
+      );
+    }
+    this.warn(review?.Warnings ?? []);
+    const losses = (review?.Losses ?? []).filter(({ ID }) => !this.#accepted.has(ID));
+    if (losses.length === 0) return;
+    if (failsOnLoss) {
+      throw failure(
+        "failed-precondition",
+        `${formatLosses(losses)}\nNothing was changed. To accept the ${losses.length === 1 ? "loss" : "losses"}, repeat the command with --yes instead of --fail-on-loss.`,
+      );
+    }
+    if (this.mayRefuse()) {
+      warn(this.#cli, formatLosses(losses));
+      if (!(await askToContinue(this.#cli, answerWaitMsMax)))
+        throw failure("failed-precondition", "Nothing was changed.");
+    } else this.warn(losses.map(describeLoss));
+    for (const loss of losses) {
+      this.#accepted.add(loss.ID);
+      this.#printed.add(describeLoss(loss));
+    }
+  }
+}
+
+function formatLosses(losses: readonly LossJson[]): string {
+  const lines = losses.flatMap(({ Service, Message, Remedy }) => [
+    `  - ${withService(Service, Message)}`,
+    `    ${Remedy}`,
+  ]);
+  const count = losses.length === 1 ? "1 loss" : `${losses.length} losses`;
+  return [`The change has ${count}:`, ...lines.map(escapeLine)].join("\n");
+}
+
+/** Some CI systems give their jobs a terminal at which nobody sits. */
+function canAsk(cli: Cli): boolean {
+  const isPipeline = !/^(|0|false)$/i.test(cli.env["CI"] ?? "");
+  return !isPipeline && Reflect.get(cli.raw.err, "isTTY") === true && cli.input().isTTY === true;
+}

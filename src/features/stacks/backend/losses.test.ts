@@ -1,0 +1,256 @@
+/** Which edits are losses, with the real controllers. */
+import { expect, test } from "vitest";
+import { describeLoss } from "../model/loss.ts";
+import { DataFixture } from "./testing/data-fixture.ts";
+import { defineStack, noOptions } from "./testing/stack-fixture.ts";
+
+const volumes = `
+volumes:
+  data: {labels: {shoal.volume: follow}}
+  other: {labels: {shoal.volume: follow}}
+  alias: {name: st_data, labels: {shoal.volume: follow}}
+  saved: {name: st_data, labels: {shoal.volume: follow, shoal.backup: offsite}}
+  manual: {name: st_data, labels: {shoal.backup: offsite, shoal.backup.schedule: "off"}}
+  own: {name: "{{.Service.Name}}-data"}
+  plain: {}`;
+const file = (services: string) => `services: {${services}}${volumes}`;
+const db = (name: string, ...mounts: string[]) =>
+  `${name}: {image: "${name === "tool" ? "tool" : "pg"}", volumes: ${JSON.stringify(mounts)}}`;
+const web = (name: string, labels: Record<string, string>) =>
+  `${name}: {image: app, deploy: {labels: ${JSON.stringify(labels)}}}`;
+const site = (routes: string, labels = {}, name = "web") =>
+  web(name, { "shoal.http": routes, "shoal.http.tls": "internal", ...labels });
+const idle = "idle: {image: idle}";
+const allow = { "shoal.http.allow": "192.0.2.0/24" };
+const onNode = (name: string, node: string) =>
+  `${name}: {image: pg, volumes: ["plain:/d"], deploy: {placement: {constraints: [node.hostname==${node}]}}}`;
+
+async function review(before: string, after: string, prune = true) {
+  const stack = new DataFixture();
+  await stack.deploy(file(before));
+  const change = {
+    kind: "deploy",
+    stack: defineStack(file(after), prune),
+    isDraft: false,
+  } as const;
+  return { stack, ...(await stack.backend.stacks.review(change, noOptions)) };
+}
+
+test.each<[string, string, string, string]>([
+  [
+    "a renamed volume",
+    db("db", "data:/d"),
+    db("db", "other:/d"),
+    "new, empty volume st_other instead of the data of volume st_data",
+  ],
+  [
+    "a moved mount",
+    db("db", "data:/d/data"),
+    db("db", "data:/d"),
+    "have at /d the data of volume st_data",
+  ],
+  [
+    "a removed mount",
+    db("db", "data:/d"),
+    db("db"),
+    "no volume instead of the data of volume st_data",
+  ],
+  [
+    "another host path",
+    db("db", "/home/ann/pg:/d"),
+    db("db", "/home/bob/pg:/d"),
+    "mount /home/ann/pg at /d",
+  ],
+  [
+    "a volume inside another",
+    db("db", "data:/d"),
+    db("db", "data:/d", "other:/d/up"),
+    "hides what the tasks have written",
+  ],
+  [
+    "a pruned database",
+    `${db("db", "data:/d")}, ${idle}`,
+    idle,
+    "no other service gets the data of volume st_data",
+  ],
+  [
+    "a pruned database with a reader",
+    `${db("db", "data:/d")}, ${db("tool", "data:/b:ro")}`,
+    db("tool", "data:/b:ro"),
+    "no other service gets",
+  ],
+  [
+    "a rename with another volume",
+    db("db", "data:/d"),
+    db("pg", "other:/d"),
+    "the new service st_pg gets the new, empty volume st_other",
+  ],
+  [
+    "a rename with another path",
+    db("db", "data:/d"),
+    db("pg", "data:/e"),
+    "at /d, the new service st_pg gets no volume",
+  ],
+  [
+    "a rename of a volume's template",
+    db("db", "own:/d"),
+    db("pg", "own:/d"),
+    "instead of the data of volume st_db-data",
+  ],
+  [
+    "a move away from a plain volume",
+    onNode("db", "n1"),
+    onNode("db", "n2"),
+    "left behind on node n1",
+  ],
+  [
+    "a rename onto another node",
+    onNode("db", "n1"),
+    onNode("pg", "n2"),
+    "successor starts on node n2",
+  ],
+  [
+    "a removed backup",
+    db("db", "saved:/d"),
+    db("db", "data:/d"),
+    "st_data loses the label shoal.backup",
+  ],
+  [
+    "a rename without the backup",
+    db("db", "saved:/d"),
+    db("pg", "data:/d"),
+    "st_data loses the label shoal.backup",
+  ],
+  [
+    "a backup without its schedule",
+    db("db", "saved:/d"),
+    db("db", "manual:/d"),
+    "ends its scheduled backups",
+  ],
+  ["a removed route", site("a.test:80"), web("web", {}), "a.test is no longer served"],
+  [
+    "a removed route with a restriction",
+    site("a.test:80", allow),
+    web("web", {}),
+    "a.test is no longer served",
+  ],
+  ["another host name", site("a.test:80"), site("b.test:80"), "a.test is no longer served"],
+  [
+    "a removed redirect",
+    site("a.test:80", { "shoal.http.redirect": "w.test" }),
+    site("a.test:80"),
+    "w.test is no longer served",
+  ],
+  ["a pruned site", `${site("a.test:80")}, ${idle}`, idle, "a.test is no longer served"],
+  [
+    "a removed restriction",
+    site("a.test:80", allow),
+    site("a.test:80"),
+    "loses the label shoal.http.allow",
+  ],
+  [
+    "a subnet of all addresses",
+    site("a.test:80", allow),
+    site("a.test:80", { "shoal.http.allow": "0.0.0.0/0" }),
+    "admits every address",
+  ],
+  [
+    "a new public path",
+    site("a.test:80", allow),
+    site("a.test:80", { ...allow, "shoal.http.public": "/admin" }),
+    "opens /admin of a.test",
+  ],
+  [
+    "a rename without the restriction",
+    site("a.test:80", allow),
+    site("a.test:80", {}, "api"),
+    "place of service st_web without the label shoal.http.allow",
+  ],
+  [
+    "a removed network policy",
+    web("web", { "shoal.allow-from": "" }),
+    web("web", {}),
+    "loses the label shoal.allow-from",
+  ],
+])("%s is a loss", async (_name, before, after, text) => {
+  const { stack, Losses, Warnings } = await review(before, after);
+  expect(Losses.map(describeLoss)).toEqual([expect.stringContaining(text)]);
+  expect((await stack.plan(file(after), true)).Losses).toEqual(Losses);
+  const definition = defineStack(file(after), true);
+  await expect(
+    stack.backend.stacks.deploy(definition, { ...noOptions, acceptedLosses: [] }),
+  ).rejects.toThrow(text);
+  expect(await stack.outcomes()).toEqual(["deployed"]);
+  expect((await stack.deploy(file(after), true)).Warnings).toEqual([
+    ...Warnings,
+    ...Losses.map(describeLoss),
+  ]);
+  expect((await stack.deploy(file(after), true)).Losses).toBeUndefined();
+});
+
+test.each<[string, string, string]>([
+  ["a rename with the same volume", db("db", "data:/d"), db("pg", "data:/d/")],
+  ["a rename with the same backups", db("db", "saved:/d"), db("pg", "saved:/d")],
+  ["a renamed key with the earlier name", db("db", "data:/d"), db("db", "alias:/d")],
+  ["a further volume", db("db", "data:/d"), db("db", "data:/d", "other:/e")],
+  ["a mount that becomes read-only", db("db", "data:/d"), db("db", "data:/d:ro")],
+  ["a removed read-only mount", db("db", "data:/d:ro"), db("db")],
+  ["a removed socket", db("db", "/var/run/docker.sock:/var/run/docker.sock"), db("db")],
+  ["a pruned backup tool", `${db("db", "data:/d")}, ${db("tool", "data:/b")}`, db("db", "data:/d")],
+  ["a pruned service without data", `${db("db")}, ${idle}`, idle],
+  ["a renamed site", site("a.test:80", allow), site("a.test:80", allow, "api")],
+  ["a wider route", site("a.test/api:80"), site("a.test:81")],
+  [
+    "a name that becomes a redirect",
+    site("a.test:80,w.test:80"),
+    site("a.test:80", { "shoal.http.redirect": "w.test" }),
+  ],
+  [
+    "another subnet",
+    site("a.test:80", allow),
+    site("a.test:80", { "shoal.http.allow": "198.51.100.0/24" }),
+  ],
+  [
+    "a new restriction with public paths",
+    site("a.test:80"),
+    site("a.test:80", { ...allow, "shoal.http.public": "/up" }),
+  ],
+])("%s is no loss", async (_name, before, after) => {
+  expect((await review(before, after)).Losses).toEqual([]);
+});
+
+test.each<[string, number, string]>([
+  ["a new service in its place", 1, db("pg", "other:/d")],
+  ["an unrelated new service", 0, idle],
+])("an orphan with data and %s has %i losses", async (_name, count, after) => {
+  expect((await review(db("db", "data:/d"), after, false)).Losses).toHaveLength(count);
+});
+
+test("a volume that a service gets between the rehearsal and the writes is not taken from it", async () => {
+  const stack = new DataFixture();
+  await stack.deploy(file(db("db")));
+  const [mounted] = defineStack(file(db("db", "data:/d"))).services;
+  let count = 0;
+  stack.linearize = async () => {
+    // The deployment waits for its name, rehearses, and then begins its revision.
+    if (++count !== 3 || mounted === undefined) return;
+    await stack.update("st_db", () => mounted);
+  };
+  const next = defineStack(file("db: {image: 'pg:2'}"));
+  await expect(
+    stack.backend.stacks.deploy(next, { ...noOptions, acceptedLosses: [] }),
+  ).rejects.toThrow("service st_db has just got a mount");
+  expect(stack.service("st_db").spec.task.container.mounts).toHaveLength(1);
+  expect(await stack.outcomes()).toHaveLength(1);
+});
+
+test("a deployment that is too large for a prediction goes on with a warning", async () => {
+  const { backend } = new DataFixture();
+  const stack = defineStack("services: {web: {image: a, deploy: {replicas: 60000}}}");
+  expect(await backend.stacks.review({ kind: "deploy", stack, isDraft: false }, noOptions)).toEqual(
+    {
+      Warnings: [expect.stringContaining("too large for a prediction")],
+      Losses: [],
+    },
+  );
+});
