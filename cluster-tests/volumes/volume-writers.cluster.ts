@@ -38,6 +38,69 @@ test("a renamed service starts after its old task has stopped", async () => {
   await services.remove("ren_database");
 });
 
+test("the files of a database give an unlabeled volume one writer", async () => {
+  const script = `touch /data/PG_VERSION; ${slowWriter}`;
+  const onWorker = { placement: { constraints: ["node.role==worker"] } };
+  const db = (deploy: object = {}, version = "1") => ({
+    image: "busybox",
+    command: ["sh", "-c", script],
+    environment: { version },
+    volumes: ["db:/data"],
+    deploy: { ...onWorker, update_config: { order: "start-first", monitor: "1s" }, ...deploy },
+  });
+  const tool = { ...db(), command: "sleep 1d", stop_signal: "KILL" };
+  const file = (services: object) => ({ services, volumes: { db: { name: "files" } } });
+  const countTurns = (count: number) =>
+    until(`${count} writers`, async () => {
+      const log = await readFile(join(volumes.dataDirectory(worker, "files"), "log"), "utf8");
+      const turns = log
+        .split("\n")
+        .slice(0, -1)
+        .filter((line, index, all) => line !== all[index - 1]);
+      return new Set(turns).size >= count ? turns.length : null;
+    });
+  await volumes.deploy("fil", file({ db: db(), tool }));
+  await services.settled("fil_tool", 1);
+  await countTurns(1);
+  await volumes.deploy("fil", file({ db: db({}, "2") }));
+  expect(await countTurns(2)).toBe(2);
+
+  await services.docker("service", "scale", "-d", "fil_db=2");
+  await volumes.follow(await volumes.explained("fil_db", /waiting for task fil_db.1/), /scale/);
+  await services.settled("fil_db", 1);
+  await volumes.deploy("fil", file({ orphaning: db() }));
+  await volumes.explained("fil_orphaning", /waiting for the task of service fil_db to stop/);
+  expect(
+    await swarm.dockerRun(worker, ["run", "--rm", "-v", "files:/d", "busybox", "true"]),
+  ).toMatchObject({
+    code: 125,
+    err: expect.stringContaining("volume files holds a database (PostgreSQL)"),
+  });
+  await services.remove("fil_db");
+  expect(await countTurns(3)).toBe(3);
+  await services.remove("fil_orphaning", "fil_tool");
+});
+
+test("a project's database is renamed with --prune, and shared with no other stack", async () => {
+  const path = join(swarm.storage, "compose.json");
+  const deploy = async (name: string, ...flags: string[]) => {
+    const command = ["sh", "-c", `touch /data/PG_VERSION; ${slowWriter}`];
+    const service = { image: "busybox", command, hostname: name, volumes: ["db:/data"] };
+    await writeFile(
+      path,
+      JSON.stringify({ services: { [name]: service }, volumes: { db: { name: "proj" } } }),
+    );
+    return await volumes.run("stack", "deploy", "-f", path, ...flags);
+  };
+  const refusal = (text: string) => ({ code: 1, err: expect.stringContaining(text) });
+  expect(await deploy("db", "pro")).toMatchObject({ code: 0 });
+  expect(await deploy("pg", "pro")).toMatchObject(refusal("deploy with --prune"));
+  expect(await deploy("db", "stage")).toMatchObject(refusal("the task of service pro_db has it"));
+  expect(await deploy("pg", "--prune", "pro")).toMatchObject({ code: 0 });
+  expect(await readTurns("proj", 2)).toEqual(["db", "pg"]);
+  await services.remove("pro_pg");
+});
+
 test("an exclusive service shares its volume with no replica, job or container", async () => {
   const flags = ["--label", "shoal.exclusive=wait", "--constraint", "node.role==worker"];
   const mount = managedMount("solo", "shoal.volume=follow");

@@ -125,7 +125,8 @@ const ownApi: readonly Intended[] = [
     ],
   },
   {
-    difference: "A service whose tasks could write to the same volume causes a warning.",
+    difference:
+      "A service whose tasks could write to the same volume causes a warning, and a volume with the files of a database admits one writer.",
     reason: "A second writer corrupts a database.",
     rules: [
       {

@@ -171,6 +171,8 @@ export interface TaskVolumeUse {
   readonly stack: string | null;
   /** True if the service is exclusive, so that the task shares no volume with another writer. */
   readonly isExclusive: boolean;
+  /** True for a release step or a command, which is not one of the service's replicas. */
+  readonly isOneOff?: true;
   /** Set if the stack expires. See `Volume.lifetimeId`. */
   readonly lifetimeId?: string;
 }

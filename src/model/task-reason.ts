@@ -2,6 +2,7 @@
  * The reasons for a task's error on which decisions depend, and their texts. Earlier releases and
  * API clients have only the text, so see status-text.ts before you reword one.
  */
+import { ShoalError } from "../lib/errors.ts";
 import { type WithChecksum, withChecksum } from "./reason.ts";
 
 export const taskReasonKinds: readonly TaskReason["kind"][] = [
@@ -14,6 +15,8 @@ export const taskReasonKinds: readonly TaskReason["kind"][] = [
   "node-out-of-memory",
   "filled-disk",
   "disk-hold",
+  "second-writer",
+  "replaces-writer",
 ];
 
 export type TaskReason =
@@ -33,7 +36,11 @@ export type TaskReason =
   /** The task has ended after it filled its node's disk. */
   | { readonly kind: "filled-disk" }
   /** The task is not placed, because another task of its service has filled a node's disk. */
-  | { readonly kind: "disk-hold" };
+  | { readonly kind: "disk-hold" }
+  /** The task would write to a database or to its predecessor's data beside a writer that nothing stops. */
+  | { readonly kind: "second-writer" }
+  /** The only other writer of the task's database is the task that it replaces. */
+  | { readonly kind: "replaces-writer" };
 
 /** The fields of a task's status that say why it waits or has failed. */
 export interface TaskError {
@@ -46,6 +53,16 @@ type Explained = Pick<TaskError, "reason">;
 
 export function taskError(error: string, reason?: TaskReason): TaskError {
   return reason === undefined ? { error } : { error, reason: withChecksum(reason, error) };
+}
+
+/** Interrupts a step that has to wait, and carries the error for the task's status. */
+export class WaitError extends ShoalError {
+  readonly taskError: TaskError;
+  constructor(reason: TaskError | string) {
+    const error = typeof reason === "string" ? taskError(reason) : reason;
+    super("unavailable", error.error);
+    this.taskError = error;
+  }
 }
 
 /** Returns the error with a text that says more, and the same reason. */

@@ -1,4 +1,5 @@
 /** The label `shoal.volume.writers`, which allows only one container at a time to write to a volume. */
+
 import { isExclusive } from "./exclusive.ts";
 import type { TemplateTask } from "./expand.ts";
 import type { ServiceSpec } from "./service.ts";
@@ -6,8 +7,16 @@ import type { Labels } from "./stored.ts";
 import type { ContainerSpec, Mount, Task } from "./task.ts";
 import { writableExternalMounts } from "./task-volumes.ts";
 import { declaredWriters, stableName } from "./volume-declarations.ts";
+import { describeData } from "./written-data.ts";
 
 export const readOnlyAdvice = "mount the volume read-only";
+export const manyWritersAdvice = "give the volume the label shoal.volume.writers=many";
+export const sharingAdvice: string = `${readOnlyAdvice}, or ${manyWritersAdvice}`;
+
+/** `data` is the name of a volume or a path of the host, and `database` the name of the server. */
+export function describeDatabase(data: string, database: string): string {
+  return `${describeData(data)} holds a database (${database}), which allows one writer`;
+}
 
 export type WrittenMount = Mount & { readonly source: string };
 

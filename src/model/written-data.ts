@@ -5,7 +5,7 @@ import { stableName } from "./volume-declarations.ts";
 
 /** Files often mount these without `:ro`, but no application keeps its data there. */
 const systemPath =
-  /^\/((dev|proc|sys|etc|tmp|run|var\/run|var\/log|usr\/share\/zoneinfo)(\/|$)|$)|\.sock(et)?$/;
+  /^\/((dev|proc|sys|etc|run|var\/run|var\/log|usr\/share\/zoneinfo)(\/|$)|(tmp)?$)|\.sock(et)?$/;
 
 /** Returns the name of a volume, an absolute path, or null if the mount keeps no data. */
 export function findWrittenData(mount: Mount, slot: TemplateTask): string | null {
@@ -13,7 +13,12 @@ export function findWrittenData(mount: Mount, slot: TemplateTask): string | null
   if (readOnly || !source || (kind !== "volume" && kind !== "bind")) return null;
   const name = stableName(source, slot);
   if (name === null || kind === "volume") return name;
-  const path = `/${name.split("/").filter(Boolean).join("/")}`;
+  return toDataPath(name);
+}
+
+/** Returns a path of the host in its shortest form, or null if it belongs to the system. */
+export function toDataPath(source: string): string | null {
+  const path = `/${source.split("/").filter(Boolean).join("/")}`;
   return systemPath.test(path) ? null : path;
 }
 

@@ -124,6 +124,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     async start(taskId) {
       const container = await engine.start(taskContainerId(taskId));
       const warning = [
+        engine.volumes.admission.describeSharing(container),
         engine.projectFiles.describeKept(container.id),
         describeHiddenData(container.mounts, container.spec.mounts),
       ]
@@ -274,6 +275,7 @@ export function toContainerRequest(
   const volumeUse = {
     stack: getStack(serviceLabels) ?? null,
     isExclusive: isExclusive(serviceLabels),
+    ...(task.isOneOff && { isOneOff: true as const }),
     ...(task.lifetimeId !== undefined && { lifetimeId: task.lifetimeId }),
   };
   return {

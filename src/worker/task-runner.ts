@@ -20,6 +20,7 @@ import {
   notReadyError,
   type TaskError,
   taskError,
+  WaitError,
   withDetail,
   withError,
 } from "../model/task-reason.ts";
@@ -520,16 +521,6 @@ export class TaskRunner {
         resolve();
       };
     });
-  }
-}
-
-/** Interrupts a step that has to wait, and carries the error for the task's status. */
-class WaitError extends ShoalError {
-  readonly taskError: TaskError;
-  constructor(reason: TaskError | string) {
-    const error = typeof reason === "string" ? taskError(reason) : reason;
-    super("unavailable", error.error);
-    this.taskError = error;
   }
 }
 

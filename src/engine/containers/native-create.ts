@@ -284,7 +284,7 @@ async function prepareMounts(
   { layers, user }: { readonly layers: readonly string[]; readonly user: ContainerUser },
   waitFor: WaitFor,
 ): Promise<readonly MountPoint[]> {
-  volumes.admission.admit(container);
+  await volumes.admission.admit(container);
   const preparedMounts: MountPoint[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {

@@ -24,6 +24,7 @@ import { createEngine, type Engine } from "../engine.ts";
 import type { Selinux } from "../selinux/selinux.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
 import { FakeCore } from "./fake-core.ts";
+import { listFiles } from "./list-files.ts";
 import { noNetworks } from "./no-networks.ts";
 
 export class EngineFixture {
@@ -36,6 +37,8 @@ export class EngineFixture {
   /** Applies from the next start of the daemon. */
   selinux: Selinux | undefined;
   readonly volumes: Map<string, Volume> = new Map();
+  /** The paths of the files in volumes and on the host. */
+  readonly files: string[] = [];
   /** If set, connecting a container to its networks fails with this error. */
   networkProblem: Error | null = null;
   /**
@@ -177,6 +180,7 @@ export class EngineFixture {
       resolveSubpath: async ({ mountpoint }, subpath) => `${mountpoint}/${subpath}`,
       hasShiftedOwners: async () => false,
       hasOwnData: async () => true,
+      listDirectory: listFiles(() => this.files),
       diskUsage: async () => 0,
     };
   }

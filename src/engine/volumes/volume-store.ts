@@ -3,6 +3,7 @@
  * engine/adapters/containers/volume-store.ts implements it.
  */
 import type { Volume } from "../../model/volume.ts";
+import type { ListDirectory } from "./database-files.ts";
 
 export interface PopulateRequest {
   /** The volume's mount point, or a subpath of it. */
@@ -76,6 +77,8 @@ export interface VolumeStore {
   resolveSubpath(volume: Volume, subpath: string): Promise<string>;
   /** Returns the disk usage of the volume's content, or -1 if its file system does not respond. */
   diskUsage(volume: Volume): Promise<number>;
+  /** Reads a directory of a volume or of the host. Throws "unavailable" if it does not respond. */
+  readonly listDirectory: ListDirectory;
   /** Returns true if a removal may delete content. It does not delete the target of a symlink. */
   hasOwnData(volume: Volume): Promise<boolean>;
   /** Returns true if the files of a mounted volume have the host's IDs of `userns-remap`. */

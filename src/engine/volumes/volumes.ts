@@ -74,6 +74,8 @@ export class Volumes {
       containers: options.containers,
       findVolume: (name) =>
         this.#volumes.get(name) ?? this.plugins?.catalog.getRecord(name)?.volume,
+      listDirectory: (path, entriesMax) => options.store.listDirectory(path, entriesMax),
+      now: () => options.clock.now(),
     });
     this.plugins =
       options.plugins &&
@@ -101,6 +103,10 @@ export class Volumes {
 
   list(): readonly Volume[] {
     return [...this.#volumes.values()];
+  }
+
+  find(name: string): Volume | undefined {
+    return this.#volumes.get(name);
   }
 
   get(name: string): Volume {
@@ -337,7 +343,7 @@ export class Volumes {
    * unless it is still in use.
    */
   async releaseAfterExit(container: Container): Promise<void> {
-    this.admission.release(container.id);
+    this.admission.release(container);
     await this.plugins?.releaseAfterExit(container);
     await this.#forEachVolume(container, async (volume) => {
       this.#publish("unmount", volume.name, { container: container.id });
@@ -350,7 +356,7 @@ export class Volumes {
    * removed unless `keepsAnonymous` is set.
    */
   async detach(container: Container, keepsAnonymous: boolean): Promise<void> {
-    this.admission.release(container.id);
+    this.admission.release(container);
     await this.plugins?.detach(container, keepsAnonymous);
     await this.#forEachVolume(container, async (volume) => {
       const { name } = volume;

@@ -24,8 +24,9 @@ const confirmationMs = 30_000;
  */
 export const helpersMax = 64;
 
-/** A function of node:fs/promises, `isEmpty`, or `size`, which adds up the files below a directory. */
+/** A function of node:fs/promises, `entries`, `isEmpty`, or `size`, which adds up the files below a directory. */
 export type Operation =
+  | "entries"
   | "isEmpty"
   | "lchown"
   | "lstat"
@@ -65,13 +66,20 @@ async function size(root, onProgress) {
   }
   return bytes;
 }
+async function entries(path, entriesMax) {
+  const found = [];
+  for await (const entry of await fs.opendir(path)) {
+    if (found.push({ name: entry.name, isDirectory: entry.isDirectory() }) >= entriesMax) break;
+  }
+  return found;
+}
 async function isEmpty(path) {
   for await (const entry of await fs.opendir(path)) return false;
   return true;
 }
 process.on("message", async ({ id, operation, args }) => {
   try {
-    const own = { isEmpty, size: (root) => size(root, () => process.send({ id })) };
+    const own = { entries, isEmpty, size: (root) => size(root, () => process.send({ id })) };
     const value = await (own[operation] ?? fs[operation])(...args);
     process.send({ id, result: { value } });
   } catch (error) {

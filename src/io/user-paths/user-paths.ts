@@ -26,6 +26,13 @@ const directOperations: Readonly<Record<Operation, unknown>> = {
     for await (const _entry of await fs.opendir(path)) return false;
     return true;
   },
+  async entries(path: string, entriesMax: number) {
+    const entries = [];
+    for await (const entry of await fs.opendir(path)) {
+      if (entries.push({ name: entry.name, isDirectory: entry.isDirectory() }) >= entriesMax) break;
+    }
+    return entries;
+  },
   lchown: fs.lchown,
   lstat: fs.lstat,
   mkdir: fs.mkdir,
@@ -49,6 +56,8 @@ export type PathStats = Pick<
   Stats,
   "dev" | "ino" | "mode" | "uid" | "gid" | "rdev" | "isDirectory" | "isSymbolicLink"
 >;
+
+type Entry = { readonly name: string; readonly isDirectory: boolean };
 
 /** Declares that the daemon depends on the file system of `directory`, so that it needs no helper. */
 export async function dependOn(directory: string): Promise<void> {
@@ -80,6 +89,11 @@ export async function lstat(path: string): Promise<PathStats> {
 
 export async function readdir(path: string): Promise<readonly string[]> {
   return (await run("readdir", path)) as string[];
+}
+
+/** Reads at most `entriesMax` entries. A symbolic link is not a directory. */
+export async function listEntries(path: string, entriesMax: number): Promise<readonly Entry[]> {
+  return (await run("entries", path, entriesMax)) as Entry[];
 }
 
 /** Reads at most one entry, because a volume may have millions. */

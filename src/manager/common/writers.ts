@@ -54,6 +54,19 @@ export function findWrittenVolumes(
   });
 }
 
+/** Describes the volumes that a spec would write to in its first slot, if it were stored now. */
+export function findSpecVolumes(spec: ServiceSpec, view: View): readonly WrittenVolume[] {
+  return findWrittenVolumes(
+    { ...spec, specVersion: Number.POSITIVE_INFINITY },
+    firstSlot(spec),
+    view,
+  );
+}
+
+export function firstSlot({ name, labels }: ServiceSpec): TemplateTask {
+  return { id: "", serviceId: "", serviceName: name, serviceLabels: labels, slot: 1, nodeId: null };
+}
+
 /** Returns the reason why the task must not be placed yet, or null. */
 export function writerWaitReason(task: Task, view: View): string | null {
   for (const volume of findSoleWriterVolumes(task, view)) {

@@ -252,8 +252,10 @@ function stopSurplus(context: ReconcileContext, slot: Slot): boolean {
   if (slot.live.length < 2) return false;
   const upToDate = slot.live.filter((task) => !context.isDirty(task)).sort(byProgress);
   const dirty = slot.live.filter((task) => context.isDirty(task)).sort(byProgress);
-  const isCleanRunning = upToDate[0]?.status.state === "running";
-  const surplus = [...upToDate.slice(1), ...(isCleanRunning ? dirty : dirty.slice(1))];
+  const next = upToDate[0]?.status;
+  // The node has found a database in a volume of both tasks, so the new one cannot start first.
+  const isDue = next?.state === "running" || next?.reason?.kind === "replaces-writer";
+  const surplus = [...upToDate.slice(1), ...(isDue ? dirty : dirty.slice(1))];
   context.builder.add(surplus.map((task) => setDesiredState(task, "shutdown", context.now)));
   return surplus.length > 0;
 }

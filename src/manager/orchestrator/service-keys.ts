@@ -56,6 +56,7 @@ function isRelevantChange(before: Task | null, after: Task | null, view: View): 
   // The task is prepared, but its reason for waiting has not been stored yet.
   const isWaitingToStart = after.desired === "ready" && after.status.state === "ready";
   if (isWaitingToStart && after.status.error === null) return true;
+  if (after.status.reason?.kind === "replaces-writer") return true;
   const phase = lifecyclePhase(after);
   // The task fits on no node, so an update need not wait for it.
   const becameUnschedulable =

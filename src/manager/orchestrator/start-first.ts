@@ -12,6 +12,7 @@ import { serviceRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { dataLocation } from "../common/data-location.ts";
+import { keepsDatabase } from "../common/databases.ts";
 import { isDirty } from "../common/dirty.ts";
 import { isLive, type Slot } from "../common/slots.ts";
 import { handsOverData } from "../common/succession.ts";
@@ -27,6 +28,7 @@ import { homeNodeId } from "./homes.ts";
 export function canStartFirst(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
   if (slotHasOneWriter(service, slot.number, view) || handsOverData(service, slot, view))
     return false;
+  if (keepsDatabase(service, slot, view)) return false;
   const volumeNodeId = findVolumeNodeId(service, slot.number, view);
   const dataNodeId = volumeNodeId ?? dataLocation(service, slot.number, view)?.nodeId;
   const dataNode = view.table("nodes").get(dataNodeId ?? "");

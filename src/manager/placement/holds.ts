@@ -14,6 +14,7 @@ import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
+import { databaseWaitReason } from "../common/databases.ts";
 import { describeDiskHold, findDiskHold } from "../common/disk-hold.ts";
 import { describeLostData, findLostData } from "../common/lost-data.ts";
 import { isLive } from "../common/slots.ts";
@@ -35,6 +36,8 @@ export function findHold(task: Task, view: View): Hold | null {
     writerWaitReason(task, view) ??
     successionWaitReason(task, view);
   if (exclusiveReason !== null) return waitHold(exclusiveReason);
+  const databaseReason = databaseWaitReason(task, view);
+  if (databaseReason !== null) return { kind: "wait", cause: databaseReason };
   const service = view.table("services").get(task.serviceId);
   if (service === undefined || task.oneOff?.kind === "pull") return null;
   const lostHold = holdForLostData(task, service, view);

@@ -71,6 +71,7 @@ function isRelevantChange(change: Change, view: View): boolean {
   const affectsPlacement =
     (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
     change.table === "volumes" ||
+    change.table === "nodeVolumes" ||
     change.table === "quotas" ||
     // A sleeping stack may wait for the room that another one has in the quota of their pattern.
     (change.table === "services" &&
@@ -82,7 +83,7 @@ function isRelevantChange(change: Change, view: View): boolean {
     (change.table === "services" && hasAllowFrom(change.before?.spec.labels ?? {})) ||
     (change.table === "services" &&
       change.before?.specVersion !== change.after?.specVersion &&
-      (hasDownNode(view) || hasMounts(change.after))) ||
+      (hasDownNode(view) || hasMounts(change.after) || hasMounts(change.before))) ||
     (change.table === "clusters" &&
       waitsDiffer(change.before?.spec.labels, change.after?.spec.labels));
   return affectsPlacement && hasPendingTasks(view);

@@ -170,6 +170,8 @@ export function createVolumeStore(dataRoot: string, remap?: IdMapping): VolumeSt
         return (error as NodeJS.ErrnoException).code !== "ENOENT";
       }
     },
+    listDirectory: async (path, entriesMax) =>
+      (await userPaths.listEntries(path, entriesMax).catch(userPaths.nullUnlessBlocked)) ?? [],
     diskUsage: ({ mountpoint }) => userPaths.treeSize(mountpoint).catch(() => -1),
   };
 }

@@ -5,11 +5,10 @@
 
 import { failure } from "../../../lib/errors.ts";
 import { listDependencies } from "../../../manager/common/dependencies.ts";
-import { findWrittenVolumes } from "../../../manager/common/writers.ts";
+import { findSpecVolumes, firstSlot } from "../../../manager/common/writers.ts";
 import { readOwnNames } from "../../../model/etc-entries.ts";
-import type { TemplateTask } from "../../../model/expand.ts";
 import { isJob, type Service, type ServiceSpec } from "../../../model/service.ts";
-import { readOnlyAdvice } from "../../../model/volume-writers.ts";
+import { readOnlyAdvice, sharingAdvice } from "../../../model/volume-writers.ts";
 import {
   describeData,
   findWrittenData,
@@ -19,6 +18,7 @@ import {
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
+import { checkSecondWriters } from "./second-writers.ts";
 
 export interface Succession {
   /** The new spec of the service that begins to write the data. */
@@ -68,6 +68,7 @@ export function checkSuccessions(
   written: View,
   steps: readonly DeploymentStep[],
 ): void {
+  checkSecondWriters(view, written, steps);
   // Nothing may keep a user from going back.
   const first = steps.find((step) => step.kind === "service" && step.origin === "file");
   const stack = first?.kind === "service" ? (getStack(first.spec.labels) ?? null) : null;
@@ -76,10 +77,10 @@ export function checkSuccessions(
     const { name } = predecessor.spec;
     if (isJob(successor) || !mayRun(predecessor.spec)) continue;
     if (fate === "orphan" && mayBeRenamed(succession)) {
-      const sharing = isHostPath(data) ? "" : ", or give it the label shoal.volume.writers=many";
+      const sharing = isHostPath(data) ? readOnlyAdvice : sharingAdvice;
       throw failure(
         "failed-precondition",
-        `service ${successor.name} would write to ${describeData(data)} beside service ${name}, which the file no longer defines but which keeps running; nothing was deployed; if the service was renamed, deploy with --prune, which stops ${name} first; if both must run, ${readOnlyAdvice}${sharing}`,
+        `service ${successor.name} would write to ${describeData(data)} beside service ${name}, which the file no longer defines but which keeps running; nothing was deployed; if the service was renamed, deploy with --prune, which stops ${name} first; if both must run, ${sharing}`,
       );
     }
     if (fate === "updated" && dependsOn(written, predecessor.id, successor.name)) {
@@ -138,16 +139,9 @@ function dependsOn(view: View, serviceId: string, name: string): boolean {
 }
 
 function allowsManyWriters(spec: ServiceSpec, data: string, view: View): boolean {
-  const writer = { ...spec, specVersion: Number.POSITIVE_INFINITY };
-  return findWrittenVolumes(writer, firstSlot(spec), view).some(
-    ({ name, allowsMany }) => name === data && allowsMany,
-  );
+  return findSpecVolumes(spec, view).some(({ name, allowsMany }) => name === data && allowsMany);
 }
 
 function listData(spec: ServiceSpec): readonly string[] {
   return listWrittenData(spec.task.container, firstSlot(spec));
-}
-
-function firstSlot({ name, labels }: ServiceSpec): TemplateTask {
-  return { id: "", serviceId: "", serviceName: name, serviceLabels: labels, slot: 1, nodeId: null };
 }

@@ -9,7 +9,12 @@ import { isVolumeName } from "../../../model/volume.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
-import { type ListedVolume, listedVolumesMax, type VolumeList } from "../model/node-volumes.ts";
+import {
+  type ListedVolume,
+  listedContainersMax,
+  listedVolumesMax,
+  type VolumeList,
+} from "../model/node-volumes.ts";
 
 /** The maximum length of a stack's name in a report. */
 const stackLengthMax = 255;
@@ -33,7 +38,7 @@ export function storeVolumeList(reported: VolumeList, nodeId: string, view: View
   if (view.table("nodes").get(nodeId) === undefined || !Array.isArray(reported.volumes))
     return null;
   const valid = reported.volumes.slice(0, listedVolumesMax).filter(isListedVolume);
-  const volumes = [...new Map(valid.map(({ name, stack }) => [name, { name, stack }])).values()];
+  const volumes = [...new Map(valid.map((one) => [one.name, toListedVolume(one)])).values()];
   const list = { volumes, isTruncated: reported.isTruncated === true };
   const row = view.table("nodeVolumes").get(nodeId);
   if (row === undefined) {
@@ -75,4 +80,18 @@ export function isStackName(value: unknown): value is string {
 
 function isListedVolume(value: Partial<ListedVolume> | null): boolean {
   return typeof value?.name === "string" && isVolumeName(value.name) && isStackName(value.stack);
+}
+
+/** Keeps only the known fields that are valid. */
+function toListedVolume({ name, stack, database, containers }: ListedVolume): ListedVolume {
+  const writers = (Array.isArray(containers) ? containers : [])
+    .slice(0, listedContainersMax)
+    .filter((one) => isStackName(one?.name) && isStackName(one.project))
+    .map((one) => ({ name: one.name, project: one.project }));
+  return {
+    name,
+    stack,
+    ...(isStackName(database) && { database }),
+    ...(writers.length > 0 && { containers: writers }),
+  };
 }

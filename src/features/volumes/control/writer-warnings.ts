@@ -1,5 +1,6 @@
-/** Warns when several tasks write to one volume, which corrupts a database. */
+/** Warns when several tasks write to one volume. */
 
+import { findDatabase } from "../../../manager/common/databases.ts";
 import {
   findOtherWriters,
   findTaskVolumes,
@@ -19,7 +20,7 @@ import {
 import type { View } from "../../../store/types.ts";
 
 const declareAdvice =
-  "give the volume the label shoal.volume.writers=one, or shoal.volume.writers=many if that is intended";
+  "which corrupts data that is not made for it; give the volume the label shoal.volume.writers=one, or shoal.volume.writers=many if that is intended";
 
 /**
  * Returns a warning for each volume that gains its second writer through `spec`. `after` has the
@@ -37,9 +38,10 @@ export function writerWarnings(spec: ServiceSpec, before: View, after: View = be
     const { name } = volume;
     const isManaged =
       !volume.isExternal && (!!volume.managed || hasManagedLabel(mount.volume?.labels ?? {}));
+    const database = findDatabase(name, after);
     const count = (own: ServiceSpec | undefined, view: View) => {
       const others = findOtherWriters(name, spec.name, view).map((other) => other.spec);
-      const mayOverlap = isManaged && !volume.hasOneWriter;
+      const mayOverlap = isManaged && !volume.hasOneWriter && database === null;
       return others.reduce(
         (sum, other) => sum + countWriters(other, name, false),
         own === undefined ? 0 : countWriters(own, mount.source, mayOverlap),
@@ -51,9 +53,12 @@ export function writerWarnings(spec: ServiceSpec, before: View, after: View = be
     if (volume.hasOneWriter) {
       return `volume ${name} allows one writer${where}, but ${now} tasks mount it writable; the others wait`;
     }
+    if (database !== null) {
+      return `volume ${name} gains a second writer, but holds a database (${database}); a task${where} waits until the first writer has stopped, unless it is a tool of the same stack, such as a backup`;
+    }
     // A new service with replicas on an ordinary volume is everyday use of Docker.
     if (was >= 2 || (was === 0 && !isManaged)) return [];
-    return `volume ${name} gains a second writer${where && ` if two tasks run${where}`}, which corrupts a database; ${declareAdvice}`;
+    return `volume ${name} gains a second writer${where && ` if two tasks run${where}`}, ${declareAdvice}`;
   });
   return [...new Set(warnings)];
 }
@@ -72,7 +77,7 @@ export function sharedWriterNotices(task: Task, view: View): string[] {
       const shared = `warning: another task also writes to volume ${name}`;
       return hasOneWriter
         ? `${shared}, which allows one writer, so the next task of one of them will wait; ${readOnlyAdvice} in the other, or give it the label shoal.volume.writers=many`
-        : `${shared}, which corrupts a database; ${declareAdvice}`;
+        : `${shared}, ${declareAdvice}`;
     }
     return [];
   });

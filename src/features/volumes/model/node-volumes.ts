@@ -10,7 +10,17 @@ import type { Stored } from "../../../model/stored.ts";
  */
 export const listedVolumesMax = 500;
 
-export interface ListedVolume {
+export const listedContainersMax = 4;
+
+/** A node of an earlier release reports neither field. */
+export interface VolumeUse {
+  /** The name of the server whose files the volume has, such as `PostgreSQL`. */
+  readonly database?: string;
+  /** The standalone containers that write to a database or belong to a Compose project, which may be "". */
+  readonly containers?: readonly { readonly name: string; readonly project: string }[];
+}
+
+export interface ListedVolume extends VolumeUse {
   readonly name: string;
   /** The stack that owns the data, or "" if none is recorded. */
   readonly stack: string;

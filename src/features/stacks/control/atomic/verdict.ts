@@ -24,6 +24,8 @@ import type { PhaseResult, RolloutContext } from "./context.ts";
 
 /** @limit Stacks and revisions: Time that a new service may crash after another new one has started, in milliseconds. */
 const firstStartMsMax = 60_000;
+/** @limit Stacks and revisions: Wait of an atomic deployment for the other writer of a database to stop, in milliseconds. */
+const otherWriterMsMax = 20_000;
 
 /** Returns "done" once the service has worked with its new spec for a while. */
 export function judgeService(context: RolloutContext, service: Service): PhaseResult {
@@ -127,6 +129,10 @@ function findStuckTask(context: RolloutContext, tasks: readonly Task[]): string 
     if (isUnplaceable && !hasRun && after(task.meta.createdAt, unplaceableMsMax) <= now) {
       return `its tasks fit on no node: ${error}`;
     }
+    const waitsSince = task.status.appliedAt ?? task.status.at;
+    const isShutOut =
+      reason?.kind === "second-writer" && after(waitsSince, otherWriterMsMax) <= now;
+    if (isShutOut) return `a task cannot start: ${error}`;
     if ((state === "running" && !isUnready) || state === "complete") continue;
     // In this phase, the steps that it waits for have their own timeout.
     if (rollout.phase === "steps" && taskWaitReason(task, view) !== null) continue;

@@ -31,6 +31,7 @@ import { describeVolumes, isListed } from "./inventory.ts";
 import { LocalVolumes } from "./local-volumes.ts";
 import { timePauses } from "./timed-freezer.ts";
 import { isMarked } from "./volume-directory.ts";
+import { VolumeSurvey } from "./volume-survey.ts";
 
 /** How often the live passes of a move start, if the source's daemon restarts or the link fails. */
 const liveAttemptsMax = 3;
@@ -55,6 +56,7 @@ export class DiskVolumeHost implements VolumeHost {
   readonly #copies: CopyStore;
   readonly #local: LocalVolumes;
   readonly #room: DiskRoom;
+  readonly #survey: VolumeSurvey;
   readonly #pauseListeners = new Set<PauseListener>();
   /** The connections to other nodes, by node ID. */
   readonly #links = new Map<string, CopySession["link"]>();
@@ -66,6 +68,7 @@ export class DiskVolumeHost implements VolumeHost {
     this.#room = DiskRoom.of(dataRoot, options.corePath);
     const disk = { store: createVolumeStore(dataRoot), copies: this.#copies };
     this.#local = new LocalVolumes({ volumes: engine.volumes, ...disk, clock, log });
+    this.#survey = new VolumeSurvey(engine.volumes, clock);
     this.images = {
       has: options.hasImage,
       fetch: (pull, id, signal) =>
@@ -91,15 +94,21 @@ export class DiskVolumeHost implements VolumeHost {
   }
 
   async inventory(): Promise<VolumeInventory> {
+    const uses = await this.#survey.describeAll();
     const volumes = this.#options.engine.volumes.list();
     const hasCopies = volumes.some(isMarked) || (await this.#copies.list()).length > 0;
-    return { hasCopies, ...describeVolumes(volumes) };
+    return { hasCopies, ...describeVolumes(volumes, uses) };
   }
 
   onChange(listener: (action: "create" | "remove" | "change", name: string) => void): () => void {
-    return this.#options.engine.volumes.onChange((action, volume) => {
+    const stopSurvey = this.#survey.watch((name) => listener("change", name));
+    const unsubscribe = this.#options.engine.volumes.onChange((action, volume) => {
       if (isListed(volume)) listener(action, volume.name);
     });
+    return () => {
+      stopSurvey();
+      unsubscribe();
+    };
   }
 
   onPause(listener: PauseListener): () => void {
