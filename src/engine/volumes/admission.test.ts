@@ -32,6 +32,7 @@ function container(name: string, { command, mount, ...rest }: Options = {}): Wri
     args: args ?? ["postgres"],
     spec: { args: args ?? [] },
     state: "created",
+    createdAt: ago(100_000),
     startedAt: null,
     finishedAt: null,
     ...rest,
@@ -163,6 +164,20 @@ test("a server restarts beside a tool that has already run beside it", async () 
   const ended: Writer = { ...server, state: "exited", finishedAt: ago(5_000) };
   expect(await admit([ended, tool(9_000)], task("shop_db.1.b"))).toBe("admitted");
   expect(await admit([ended, tool(1_000)], task("shop_db.1.b"))).toContain("container files");
+});
+
+test("after a reboot, a server starts beside its earlier tool in any order", async () => {
+  const ended = (one: Writer): Writer => ({
+    ...running(one),
+    state: "exited",
+    finishedAt: ago(5_000),
+  });
+  const tool = (id: string) => task(`backup_tool.1.${id}`, { command: "serve" });
+  const others = [ended(server), ended(tool("a")), running(tool("b"), 1_000)];
+  expect(await admit(others, task("shop_db.1.b"))).toBe("admitted");
+  const host = aHostConfig({ restart: { name: "always", maximumRetryCount: 0 } });
+  const files = running(container("files", { host, command: "serve" }), 1_000);
+  expect(await admit([files], ended(container("db", { host })))).toBe("admitted");
 });
 
 test("a Compose project keeps its tool, but not a renamed server", async () => {

@@ -24,6 +24,7 @@ export type Writer = Pick<
   | "args"
   | "declared"
   | "state"
+  | "createdAt"
   | "startedAt"
   | "finishedAt"
 > & { readonly spec: Pick<Container["spec"], "args"> };
@@ -61,13 +62,24 @@ export function isCompanion({ newcomer, holder }: Sharing, all: readonly Writer[
     return own.isOneOff || other.isOneOff;
   }
   if (own.group !== undefined && own.group === other.group) return true;
-  const since = holder.startedAt ?? Number.POSITIVE_INFINITY;
-  return all.some(
-    (one) =>
-      (one.id === newcomer.id || (one.host === undefined && isSameService(one, newcomer))) &&
-      one.startedAt !== null &&
-      (one.finishedAt ?? 0) > since,
+  const holderRuns = listRuns(holder, all);
+  return listRuns(newcomer, all).some(({ start, end }) =>
+    holderRuns.some((run) => run.start < end && start < run.end),
   );
+}
+
+/**
+ * Returns when a container, or the other tasks of its service, ran on this node. After a reboot, the
+ * record of a container that restarts by itself shows only its newest start, so its whole life counts.
+ */
+function listRuns(container: Writer, all: readonly Writer[]) {
+  return all.flatMap((one) => {
+    const { id, host, state, createdAt, startedAt, finishedAt } = one;
+    if (startedAt === null || (id !== container.id && !isSameService(one, container))) return [];
+    const restarts = ["always", "unless-stopped"].includes(host?.restart.name ?? "");
+    const end = state === "running" ? Number.POSITIVE_INFINITY : (finishedAt ?? startedAt);
+    return { start: restarts ? createdAt : startedAt, end };
+  });
 }
 
 /** Returns the error for a task whose stack takes over a running Compose project, or null. */
