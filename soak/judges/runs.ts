@@ -23,6 +23,8 @@ export class RunJudge {
   readonly #schemas = new Map<string, number>();
   /** The services that were told to return to a revision, which may be one whose migration failed. */
   readonly #reverted = new Set<string>();
+  /** True once data may lack steps. Scaling to the same count is then an update that runs them. */
+  #hasOlderData = false;
 
   /** The journal may have the entries of earlier episodes. */
   constructor(journal: readonly JournalEntry[]) {
@@ -41,6 +43,9 @@ export class RunJudge {
     }
     if (command === "service create") allow(words[words.indexOf("--name") + 1] ?? "", null);
     if (command === "service update" || command === "service resume") allow(last, null);
+    if (/^(volume (restore|promote|adopt|forget)|swarm create)$/.test(command))
+      this.#hasOlderData = true;
+    if (command === "service scale" && this.#hasOlderData) allow(last.replace(/=.*/, ""), null);
     if (command === "service rollback" && words.includes("--to")) this.#reverted.add(last);
   }
 

@@ -51,6 +51,7 @@ export async function restoreSwarm(operator: Operator, node: string): Promise<vo
       "localhost",
     ].join(" ");
     operator.note(`# On ${node}: ${line}`);
+    operator.runs.noteCommand(line.split(" "));
     const { out, err } = await site.runOnServer(node, line, restoreMsMax);
     return out + err;
   };

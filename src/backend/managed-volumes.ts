@@ -9,6 +9,8 @@ export interface ManagedVolumeView {
   readonly state: string;
   /** What an operator should know about the volume, or null if all is well. */
   readonly notice: string | null;
+  /** The part of the notice about the release steps that the data lacks. */
+  readonly missingSteps?: readonly string[];
   /** The names of the services that mount the volume. */
   readonly services: readonly string[];
   /** The stack that owns the data, or "" for the admins. */

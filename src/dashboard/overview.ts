@@ -17,7 +17,7 @@ import {
 import { isWildcard } from "../features/http/model/label-parsers.ts";
 import type { RouteStatus } from "../features/http/model/status.ts";
 import { readUpgradeRecord, upgradeConfigName } from "../features/maintenance/model/upgrade.ts";
-import { volumeCheckIntervalMs } from "../features/volumes/model/managed-volume.ts";
+import { findLastBackup, volumeCheckIntervalMs } from "../features/volumes/model/managed-volume.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import { currentTraffic } from "../model/canary.ts";
 import { describedLevel } from "../model/feature-level.ts";
@@ -312,11 +312,12 @@ function volumeRow({ volume, state, notice, services, stack }: ManagedVolumeView
     sizeIntervalMs: volumeCheckIntervalMs,
     stack,
     services,
-    lastBackupAt: volume.backup?.last?.snapshot.time ?? null,
+    lastBackupAt: findLastBackup(volume)?.snapshot.time ?? null,
     backupSecret: readLabel(shoalLabels.backup, volume.labels),
-    backup: volume.backup
-      ? { hasFailed: volume.backup.failure !== null, overdueAt: volume.backup.overdueAt }
-      : null,
+    backup:
+      volume.backup && readLabel(shoalLabels.backup, volume.labels) !== null
+        ? { hasFailed: volume.backup.failure !== null, overdueAt: volume.backup.overdueAt }
+        : null,
   };
 }
 

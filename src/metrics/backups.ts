@@ -1,14 +1,18 @@
 /** A manager's metrics for the backups of volumes. */
 
+import { findLastBackup } from "../features/volumes/model/managed-volume.ts";
 import { hasFailedCheck, type VolumeBackup } from "../features/volumes/model/volume-backup.ts";
 import type { InstantMs } from "../lib/clock.ts";
+import { readBackupPolicy } from "../model/backup-policy.ts";
 import type { View } from "../store/types.ts";
 import { type Family, family, writeLabels } from "./text.ts";
 
 export function backupFamilies(view: View, now: InstantMs): readonly Family[] {
-  const volumes = [...view.table("volumes").all()].flatMap(({ name, backup }) =>
-    backup === undefined ? [] : [{ labels: writeLabels({ volume_name: name }), backup }],
-  );
+  const volumes = [...view.table("volumes").all()].flatMap((volume) => {
+    if (volume.backup === undefined || readBackupPolicy(volume.labels) === null) return [];
+    const backup = { ...volume.backup, last: findLastBackup(volume) };
+    return [{ labels: writeLabels({ volume_name: volume.name }), backup }];
+  });
   const gauge = (name: string, help: string, read: (backup: VolumeBackup) => number) =>
     family(
       "gauge",

@@ -24,6 +24,8 @@ export interface Release {
   readonly startedAt: InstantMs;
   /** The Raft index that the request has read. */
   readonly requestedVersion: number;
+  /** The Raft index at which the first step was told to start. */
+  readonly beganVersion?: number;
   /** The message of the update in the phase `failed`. */
   readonly failure?: string;
 }
@@ -33,6 +35,22 @@ export interface FailedSteps {
   readonly requestedVersion: number;
   readonly endedVersion: number;
 }
+
+/** Records that the release steps of a version have succeeded, or that an awaited job has completed. */
+export interface PassedSteps {
+  /** A hash of the version. Snapshots and copies of volumes list the IDs that their data has. */
+  readonly id: string;
+  /** When they first succeeded. It is compared only with data that has no such list. */
+  readonly at: InstantMs;
+  /** The Raft index at which their last run began, or at which the job had completed. */
+  readonly index: number;
+  /** The run of a job. */
+  readonly iteration?: number;
+}
+
+export const stepsIdDigits = 12;
+/** The number of versions that a service remembers. A stack keeps as many revisions. */
+export const passedStepsMax = 10;
 
 /** @limit Stacks and revisions: Release steps of a service without `shoal.job.timeout`, in milliseconds. */
 export const defaultStepsTimeoutMs: number = 30 * 60_000;

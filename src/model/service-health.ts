@@ -21,7 +21,7 @@ export type HealthState =
   | "not-ready"
   /** The tasks run, but the network policy refuses their proxy. */
   | "unreachable"
-  /** The tasks run, but a route keeps answering with server errors, or nobody can sign in to it. */
+  /** The tasks run, but a route has server errors, nobody can sign in, or the data lacks release steps. */
   | "degraded"
   | "crash-loop"
   /** The restart policy does not replace a failed task. */

@@ -4,7 +4,7 @@ import type { FollowedTag } from "../features/followed-tags/model/followed-tag.t
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { WithChecksum } from "./reason.ts";
-import type { FailedSteps, Release } from "./release.ts";
+import type { FailedSteps, PassedSteps, Release } from "./release.ts";
 import { scheduleLabel } from "./schedule.ts";
 import type { Labels, Stored } from "./stored.ts";
 import type { DataLocation, TaskSpec } from "./task.ts";
@@ -306,6 +306,8 @@ export interface Service extends Stored {
   readonly release?: Release | null;
   /** Set if the last change took a version back before its release steps had succeeded. */
   readonly failedSteps?: FailedSteps | null;
+  /** The versions whose steps have succeeded. The one that ran last comes last. */
+  readonly passedSteps?: readonly PassedSteps[];
   /** The Raft index at which a user aborted the release steps. Those that are older stop. */
   readonly stepsAbortedVersion?: number;
   /** The spec version whose images an atomic deployment has pulled on the nodes of the old tasks. */

@@ -121,9 +121,12 @@ function listFacts(volume: ManagedVolumeJson, { row, overview }: Props) {
 
 function backupSection(volume: ManagedVolumeJson, { propose }: Props): ComponentChild {
   const { Name, Backup } = volume;
-  if (Backup === null) {
+  if (Backup === null || Backup.Secret === "") {
+    const last = Backup?.Last?.Snapshot.Time;
     return h("p", { class: "empty" }, [
-      "This volume is not backed up. The label ",
+      last === undefined
+        ? "This volume is not backed up. The label "
+        : `This volume is no longer backed up. Its last backup was made ${formatAge(last)} ago. The label `,
       h("code", null, "shoal.backup"),
       " turns backups on.",
     ]);

@@ -2,10 +2,12 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { replacingValues } from "../../model/label-effects.ts";
-import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { shoalLabels } from "../../model/labels.ts";
 import type { Release } from "../../model/release.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
-import type { View } from "../../store/types.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+import { findMissingSteps } from "../common/missing-steps.ts";
+import { hasReleaseSteps } from "../common/passed-steps.ts";
 import { isSameTaskVersion } from "../common/update-errors.ts";
 import { findRunningStep } from "../common/update-hold.ts";
 import { findSlotMount } from "../one-off/one-off-task.ts";
@@ -26,7 +28,7 @@ export function checkReleaseSteps(spec: ServiceSpec): void {
 
 /**
  * Returns the release after a user has written `spec`. `service` is null for a new service.
- * Failed steps run again unless the request only scales the service.
+ * Steps that have failed, or that restored data lacks, run again unless the request only scales the service.
  */
 export function nextRelease(
   view: View,
@@ -39,9 +41,10 @@ export function nextRelease(
   if (current === null && !hasReleaseSteps(spec)) return {};
   if (service !== null && isSameVersion(service.spec, spec)) {
     const isScaled = !isDeployment && !isDeepEqual(service.spec.mode, spec.mode);
-    if (current?.phase !== "failed" || isScaled) return {};
+    const isMissing = awaitsRepetition(service, view);
+    if ((current?.phase !== "failed" && !isMissing) || isScaled) return {};
     // Its own steps had succeeded when another part of its deployment failed.
-    if (current.nextStep === null) return { release: null };
+    if (current?.nextStep === null && !isMissing) return { release: null };
   } else if (service !== null && isSameVersion(selectRollbackSpec(view, service, spec), spec)) {
     // The change takes back a version that was never accepted, as a rollback would.
     return { release: null, ...markFailedSteps(view, service) };
@@ -51,6 +54,23 @@ export function nextRelease(
   const release = newRelease(view, service, now);
   const nextStep = hasReleaseSteps(spec) ? 0 : null;
   return { release: { ...release, nextStep, isAtomic, phase: isAtomic ? "queued" : "steps" } };
+}
+
+/** Returns true if restored data lacks the service's steps, and no request is running them. */
+export function awaitsRepetition(service: Service, view: View): boolean {
+  const { spec, release } = service;
+  const isIdle = release == null || release.phase === "failed";
+  return isIdle && hasReleaseSteps(spec) && findMissingSteps(service, view) !== null;
+}
+
+/** Returns true if the group writes a service whose first release step has yet to start. */
+export function requestsSteps(group: ActionGroup): boolean {
+  return group.some((action) => {
+    const release = action.table === "services" && action.kind === "put" && action.row.release;
+    return (
+      !!release && release.nextStep === 0 && release.task === null && release.phase !== "failed"
+    );
+  });
 }
 
 /** Keeps the services that wait for the steps of a rejected version from starting without them. */
@@ -79,8 +99,4 @@ export function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
     isSameTaskVersion(a.task, { ...b.task, forceUpdate, placement }) &&
     isDeepEqual(replacingValues(a.labels), replacingValues(b.labels))
   );
-}
-
-export function hasReleaseSteps({ labels }: ServiceSpec): boolean {
-  return (readLabel(shoalLabels.preStart, labels) ?? []).length > 0;
 }

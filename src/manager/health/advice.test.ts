@@ -25,7 +25,7 @@ import type { ManagedVolume } from "../../features/volumes/model/managed-volume.
 import { runToCompletion } from "../../lib/steps.ts";
 import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
-import { updateRow } from "../../store/actions.ts";
+import { insertRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { controlRollout } from "../control/rollouts.ts";
 import { updateService } from "../control/services.ts";
@@ -96,6 +96,8 @@ describe("a missing volume", () => {
     const db = spec([testVolumeMount("db", follow)]);
     const { fixture, volume, setVolume, snapshot, ...swarm } = await start(db);
     const now = fixture.clock.now();
+    const secret = { name: "offsite", labels: {}, data: "", templating: null };
+    fixture.proposer.commit([insertRow("secrets", { id: "s", spec: secret })]);
     const last = { jobId: "j", secretId: "s", snapshot, warning: null };
     const lost: Partial<ManagedVolume> = {
       state: "missing",

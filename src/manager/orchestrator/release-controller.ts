@@ -13,6 +13,7 @@ import {
   listDependencies,
 } from "../common/dependencies.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
+import { recordAwaitedJobs, recordEarlierSteps } from "../common/passed-steps.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
 import { isHeld } from "../common/update-hold.ts";
 import { listOneOffTasks } from "../one-off/one-off-task.ts";
@@ -67,7 +68,11 @@ export const releaseController: Controller = {
     else if (release?.phase === "steps") {
       const failure = advanceSteps(context, release);
       if (failure !== null) takeBack(context, failure);
+    } else {
+      const record = recordEarlierSteps(service, view);
+      if (record !== null) context.builder.add([record]);
     }
+    for (const record of recordAwaitedJobs(service, view, now)) context.builder.add([record]);
     return context.builder.decision();
   },
 };

@@ -16,6 +16,7 @@ import type { Action } from "../../store/types.ts";
 import { taskWaitReason } from "../common/dependencies.ts";
 import { unplaceableMsMax } from "../common/limits.ts";
 import { nodeName } from "../common/lookup.ts";
+import { withPassedSteps } from "../common/passed-steps.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { hasStopped, isInFuture, nodeLossReason } from "../common/slots.ts";
 import { findRunningStep, yieldsVolumeToStep } from "../common/update-hold.ts";
@@ -77,7 +78,11 @@ function startStep(
   const step = steps[index];
   if (step === undefined) {
     const prepared = { ...release, phase: "prepared", nextStep: null, task: null } as const;
-    builder.add([updateRow("services", service, { release: release.isAtomic ? prepared : null })]);
+    const run = { at: now, index: release.beganVersion ?? release.requestedVersion };
+    const passedSteps = withPassedSteps(service, run);
+    builder.add([
+      updateRow("services", service, { release: release.isAtomic ? prepared : null, passedSteps }),
+    ]);
     return;
   }
   const startedAt = isInFuture(release.startedAt, now) ? now : release.startedAt;
@@ -116,7 +121,8 @@ function prepare(context: StepContext, release: Release, task?: Task): UpdateFai
   const isVolumeInUse = () =>
     [...view.table("tasks").by("service", service.id)].some((old) => !hasStopped(old, view));
   if (yieldsVolumeToStep(service, view) && isVolumeInUse()) return null;
-  const next = { ...release, task: { id: task.id, isStarted: true } };
+  const { beganVersion = view.index } = release;
+  const next = { ...release, beganVersion, task: { id: task.id, isStarted: true } };
   builder.add([
     updateRow("services", service, { release: next }),
     setDesiredState(task, "running", now),

@@ -400,6 +400,7 @@ function restrictManagedVolumes(volumes: ManagedVolumeBackend, scope: Scope): Ma
   const present = (described: ManagedVolumeView): ManagedVolumeView => ({
     ...described,
     ...redactVolume(described.volume, user, view()),
+    missingSteps: (described.missingSteps ?? []).map((text) => redactText(text, user, view())),
   });
   const requireVisible = (name: string): void => {
     const row = findVolume(view(), name);

@@ -5,6 +5,7 @@ import { findChangedPaths } from "../../../model/changed-paths.ts";
 import type { Secret } from "../../../model/secret.ts";
 import type { Action, View } from "../../../store/types.ts";
 import { findSecret } from "../../volumes/control/backups/jobs.ts";
+import { findLastBackupSecret } from "../../volumes/control/backups/last-backup.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import type { RelatedSnapshot } from "../../volumes/model/backup-history.ts";
 import { namesBackupRepository } from "../../volumes/model/backup-repository.ts";
@@ -35,8 +36,8 @@ export function requireOwnVolumeName(user: UserSpec, view: View, name: string): 
 }
 
 /**
- * Returns the secret in the volume's label. Without that label, it returns the only one that the
- * user's other volumes name, or else the only one outside all stacks. No deployer can have written it.
+ * Returns the secret in the volume's label, or that of its last backup. Otherwise, it returns the only one
+ * that the user's other volumes name, or else the only one outside all stacks. No deployer can have written it.
  */
 export function findAdminSecret(
   user: UserSpec,
@@ -47,6 +48,8 @@ export function findAdminSecret(
     readBackupPolicy(labels)?.secretName.toLowerCase();
   const ownName = volume && readName(volume);
   if (ownName !== undefined) return findSecret(view, ownName);
+  const recorded = volume && findLastBackupSecret(volume, view);
+  if (recorded !== undefined) return recorded;
   const owned = [...view.table("volumes").all()].filter((row) => ownsVolume(user, view, row));
   const names = new Set(owned.flatMap((row) => readName(row) ?? []));
   const isAdmins = ({ spec, contentOf }: Secret) =>

@@ -1,6 +1,11 @@
 /** Finds the deployment after which a route began to fail, and describes the failure. */
 
 import type { InstantMs } from "../../../lib/clock.ts";
+import {
+  adviseOnMissingSteps,
+  describeMissingSteps,
+  findMissingPreparation,
+} from "../../../manager/common/missing-steps.ts";
 import { formatRoute, readRouting } from "../../../model/http-routes.ts";
 import { getServedSpec } from "../../../model/served-spec.ts";
 import type { FailingRoute, Service, SuspectedDeployment } from "../../../model/service.ts";
@@ -139,6 +144,11 @@ export function describeFailingRoute(
   if (down !== undefined) {
     const cause = `${numbers}, and service ${down} had no ready task`;
     return { cause, remedy: command(`service explain ${down}`) };
+  }
+  const missing = findMissingPreparation(service, view);
+  if (missing !== null) {
+    const cause = `${numbers}, and ${describeMissingSteps(missing, service)}`;
+    return { cause, remedy: adviseOnMissingSteps(missing, service, quote) };
   }
   const look = `${command(`http logs --filter status=5xx --tail 20 ${name}`)} and ${command(`service logs --tail 50 ${name}`)} to see the errors`;
   if (deployment === null) return { cause: numbers, remedy: look };

@@ -1,6 +1,7 @@
 /** Describes atomic deployments, and what a rollback does not undo, for the API. */
+
+import { hasReleaseSteps } from "../../../manager/common/passed-steps.ts";
 import { findRunningStep } from "../../../manager/common/update-hold.ts";
-import { hasReleaseSteps } from "../../../manager/control/next-release.ts";
 import { isJob } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { redactText } from "../../access/control/redact.ts";

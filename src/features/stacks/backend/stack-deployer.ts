@@ -14,6 +14,7 @@ import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { managersHaveLevel, requireLevel } from "../../../manager/common/feature-levels.ts";
+import { requestsSteps } from "../../../manager/control/next-release.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
@@ -385,6 +386,7 @@ export class StackDeployer {
           ID,
           Action: action,
           ...(runsAgain && { RunsAgain: true }),
+          ...(action === "none" && requestsSteps(group) && { RepeatsSteps: true }),
           ...(isDeferred && { IsDeferred: true }),
         });
         if (group.length > 0) writeCount += 1;

@@ -177,13 +177,15 @@ export async function beginPeriod(
 }
 
 export function printDeployment(cli: Cli, { Steps }: DeploymentJson): void {
-  for (const { Kind, Name, ID, Action, RunsAgain, IsDeferred } of Steps) {
+  for (const { Kind, Name, ID, Action, RunsAgain, RepeatsSteps, IsDeferred } of Steps) {
     if (IsDeferred) printLine(cli, `Service ${Name} is removed once the deployment has succeeded`);
     else if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
     else if (Action === "remove") printLine(cli, `Removing ${Kind} ${Name}`);
     else if (Kind !== "service") {
       if (Action === "update") printLine(cli, `Updating ${Kind} ${Name}`);
     } else if (Action === "update") printLine(cli, `Updating service ${Name} (id: ${ID})`);
+    else if (RepeatsSteps)
+      printLine(cli, `Service ${Name} is unchanged, and runs its release steps`);
     else printLine(cli, `Service ${Name} is unchanged${RunsAgain ? ", and runs again" : ""}`);
   }
 }

@@ -11,6 +11,7 @@ import type { Random } from "../../../lib/random.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { isHeld } from "../../../manager/common/update-hold.ts";
 import { createNetwork } from "../../../manager/control/networks.ts";
+import { awaitsRepetition } from "../../../manager/control/next-release.ts";
 import { isOnTrial, isUnaccepted } from "../../../manager/control/rollback-target.ts";
 import { createFile, updateFile } from "../../../manager/control/secrets.ts";
 import {
@@ -300,6 +301,7 @@ function decideService(
     // The write resumes a paused update, and clears the status of an earlier rollback.
     !["updating", "completed"].includes(updateStatus?.state ?? "completed") ||
     before.release?.phase === "failed" ||
+    awaitsRepetition(before, view) ||
     findFailedCopy(before, view) !== null ||
     isUnscheduledJob(step);
   return { id, action: "none", group: needsWrite ? group : [] };

@@ -1,6 +1,7 @@
 /** Finds the consequences of a deployment that its changed fields do not make obvious. */
 
 import { nodeName } from "../../../manager/common/lookup.ts";
+import { describeMissingSteps, findMissingSteps } from "../../../manager/common/missing-steps.ts";
 import { connectionPoolWarnings } from "../../../manager/common/proxies.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { slotHasOneWriter } from "../../../manager/common/writers.ts";
@@ -187,8 +188,10 @@ export function describeReleaseSteps(
     before !== null && slotHasOneWriter(after, 1, view)
       ? "; the service is down meanwhile, because its volume allows one writer"
       : "";
-  const Message = `${subject} first${downtime}`;
-  return [{ Kind: "job", Message, ...(downtime === "" && { IsRoutine: true }) }];
+  const missing = before && findMissingSteps(before, view);
+  const cause = missing ? `, because ${describeMissingSteps(missing, after)}` : "";
+  const Message = `${subject} first${cause}${downtime}`;
+  return [{ Kind: "job", Message, ...(cause === "" && downtime === "" && { IsRoutine: true }) }];
 }
 
 export function describeJobRun(view: View, before: Service, after: Service): PlanWarningJson[] {

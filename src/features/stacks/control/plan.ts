@@ -122,7 +122,8 @@ function describeService(
     normalizeSpec(archiveSpec(visibleRows(rows, context.user), spec));
   const isSame = before !== null && after !== null && isEquivalentSpec(before.spec, after.spec);
   const Tasks = prediction.tasks.get(name)?.Tasks ?? [];
-  const updateAction = isSame && Tasks.length === 0 ? "none" : "update";
+  const runsSteps = after?.release?.nextStep === 0 && after.release !== before?.release;
+  const updateAction = isSame && Tasks.length === 0 && !runsSteps ? "none" : "update";
   const lostData = losses
     .filter(({ Kind, Service }) => Kind === "data" && Service === name)
     .map((loss) => ({ Kind: "data", Message: describeLoss({ ...loss, Service: null }) }) as const);

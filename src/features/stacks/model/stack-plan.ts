@@ -83,6 +83,8 @@ export interface DeploymentJson {
     readonly Action: PlanAction;
     /** True for a job that starts a new run although its settings are unchanged. */
     readonly RunsAgain?: true;
+    /** True for an unchanged service whose release steps run, because they failed or its data lacks them. */
+    readonly RepeatsSteps?: true;
     /** True for a removal that an atomic deployment makes once it has succeeded. */
     readonly IsDeferred?: true;
   }[];

@@ -100,7 +100,9 @@ export function createSwarmBackupBackend(
           `restoring the swarm: snapshot ${plan.state.id} belongs to another swarm than the plan`,
         );
       }
-      await swarm.restore(backup, addresses, (view) => rebuildSwarm(view, plan, file, random));
+      await swarm.restore(backup, addresses, (view) =>
+        rebuildSwarm(view, plan, file, clock.now(), random),
+      );
     },
     async continueRestore() {
       const { plan } = requireRestore(await store.view());

@@ -4,7 +4,7 @@ import { humanDuration, humanSize } from "../../../cli/output/units.ts";
 import type { RouteStatus } from "../../http/model/status.ts";
 import type { PlannedSnapshot, RestorePlan } from "../model/plan.ts";
 import { abbreviate } from "../model/snapshots.ts";
-import type { RestoreStatusJson } from "../model/status.ts";
+import type { RestoredServiceJson, RestoreStatusJson } from "../model/status.ts";
 
 /** Lists each piece with its age. Everything that was written after that is lost. */
 export function formatPlan(plan: RestorePlan, nowMs: number): string {
@@ -55,7 +55,7 @@ export function formatImageName(reference: string): string {
 
 export interface ResultRow {
   readonly subject: string;
-  readonly outcome: "ok" | "pending" | "failed" | "not started";
+  readonly outcome: "ok" | "pending" | "failed" | "not started" | "needs steps" | "left out";
   readonly message: string;
 }
 
@@ -71,24 +71,29 @@ export function listResults(
     excluded: "not started",
   } as const;
   const volumeOutcomes = { restored: "ok", restoring: "pending", failed: "failed" } as const;
-  const services = new Map(Services.map(({ Name, Outcome }) => [Name, outcomes[Outcome]]));
+  const reasons = { "missing-steps": "needs steps", preview: "left out" } as const;
+  const judge = ({ Outcome, Reason }: RestoredServiceJson) =>
+    (Reason && reasons[Reason]) ?? outcomes[Outcome];
+  const services = new Map(Services.map((one) => [one.Name, judge(one)]));
   return [
     ...Volumes.map(({ Name, State, Message }) => ({
       subject: `volume ${Name}`,
       outcome: volumeOutcomes[State],
       message: Message,
     })),
-    ...Services.map(({ Name, Outcome, Message }) => ({
-      subject: `service ${Name}`,
-      outcome: outcomes[Outcome],
-      message: Message,
+    ...Services.map((one) => ({
+      subject: `service ${one.Name}`,
+      outcome: judge(one),
+      message: one.Message,
     })),
     ...routes.map(({ URL, Service, State, Problems }): ResultRow => {
       const ofService = services.get(Service) ?? "ok";
       const isIdle = Services.some((one) => one.Name === Service && one.State === "stopped");
       const waiting = ofService === "ok" ? (isIdle ? "not started" : "pending") : ofService;
       const message = [State, ...Problems.map(({ Summary }) => Summary)].join(", ");
-      return { subject: `route ${URL}`, outcome: State === "waiting" ? waiting : "ok", message };
+      const followsService =
+        State === "waiting" || ofService === "needs steps" || ofService === "left out";
+      return { subject: `route ${URL}`, outcome: followsService ? waiting : "ok", message };
     }),
   ];
 }
@@ -102,6 +107,23 @@ export function formatResults(rows: readonly ResultRow[]): string {
       message,
     ]),
   );
+}
+
+/** Returns a paragraph for each kind of object that keeps the restore from being complete. */
+export function describeShortfalls(
+  rows: readonly ResultRow[],
+  isDrill: boolean,
+): readonly string[] {
+  const missing = rows.filter(({ outcome }) => outcome === "failed" || outcome === "pending");
+  const absent = `${missing.length} of ${rows.length} objects have not come up. "shoal service explain SERVICE" names the next step. The same command continues the restore, and replaces no volume that has data.`;
+  const remedy = isDrill
+    ? 'A drill runs no steps. After a real restore, "shoal stack deploy" runs them. To close the gap now, run "shoal volume backup VOLUME" in the original swarm.'
+    : 'Run "shoal stack deploy" for their stacks, which runs the steps even if nothing has changed.';
+  const outdated = `Some services are newer than their data, which lacks their release steps. ${remedy}`;
+  return [
+    ...(missing.length > 0 ? [absent] : []),
+    ...(rows.some(({ outcome }) => outcome === "needs steps") ? [outdated] : []),
+  ];
 }
 
 /** Returns what the operator still has to do or know. */

@@ -6,7 +6,13 @@ import { escapeValues } from "../../../cli/output/escape.ts";
 import { httpApiPath, type RouteList } from "../../http/model/status.ts";
 import type { RestorePlan } from "../model/plan.ts";
 import { type RestoreStatusJson, swarmRestoreApiPath } from "../model/status.ts";
-import { formatImageName, formatResults, listResults, type ResultRow } from "./report.ts";
+import {
+  describeShortfalls,
+  formatImageName,
+  formatResults,
+  listResults,
+  type ResultRow,
+} from "./report.ts";
 
 interface Api {
   unversionedJson<T>(
@@ -73,22 +79,14 @@ export async function finishRestore(
   const signal = AbortSignal.timeout(requestTimeoutMs);
   await manager.unversionedJson("POST", `${swarmRestoreApiPath}/continue`, { signal });
   printLine(cli, "Restoring the volumes and starting the services");
-  const rows = await waitUntilSettled(cli, manager, waitMs);
+  const { rows, isDrill } = await waitUntilSettled(cli, manager, waitMs);
   cli.out.write(`\n${formatResults(rows)}`);
-  const missing = rows.filter(({ outcome }) => outcome === "failed" || outcome === "pending");
-  if (missing.length === 0) return true;
-  warn(
-    cli,
-    `\n${missing.length} of ${rows.length} objects have not come up. "shoal service explain SERVICE" names the next step. The same command continues the restore, and replaces no volume that has data.`,
-  );
-  return false;
+  const shortfalls = describeShortfalls(rows, isDrill);
+  for (const text of shortfalls) warn(cli, `\n${text}`);
+  return shortfalls.length === 0;
 }
 
-async function waitUntilSettled(
-  cli: Cli,
-  manager: Api,
-  waitMs: number,
-): Promise<readonly ResultRow[]> {
+async function waitUntilSettled(cli: Cli, manager: Api, waitMs: number): Promise<Poll> {
   let [changedAt, reportedAt, fewestPending] = [performance.now(), performance.now(), Infinity];
   for (;;) {
     const polled = await poll(manager).catch((error: unknown) => {
@@ -101,7 +99,7 @@ async function waitUntilSettled(
     if (polled !== null) {
       if (polled.isRestoring || pending.length < fewestPending) changedAt = now;
       fewestPending = Math.min(fewestPending, pending.length);
-      if (pending.length === 0 || now - changedAt > waitMs) return polled.rows;
+      if (pending.length === 0 || now - changedAt > waitMs) return polled;
     }
     const [first] = pending;
     if (first !== undefined && now - reportedAt > progressIntervalMs) {
@@ -113,13 +111,17 @@ async function waitUntilSettled(
   }
 }
 
-async function poll(
-  manager: Api,
-): Promise<{ readonly rows: readonly ResultRow[]; readonly isRestoring: boolean }> {
+interface Poll {
+  readonly rows: readonly ResultRow[];
+  readonly isRestoring: boolean;
+  readonly isDrill: boolean;
+}
+
+async function poll(manager: Api): Promise<Poll> {
   const status = escapeValues(await get<RestoreStatusJson>(manager, swarmRestoreApiPath));
   const { Routes } = escapeValues(await get<RouteList>(manager, `${httpApiPath}/routes`));
   const isRestoring = status.Volumes.some(({ State }) => State === "restoring");
-  return { rows: listResults(status, Routes), isRestoring };
+  return { rows: listResults(status, Routes), isRestoring, isDrill: status.Plan.isDrill };
 }
 
 function get<T>(manager: Api, path: string): Promise<T> {

@@ -9,8 +9,9 @@ import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { findSecret } from "../../volumes/control/backups/jobs.ts";
+import { formatSecretOption } from "../../volumes/control/backups/last-backup.ts";
 import { isDirectoryRepository } from "../../volumes/model/backup-repository.ts";
-import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { findLastBackup, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { listedExposuresMax } from "../model/limits.ts";
 import type { ExposureJson, SwarmBackupStatusJson } from "../model/status.ts";
 import { getBackupPolicy, getBackupState, listVolumesWithLostBackup } from "./lookup.ts";
@@ -83,18 +84,17 @@ function* listVolumes(view: View): Steps<readonly ExposureJson[]> {
   return exposures.sort((a, b) => (a.Since ?? "").localeCompare(b.Since ?? ""));
 }
 
-function describeVolume(
-  { name, labels, backup, meta }: ManagedVolume,
-  isBackupLost: boolean,
-  view: View,
-): ExposureJson {
+function describeVolume(volume: ManagedVolume, isBackupLost: boolean, view: View): ExposureJson {
+  const { name, labels, meta } = volume;
   const [Subject, advice] = [`volume ${name}`, `run "shoal volume backup ${name}"`];
   if (isBackupLost)
     return { Subject, Since: null, Note: `the repository lacks its last backup; ${advice}` };
-  const Since = formatTime(backup?.last?.snapshot.time ?? null);
+  const Since = formatTime(findLastBackup(volume)?.snapshot.time ?? null);
   if (readBackupPolicy(labels) === null)
     return { Subject, Since, Note: "it has no label shoal.backup" };
   if (Since === null) return { Subject, Since, Note: advice };
+  if (formatSecretOption(volume, view) !== "")
+    return { Subject, Since, Note: `that backup is in another repository; ${advice}` };
   const { last, restore } = getBackupState(view);
   // A restore creates the rows of its volumes again.
   const isRestored = restore?.plan.volumes.some((one) => one.name === name) === true;

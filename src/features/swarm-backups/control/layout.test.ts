@@ -1,8 +1,6 @@
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../../lib/clock.ts";
-import type { Service } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
-import { updateRow } from "../../../store/actions.ts";
 import { constrained, createCluster, spec } from "../../volumes/control/testing/volume-cluster.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import type { TargetServer } from "../model/plan.ts";
@@ -107,14 +105,4 @@ test.each([
   const servers = roles.split(" ").map((role, index) => ({ ...server(`s${index}`, 9), role }));
   const changed = findRolesWithWorkers(fixture.store.view(), servers as TargetServer[]);
   expect(changed?.map(({ role }) => role).join(" ")).toBe(expected);
-});
-
-test("a paused update is announced, because no task of its previous spec returns", () => {
-  const { fixture } = createCluster();
-  fixture.createService("db", spec([]));
-  const updateStatus = { state: "paused", message: "" } as Service["updateStatus"];
-  fixture.proposer.commit([updateRow("services", fixture.service("db"), { updateStatus })]);
-  expect(planLayout(fixture.store.view(), [server("a", 9)], [], 0).warnings).toEqual([
-    expect.stringContaining("service db was paused"),
-  ]);
 });

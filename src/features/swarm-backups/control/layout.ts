@@ -52,12 +52,6 @@ export function planLayout(
     ({ spec }) =>
       `No server meets the constraints of service ${spec.name} (${spec.task.placement?.constraints.join(", ")}), so it will wait until you change them, label a node or add one.`,
   );
-  for (const { spec, updateStatus, release } of view.table("services").all()) {
-    if (updateStatus?.state !== "paused" || release != null) continue;
-    warnings.push(
-      `The update of service ${spec.name} was paused after a failure, and all of its tasks start with the new spec. "shoal service explain ${spec.name}" then names the way back.`,
-    );
-  }
   return { nodeLabels, volumes: placed, problems, warnings };
 }
 

@@ -3,8 +3,13 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Steps } from "../../../lib/steps.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { isDrill } from "../../../manager/common/lookup.ts";
 import { findLostData } from "../../../manager/common/lost-data.ts";
+import {
+  describeMissingSteps,
+  findMissingPreparation,
+} from "../../../manager/common/missing-steps.ts";
 import { findVolume, serviceVolumes } from "../../../manager/common/task-volumes.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
 import type { Node } from "../../../model/node.ts";
@@ -12,6 +17,7 @@ import { isJob, type Service } from "../../../model/service.ts";
 import { healthStates } from "../../../model/service-health.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
 import { chooseRestoreNode, startRestore } from "../../volumes/control/backups/requests.ts";
 import { volumeNotice } from "../../volumes/control/status.ts";
 import type { PlannedVolume } from "../model/plan.ts";
@@ -144,24 +150,48 @@ function* describeService(
   now: InstantMs,
 ): Steps<RestoredServiceJson> {
   const { spec } = service;
-  const { state, summary, error } = yield* assessService(service, view, now);
+  const { state, summary, error, running, wanted } = yield* assessService(service, view, now);
   const common = { Name: spec.name, State: state };
   const exclusion = isDrill(view) ? findDrillExclusion(spec.task, isJob(spec)) : null;
   if (exclusion !== null) return { ...common, Outcome: "excluded", Message: exclusion };
   // A job's last run may have failed before the backup.
   const isUp = healthStates[state] === "ok" || state === "held" || state === "failed";
   const Message = isUp || error === null ? summary : `${summary}: ${error}`;
+  const missing = findMissingPreparation(service, view);
+  const stack = getStack(spec.labels);
+  if (stack !== undefined && stackExpires(view, stack)) {
+    const problem = describeLostPreview(stack, view) ?? (isUp && missing === null ? null : Message);
+    if (problem !== null) {
+      const text = `stack ${stack} expires, so the restore does not wait for it: ${problem}`;
+      return { ...common, Outcome: "excluded", Reason: "preview", Message: text };
+    }
+  }
+  if (missing !== null && (isUp || (healthStates[state] === "problem" && state !== "waiting"))) {
+    const text = `${describeMissingSteps(missing)}; ${running} of ${wanted} tasks running`;
+    return { ...common, Outcome: "blocked", Reason: "missing-steps", Message: text };
+  }
   if (isUp) return { ...common, Outcome: "up", Message };
-  const lacksData =
-    serviceVolumes(service, view).some(({ name }) => awaitsData(name, view)) ||
-    Object.keys(service.dataLocations ?? {}).some(
-      (slot) => findLostData(service, Number(slot), view) !== null,
-    );
   const reason = [...view.table("tasks").by("service", service.id)].find(
     ({ status }) => status.state === "pending" && status.error !== null,
   )?.status.error;
-  if (lacksData && reason != null) return { ...common, Outcome: "blocked", Message: reason };
+  if (lacksData(service, view) && reason != null)
+    return { ...common, Outcome: "blocked", Message: reason };
   return { ...common, Outcome: "pending", Message };
+}
+
+function lacksData(service: Service, view: View): boolean {
+  return (
+    serviceVolumes(service, view).some(({ name }) => awaitsData(name, view)) ||
+    Object.keys(service.dataLocations ?? {}).some(
+      (slot) => findLostData(service, Number(slot), view) !== null,
+    )
+  );
+}
+
+function describeLostPreview(stack: string, view: View): string | null {
+  if (![...view.table("services").by("stack", stack)].some((one) => lacksData(one, view)))
+    return null;
+  return `its data was not backed up; run "shoal stack rm --volumes ${stack}" and deploy it again`;
 }
 
 function findNode(hostname: string | null, view: View): Node | undefined {

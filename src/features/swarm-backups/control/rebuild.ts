@@ -1,4 +1,6 @@
 /** Turns the rows of a backup into those of a swarm that has lost all of its nodes. */
+
+import type { InstantMs } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
@@ -11,6 +13,7 @@ import {
 } from "../../volumes/model/managed-volume.ts";
 import type { RestorePlan } from "../model/plan.ts";
 import { getBackupPolicy, writeBackupState } from "./lookup.ts";
+import { chooseServingVersions } from "./serving-versions.ts";
 
 /**
  * Returns the writes, in order. `file` describes the repository, in base64. It replaces the swarm's
@@ -20,6 +23,7 @@ export function rebuildSwarm(
   view: View,
   plan: RestorePlan,
   file: string,
+  now: InstantMs,
   random: Random,
 ): readonly ActionGroup[] {
   const volumes = [...view.table("volumes").all()].flatMap((row) => resetVolume(row, plan, random));
@@ -34,7 +38,9 @@ export function rebuildSwarm(
     missingSnapshotIds: [],
     warning: null,
   };
+  const versions = chooseServingVersions(view, plan.state.time, now);
   return [
+    versions.flatMap(({ action }) => action ?? []),
     [...removeNodes(view, plan), ...replaceSecret(view, file), ...resetSettings(view, plan)],
     [...volumes, writeBackupState(view, { restore: { plan, isJoining: true }, last })],
   ];

@@ -48,6 +48,8 @@ export interface RestoredServiceJson {
   readonly Name: string;
   /** A service is `blocked` if only an operator can start it, and `excluded` if a drill does not. */
   readonly Outcome: "up" | "pending" | "blocked" | "excluded";
+  /** Set if it is `blocked` because its data lacks release steps, or `excluded` because its stack expires. */
+  readonly Reason?: "missing-steps" | "preview";
   readonly State: HealthState;
   readonly Message: string;
 }

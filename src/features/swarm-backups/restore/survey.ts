@@ -2,12 +2,14 @@
 import { errorMessage, ShoalError } from "../../../lib/errors.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import { listDataLocations } from "../../../manager/common/data-location.ts";
+import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import { expandVolumeNames } from "../../../manager/common/lost-data.ts";
 import { decodeBackup } from "../../../membership/recovery/backup-content.ts";
 import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import type { View } from "../../../store/types.ts";
 import { findSecret } from "../../volumes/control/backups/jobs.ts";
+import { findLastBackupSecret } from "../../volumes/control/backups/last-backup.ts";
 import { getBackupOwner, getSwarmIdentity } from "../../volumes/control/backups/owner.ts";
 import { lineageAfterRestore, relateSnapshots } from "../../volumes/model/backup-history.ts";
 import { isSameSwarm } from "../../volumes/model/backup-owner.ts";
@@ -18,9 +20,10 @@ import {
   positionOf,
   toStoredSnapshot,
 } from "../../volumes/model/backup-snapshot.ts";
-import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { findLastBackup, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { findRolesWithWorkers, planLayout } from "../control/layout.ts";
 import { getBackupPolicy } from "../control/lookup.ts";
+import { chooseServingVersions } from "../control/serving-versions.ts";
 import { offeredSnapshotsMax } from "../model/limits.ts";
 import {
   describeRequest,
@@ -129,7 +132,11 @@ export async function surveyRepository(
     lostVolumes: [...lost.filter(({ name }) => !later.some((one) => one.name === name)), ...later],
     nodeLabels: layout.nodeLabels,
   };
-  const warnings = [...(withWorkers === null ? [] : [oneManagerWarning]), ...layout.warnings];
+  const warnings = [
+    ...(withWorkers === null ? [] : [oneManagerWarning]),
+    ...layout.warnings,
+    ...chooseServingVersions(view, state.time, state.time).map(({ notice }) => notice),
+  ];
   return { plan, problems, warnings };
 }
 
@@ -192,11 +199,18 @@ async function findVolume(
   volume: ManagedVolume,
   view: View,
   context: Context,
+  isRecorded = false,
 ): Promise<FoundVolume | null> {
-  const { name, labels, state, backup } = volume;
+  const { name, labels, state, stack } = volume;
   const lose = (reason: string) => (state === "unplaced" ? null : { name, reason });
   if (isLeftOut([name], context)) return lose("it is left out");
-  const secret = findSecret(view, readBackupPolicy(labels)?.secretName ?? "");
+  const last = findLastBackup(volume);
+  if (last === null && stackExpires(view, stack))
+    return lose(`stack ${stack} expires, and so has no backups`);
+  // The label may be missing, or name a repository that has no snapshot of the volume yet.
+  const recorded = last === null ? undefined : findLastBackupSecret(volume, view);
+  const labelled = findSecret(view, readBackupPolicy(labels)?.secretName ?? "");
+  const secret = isRecorded ? recorded : (labelled ?? recorded);
   if (secret === undefined) return lose("it was not backed up");
   const leaveOut = offerEarlier([], name);
   const listing = await attempt(
@@ -220,7 +234,9 @@ async function findVolume(
   const requested = findRequested(related, context);
   const selection = selectSnapshot(related, { at: requested?.id ?? null, swarm, hasVolume: true });
   if (selection.kind === "none") {
-    if (backup?.last == null) return lose("its first backup had not been made");
+    if (last === null) return lose("its first backup had not been made");
+    if (recorded !== undefined && recorded !== secret)
+      return findVolume(volume, view, context, true);
     context.problems.push(
       `The backups of volume ${name} are missing from its repository. ${leaveOut}`,
     );

@@ -320,7 +320,7 @@ test.for<[string, string, ((swarm: CopySwarm) => void)?]>([
   [
     copyFile(),
     "give it the label shoal.backup=SECRET",
-    (swarm) => swarm.setVolume("shop_db", { labels: {} }),
+    (swarm) => swarm.setVolume("shop_db", { labels: {}, backup: undefined }),
   ],
   [
     copyFile(),

@@ -11,6 +11,7 @@ import { mapInSteps, type Steps } from "../../../lib/steps.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
 import { getVolumeStack, requireVolume, serviceVolumes } from "../control/lookup.ts";
+import { missingStepsNotices } from "../control/restored-data.ts";
 import { displayState, listKeptCopies, volumeNotice } from "../control/status.ts";
 import { findGroup, findVolumeUsers, targetProblem } from "../control/targets.ts";
 import {
@@ -94,6 +95,7 @@ function* describeVolumes(
       volume,
       state: displayState(volume, view),
       notice: volumeNotice(volume, view),
+      missingSteps: missingStepsNotices(volume, view),
       services: (servicesByVolume.get(volume.name) ?? []).sort(),
       stack: getVolumeStack(view, volume) ?? "",
       keptCopies: listKeptCopies(volume, view),

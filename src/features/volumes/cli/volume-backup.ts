@@ -18,6 +18,7 @@ import {
   getVolume,
   volumePath,
   waitForTransfer,
+  warnAboutMissingSteps,
   warnAboutOldWriter,
   watchVolume,
 } from "./volume-transfer.ts";
@@ -132,8 +133,9 @@ export const restore: CommandSpec = {
       warn(cli, escapeLine(`this replaces volume ${name}: ${effect}`));
     }
     if (flags.isEnabled("detach")) return 0;
-    const { Node: node } = await waitForTransfer(cli, name, started);
-    printLine(cli, escapeLine(`volume ${name} is restored on ${node}`));
+    const restored = await waitForTransfer(cli, name, started);
+    printLine(cli, escapeLine(`volume ${name} is restored on ${restored.Node}`));
+    warnAboutMissingSteps(cli, restored);
     return 0;
   },
 };
@@ -142,8 +144,10 @@ export const restore: CommandSpec = {
 export function describeLastBackup({ Backup }: ManagedVolumeJson, nowMs: number): string {
   if (Backup === null) return "";
   const age = Backup.Last === null ? "never" : timeAgo(Backup.Last.Snapshot.Time, nowMs);
+  if (Backup.Secret === "") return `${age} (backups off)`;
   if (Backup.Job?.Kind === "backup") return `${age} (running)`;
   if (Backup.Failure !== null) return `${age} (failing)`;
+  if (Backup.Last?.OtherRepository === true) return `${age} (other repository)`;
   return Backup.CheckFailed === true ? `${age} (check failed)` : age;
 }
 

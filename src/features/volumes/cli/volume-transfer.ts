@@ -88,8 +88,13 @@ export function postVolume<T>(
   return cli.engine().unversionedJson<T>("POST", volumePath(name, operation), { query });
 }
 
-export function printLocation(cli: Cli, { Name, Node }: ManagedVolumeJson): void {
-  printLine(cli, escapeLine(`volume ${Name} is on ${Node}`));
+export function printLocation(cli: Cli, volume: ManagedVolumeJson): void {
+  printLine(cli, escapeLine(`volume ${volume.Name} is on ${volume.Node}`));
+  warnAboutMissingSteps(cli, volume);
+}
+
+export function warnAboutMissingSteps(cli: Cli, { MissingSteps = [] }: ManagedVolumeJson): void {
+  for (const text of MissingSteps) warn(cli, escapeLine(`WARNING: ${text}`));
 }
 
 /** Warns if a command replaces a copy whose node has not confirmed that its tasks have stopped. */

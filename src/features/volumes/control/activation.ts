@@ -28,11 +28,11 @@ export function beginActivation(
 ): ActionGroup {
   const withActivation = (volume: TransferredVolume): TransferredVolume => {
     const { id, kind, copyId, serviceIds, isAutomatic, startedAt = now } = volume.transfer;
-    const { nodeId, state, lineage, failures } = volume;
+    const { nodeId, state, lineage, restoredData, failures } = volume;
     const isUsable = state === "ready" && view.table("nodes").get(nodeId ?? "")?.state === "ready";
     // On the same node, the new copy takes the place of the previous one.
     const canReturn = isUsable && nodeId !== null && nodeId !== volume.transfer.nodeId;
-    const previous = canReturn ? { nodeId, copyId: volume.copyId, lineage } : null;
+    const previous = canReturn ? { nodeId, copyId: volume.copyId, lineage, restoredData } : null;
     const step = { startedAt, progressAt: now, downtime, isPhaseDone: false, previous, failures };
     return { ...volume, activation: { id, kind, copyId, serviceIds, isAutomatic, ...step } };
   };
@@ -104,6 +104,7 @@ function goBack(
       nodeName: nodeName(view, previous.nodeId),
       copyId: previous.copyId,
       lineage: previous.lineage,
+      restoredData: previous.restoredData,
       generation: volume.generation + 1,
       state: "ready",
       problem: null,

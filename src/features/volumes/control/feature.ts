@@ -20,6 +20,7 @@ import { nodeListController } from "./node-lists.ts";
 import { warnAboutNodeRemoval } from "./node-removal.ts";
 import { createVolumePass } from "./placement.ts";
 import { missingSecretWarnings } from "./protection-warnings.ts";
+import { withMissingSteps } from "./restored-data.ts";
 import { VolumeSessions } from "./sessions.ts";
 import { checkVolumeDeclarations } from "./volumes.ts";
 import { exclusiveSharingWarnings, sharedWriterNotices } from "./writer-warnings.ts";
@@ -58,7 +59,7 @@ export const volumesFeature: ControlFeature = {
   verdicts: {
     warnAboutSwarm: listAmbiguousSecrets,
     warnAboutSpec: retentionWarnings,
-    refineVerdict,
+    refineVerdict: (verdict, context) => withMissingSteps(refineVerdict(verdict, context), context),
     warnAboutNodeRemoval,
     adviseOnBlockedNode,
     explainTask: (task, view) => [

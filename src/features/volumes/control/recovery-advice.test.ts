@@ -38,6 +38,8 @@ async function start(first: ServiceSpec = db) {
   fixture.createService("db", constrained(first, "node.id==n1"));
   await cluster.run(1_000);
   const snapshot = { id: "a".repeat(64), time: clock.now(), sizeBytes: 1, mode: "pause" } as const;
+  const secret = { name: "offsite", labels: {}, data: "", templating: null };
+  proposer.commit([insertRow("secrets", { id: "s", spec: secret })]);
   const last = { jobId: "j", secretId: "s", snapshot, warning: null };
   const backup = { ...withSchedule(undefined, "off", clock.now()), last };
   cluster.setVolume("db", { backup, copies: [testCopy("fallback", "n2", "spare", clock.now())] });

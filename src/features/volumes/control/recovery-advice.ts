@@ -8,7 +8,8 @@ import { nodeName } from "../../../manager/common/lookup.ts";
 import { readCopySource } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { findSpareCopy, listOldCopies } from "../model/copies.ts";
-import type { ManagedVolume } from "../model/managed-volume.ts";
+import { findLastBackup, type ManagedVolume } from "../model/managed-volume.ts";
+import { formatSecretOption } from "./backups/last-backup.ts";
 import { directoryCaveat } from "./backups/status.ts";
 import { describeRedeployment, describeRestart } from "./initial-copies/state.ts";
 import { findListedCopies, findSilentNodes } from "./node-lists.ts";
@@ -87,7 +88,7 @@ function describeReset(volume: ManagedVolume, view: View): string {
 }
 
 function listDatedCommands(volume: ManagedVolume, view: View): readonly string[] {
-  const { name, backup } = volume;
+  const { name } = volume;
   const spare = findSpareCopy(volume);
   const loss = "which gives up all later writes";
   const commands: string[] = [];
@@ -99,17 +100,19 @@ function listDatedCommands(volume: ManagedVolume, view: View): readonly string[]
   if (mayRestore(volume)) {
     // A node that only lacks the volume can still read its own directory.
     const caveat = isReady(volume.nodeId, view) ? "" : directoryCaveat(volume, view);
-    const time = backup?.last?.snapshot.time;
+    const time = findLastBackup(volume)?.snapshot.time;
     const source =
       time === undefined ? "its newest backup, if it has one" : `the backup of ${formatTime(time)}`;
-    commands.push(`"shoal volume restore ${name}" for ${source}${caveat}, ${loss}`);
+    const option = formatSecretOption(volume, view);
+    commands.push(`"shoal volume restore ${name}${option}" for ${source}${caveat}, ${loss}`);
   }
   return commands;
 }
 
 /** A recovered row does not know the backups that were taken after its own time. */
-function mayRestore({ backup, epoch }: ManagedVolume): boolean {
-  return backup !== undefined && (backup.last !== null || epoch !== undefined);
+function mayRestore(volume: ManagedVolume): boolean {
+  const { backup, epoch } = volume;
+  return backup !== undefined && (findLastBackup(volume) !== null || epoch !== undefined);
 }
 
 function describeAbsentSpare(volume: ManagedVolume, view: View): string {

@@ -10,7 +10,7 @@ import { isVolumeName } from "../../../model/volume.ts";
 import type { View } from "../../../store/types.ts";
 import type { VolumeProbe } from "../../../wire/volumes.ts";
 import { findSpareCopy } from "../model/copies.ts";
-import { isInDoubt, type ManagedVolume } from "../model/managed-volume.ts";
+import { findLastBackup, isInDoubt, type ManagedVolume } from "../model/managed-volume.ts";
 import { createDataNodeLookup } from "./existing-data.ts";
 import { hostnameOf, servicesUsing } from "./lookup.ts";
 import { findNamesakeNodeIds } from "./namesakes.ts";
@@ -134,7 +134,7 @@ function refuseIfMounted(name: string, view: View): void {
 function describeLoss(volume: ManagedVolume | undefined): string {
   if (volume?.keptFrom !== undefined)
     return `may have writes that volume ${volume.keptFrom.name} lacks`;
-  const snapshot = volume?.backup?.last?.snapshot;
+  const snapshot = volume && findLastBackup(volume)?.snapshot;
   if (snapshot !== undefined) {
     return `is the only copy of all writes since its backup of ${new Date(snapshot.time).toISOString()}`;
   }

@@ -5,6 +5,7 @@ import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import type { Random } from "../../../lib/random.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
+import { listAppliedSteps } from "../../../manager/common/missing-steps.ts";
 import { isInFuture } from "../../../manager/common/slots.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { updateRow } from "../../../store/actions.ts";
@@ -61,11 +62,13 @@ export function stepStandby(
   }
   const target = chooseNextCopy(volume, context, random);
   if (target !== null) {
+    const steps = listAppliedSteps(volume, view);
     const next = {
       ...target,
       role: "next-standby",
       order: currentOrder(volume),
       takenAt: now,
+      ...(steps && { steps }),
     } as const;
     const copies = [...withoutRoles(volume, "next-standby"), next];
     return update({ runId: random.id(), startedAt: now, progressAt: now }, copies);

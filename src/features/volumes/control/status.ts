@@ -23,6 +23,7 @@ import { describeNextCopy, findNextCopy } from "./initial-copies/state.ts";
 import { awaitsVolumeMove, canGoBack, servicesUsing, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
 import { adoptionAdvice, describeSearch, recoveryAdvice, rejoinAdvice } from "./recovery-advice.ts";
+import { missingStepsNotices } from "./restored-data.ts";
 import { imageNotice } from "./standby-images.ts";
 import { sourceProblem } from "./targets.ts";
 
@@ -118,6 +119,7 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
     notices.push(`the standby copy of volume ${name} was not updated: ${standbyRuns.error}`);
   }
   notices.push(imageNotice(volume, view), ...backupNotices(volume, view));
+  if (reason === null) notices.push(...missingStepsNotices(volume, view));
   // The choice between copies would distract from an outage or a drain.
   if (reason === null && departure === null) notices.push(keptCopyNotice(volume, view));
   if (reason === null) notices.push(namesakeNotice(volume, view));

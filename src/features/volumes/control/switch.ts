@@ -1,15 +1,18 @@
 /** Makes another copy of a volume the valid one, and records what becomes of the previous copies. */
 
 import { nodeName } from "../../../manager/common/lookup.ts";
+import { listAppliedSteps } from "../../../manager/common/missing-steps.ts";
 import { checkRow, updateRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import { findSpareCopy, type ListedCopy, listOldCopies, withoutRoles } from "../model/copies.ts";
 import {
   currentOrder,
+  lineageOf,
   type ManagedVolume,
   noStandbyRuns,
   type TransferredVolume,
 } from "../model/managed-volume.ts";
+import { findTransferredData, withKeptSteps } from "./restored-data.ts";
 import { isDataAvailable } from "./status.ts";
 
 /** Returns the action group that commits a transfer. */
@@ -20,7 +23,9 @@ export function switchCopies(volumes: readonly TransferredVolume[], view: View):
     const { nodeId, copyId, kind, restore } = volume.transfer;
     const lineage = restore?.lineage ?? volume.lineage;
     const next = { nodeId, copyId, state: "activating", lineage } as const;
-    actions.push(updateRow("volumes", volume, withNewCopy(volume, next, kind === "move", view)));
+    const changes = withNewCopy(volume, next, kind === "move", view);
+    const restoredData = findTransferredData(volume, view);
+    actions.push(updateRow("volumes", volume, { ...changes, restoredData }));
   }
   return actions;
 }
@@ -35,8 +40,10 @@ export function withNewCopy(
   isMoved: boolean,
   view: View,
 ): Partial<ManagedVolume> & Pick<ManagedVolume, "copies"> {
-  const { nodeId, copyId, generation } = volume;
-  const position = { order: currentOrder(volume), takenAt: volume.meta.updatedAt };
+  const { nodeId, copyId, generation, backup } = volume;
+  const steps = listAppliedSteps(volume, view);
+  const age = { takenAt: volume.meta.updatedAt, ...(steps && { steps }) };
+  const position = { order: currentOrder(volume), ...age };
   const role = isMoved ? "moved" : "replaced";
   const previous: ListedCopy[] = nodeId === null ? [] : [{ nodeId, copyId, role, ...position }];
   const asReplaced = (copy: ListedCopy): ListedCopy => ({ ...copy, role: "replaced" });
@@ -63,6 +70,10 @@ export function withNewCopy(
     transfer: null,
     failures: [],
     copies: [...spares, ...byId.values()],
+    keptSteps: withKeptSteps(volume, [...byId.values()]),
+    ...(backup?.last && {
+      backup: { ...backup, last: { lineage: lineageOf(volume), ...backup.last } },
+    }),
     standbyRuns: isMoved ? volume.standbyRuns : noStandbyRuns,
   };
 }

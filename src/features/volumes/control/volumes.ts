@@ -28,6 +28,7 @@ import { cancelJobs } from "./backups/jobs.ts";
 import { startMove } from "./controller.ts";
 import { requireVolume, servicesUsing, serviceVolumes } from "./lookup.ts";
 import { describeForcedAdoption, findNamesakeNodeIds } from "./namesakes.ts";
+import { emptyData, findKeptData, toRestoredData } from "./restored-data.ts";
 import {
   describeSwitchBack,
   isDataAvailable,
@@ -185,7 +186,8 @@ export function adoptKeptCopy(view: View, name: string, keptName: string): Volum
   }
   const { nodeId, copyId, sizeBytes } = kept;
   const next = { nodeId, copyId, state: "activating", lineage: lineageOf(kept) } as const;
-  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes };
+  const restoredData = findKeptData(volume, kept, view);
+  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes, restoredData };
   return { group: [updateRow("volumes", volume, changes), removeRow("volumes", kept)] };
 }
 
@@ -222,7 +224,8 @@ export function forgetVolume(
   }
   const copyId = random.id();
   const next = { nodeId: null, copyId, state: "unplaced", lineage: copyId } as const;
-  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes: null };
+  const restoredData = toRestoredData(emptyData, view);
+  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes: null, restoredData };
   return { group: [updateRow("volumes", volume, changes)] };
 }
 

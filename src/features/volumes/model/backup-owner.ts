@@ -11,6 +11,8 @@ export interface BackupOwner extends SwarmIdentity {
   readonly untaggedSince: InstantMs | null;
   /** True if no other data can have had the name since that time. */
   readonly isOnlyData: boolean;
+  /** The IDs of the release steps that the data has. It is set only for a backup. */
+  readonly steps?: readonly string[] | undefined;
 }
 
 /** A node's clock dates a snapshot, and the leader's clock dates a row. */

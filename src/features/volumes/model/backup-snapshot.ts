@@ -1,5 +1,6 @@
 /** The snapshots of a volume in a backup repository. */
 import type { InstantMs } from "../../../lib/clock.ts";
+import { toAppliedSteps } from "./applied-steps.ts";
 
 export interface BackupSnapshot {
   /** The ID that restic uses, as 64 hex digits. */
@@ -11,6 +12,8 @@ export interface BackupSnapshot {
   readonly diskBytes?: number | undefined;
   /** The mode in which the snapshot was taken. */
   readonly mode: string;
+  /** The IDs of the release steps that the data has. Absent in a snapshot of an earlier release. */
+  readonly steps?: readonly string[] | undefined;
   /** Absent in a row, and in the list from a node of an earlier release. */
   readonly origin?: SnapshotOrigin;
 }
@@ -56,5 +59,7 @@ export function sortSnapshots(snapshots: readonly BackupSnapshot[]): BackupSnaps
 /** Returns the fields of a snapshot that a row keeps. */
 export function toStoredSnapshot(snapshot: BackupSnapshot): BackupSnapshot {
   const { id, time, sizeBytes, diskBytes, mode } = snapshot;
-  return { id, time, sizeBytes, mode, ...(diskBytes !== undefined && { diskBytes }) };
+  const steps = toAppliedSteps(snapshot.steps);
+  const optional = { ...(diskBytes !== undefined && { diskBytes }), ...(steps && { steps }) };
+  return { id, time, sizeBytes, mode, ...optional };
 }

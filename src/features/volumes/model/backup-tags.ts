@@ -1,5 +1,6 @@
 /** The tags with which a restic snapshot records its origin. */
 import type { InstantMs } from "../../../lib/clock.ts";
+import { toAppliedSteps } from "./applied-steps.ts";
 import { type BackupOwner, isOwnSnapshot } from "./backup-owner.ts";
 import { type BackupSnapshot, positionOf, type SwarmIdentity } from "./backup-snapshot.ts";
 
@@ -36,6 +37,7 @@ export function writeOriginTags(
     ...(since === undefined ? [] : [`shoal-since=${since}`]),
     ...(untaggedSince === null ? [] : [`shoal-untagged-since=${untaggedSince}`]),
     ...(last === undefined ? [] : [`shoal-after=${positionOf(last)}`]),
+    ...(owner.steps === undefined ? [] : [`shoal-steps=${owner.steps.join(".")}`]),
   ];
 }
 
@@ -49,12 +51,14 @@ export function readSnapshot(id: string, time: InstantMs, tags: readonly string[
     return /^\d{1,15}$/.test(text) ? Number(text) : null;
   };
   const [clusterId = "", recoveryId = noRecovery] = (readTag(tags, "shoal-swarm") ?? "").split(".");
+  const steps = toAppliedSteps(readTag(tags, "shoal-steps")?.split(".").filter(Boolean));
   return {
     id,
     time,
     sizeBytes: readNumber("shoal-size"),
     diskBytes: readNumber("shoal-disk") ?? undefined,
     mode: readTag(tags, "shoal-mode") ?? "",
+    ...(steps && { steps }),
     origin: {
       clusterId,
       recoveryId: recoveryId === noRecovery ? null : recoveryId,

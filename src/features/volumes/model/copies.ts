@@ -31,6 +31,8 @@ export interface ListedCopy extends VolumeCopy {
   readonly order: CopyOrder;
   /** The copy has the writes before this time. It is 0 if an earlier release recorded none. */
   readonly takenAt: InstantMs;
+  /** See `DataAge`. */
+  readonly steps?: readonly string[] | undefined;
 }
 
 interface WithCopies {

@@ -6,9 +6,15 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Labels, Stored } from "../../../model/stored.ts";
 import type { CopyOrder, KeptFrom } from "../../../model/volume.ts";
+import type { KeptSteps, RestoredData } from "./applied-steps.ts";
 import { isStandbyNode, type ListedCopy, type VolumeCopy } from "./copies.ts";
 import type { InitialCopy } from "./initial-copy.ts";
-import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
+import {
+  type CompletedBackup,
+  isStoppedForBackup,
+  type RestoreSource,
+  type VolumeBackup,
+} from "./volume-backup.ts";
 
 /** How often a node verifies and measures a volume, and removes expired copies. */
 export const volumeCheckIntervalMs: number = 5 * 60_000;
@@ -87,7 +93,7 @@ export interface Activation
   readonly downtime: Downtime;
   readonly isAutomatic?: boolean | undefined;
   /** The copy to go back to, if it was usable until the switch and is on another node. */
-  readonly previous: (VolumeCopy & { readonly lineage?: string | undefined }) | null;
+  readonly previous: (VolumeCopy & Pick<ManagedVolume, "lineage" | "restoredData">) | null;
   /** The failures before the switch. They count again if the volume goes back. */
   readonly failures: readonly TransferFailure[];
 }
@@ -181,7 +187,10 @@ export interface ManagedVolume extends Stored {
   readonly keptFrom?: KeptFrom | undefined;
   /** It can be outdated: use `findInitialCopy`. */
   readonly initialCopy?: InitialCopy | undefined;
-  /** Absent unless the volume has the label `shoal.backup`. */
+  /** Absent until a restore, a promotion, a kept copy or a reset has replaced the data. */
+  readonly restoredData?: RestoredData | undefined;
+  readonly keptSteps?: readonly KeptSteps[] | undefined;
+  /** Without the label `shoal.backup`, it has only the last backup. Use `findLastBackup` to read that. */
   readonly backup?: VolumeBackup | undefined;
 }
 
@@ -211,6 +220,12 @@ export function newManagedVolume(
 
 export function lineageOf({ lineage, id }: ManagedVolume): string {
   return lineage ?? id;
+}
+
+/** Returns the last backup, unless other data has taken the volume's name since. */
+export function findLastBackup(volume: ManagedVolume): CompletedBackup | null {
+  const last = volume.backup?.last ?? null;
+  return (last?.lineage ?? lineageOf(volume)) === lineageOf(volume) ? last : null;
 }
 
 /** Returns true if no node may act as the holder, even if the row names one. */

@@ -13,6 +13,8 @@ export interface BackupJob {
   readonly copyId: string;
   /** The stack that owned the volume when the job began. Absent in the records of earlier releases. */
   readonly stack?: string | undefined;
+  /** The IDs of the release steps that the data had when a backup began. */
+  readonly steps?: readonly string[] | undefined;
   readonly mode: BackupMode;
   /** True if the schedule started the job. Only such a job is retried. */
   readonly isScheduled: boolean;
@@ -84,6 +86,8 @@ export interface CompletedBackup {
   readonly nodeId?: string;
   /** The stack that the snapshot records. Absent in the records of earlier releases. */
   readonly stack?: string | undefined;
+  /** The lineage of the data. It is set when the volume gets another copy, and is the volume's until then. */
+  readonly lineage?: string | undefined;
   readonly snapshot: BackupSnapshot;
   readonly warning: string | null;
 }
@@ -107,6 +111,11 @@ export interface RestoreSource {
   readonly lineage?: string | undefined;
   /** The volume whose snapshot it is. It is set only for an initial copy. */
   readonly sourceName?: string;
+}
+
+/** Returns true if the label's secret has made the backup. An earlier release did not record its name. */
+export function isInLabelledRepository({ secretName }: CompletedBackup, label: string): boolean {
+  return (secretName ?? label).toLowerCase() === label.toLowerCase();
 }
 
 /** Returns true if a backup in the mode `stop` requires that no task uses the volume. */

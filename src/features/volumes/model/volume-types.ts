@@ -36,6 +36,8 @@ export interface ManagedVolumeJson extends NodeReferenceJson {
   readonly Pauses?: readonly { readonly Cause: string; readonly Seconds: number }[];
   readonly Standby: (NodeReferenceJson & { readonly TakenAt: string }) | null;
   readonly Backup: VolumeBackupJson | null;
+  /** The release steps that the data lacks, with the remedy. Absent in the response of an earlier release. */
+  readonly MissingSteps?: readonly string[];
 }
 
 export interface MoveTargetJson extends NodeReferenceJson {
@@ -56,6 +58,8 @@ export interface SnapshotJson {
 }
 
 export interface VolumeBackupJson {
+  /** Empty if the volume has a backup, but no longer the label `shoal.backup`. */
+  readonly Secret?: string;
   readonly Schedule?: string;
   readonly Mode?: string;
   readonly DueAt?: string | null;
@@ -72,6 +76,8 @@ export interface VolumeBackupJson {
     readonly JobID: string;
     readonly Snapshot: SnapshotJson;
     readonly Warning: string;
+    /** True if the label has named another secret since. */
+    readonly OtherRepository?: true;
   } | null;
   readonly Failure: { readonly JobID: string; readonly Reason: string } | null;
   readonly QueuedVerificationID?: string | null;

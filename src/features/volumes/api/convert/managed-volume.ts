@@ -62,6 +62,7 @@ export function writeManagedVolume(described: ManagedVolumeView): object {
       Seconds: durationMs / 1_000,
     })),
     Backup: writeVolumeBackup(volume),
+    MissingSteps: described.missingSteps ?? [],
     Standby: writeCopy("standby"),
   };
 }

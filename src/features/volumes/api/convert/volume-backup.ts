@@ -5,8 +5,8 @@ import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import type { RelatedSnapshot } from "../../model/backup-history.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import { formatSwarm } from "../../model/backup-tags.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
-import { hasFailedCheck } from "../../model/volume-backup.ts";
+import { findLastBackup, type ManagedVolume } from "../../model/managed-volume.ts";
+import { hasFailedCheck, isInLabelledRepository } from "../../model/volume-backup.ts";
 
 function writeSnapshot({ id, time, sizeBytes, mode }: BackupSnapshot): object {
   return { ID: id, Time: formatTime(time), Size: sizeBytes, Mode: mode };
@@ -23,16 +23,17 @@ export function writeRelatedSnapshot(snapshot: RelatedSnapshot): object {
   };
 }
 
-/** Returns null if the volume is not backed up. */
-export function writeVolumeBackup({ labels, backup }: ManagedVolume): object | null {
-  const policy = readBackupPolicy(labels);
-  if (policy === null || backup === undefined) return null;
-  const { dueAt, overdueAt, requestId, job, last, failure, maintenance } = backup;
+/** Returns null if the volume has neither the label nor a backup. Without the label, `Secret` is empty. */
+export function writeVolumeBackup(volume: ManagedVolume): object | null {
+  const { labels, backup } = volume;
+  const [policy, last] = [readBackupPolicy(labels), findLastBackup(volume)];
+  if (backup === undefined || (policy === null && last === null)) return null;
+  const { dueAt, overdueAt, requestId, job, failure, maintenance } = backup;
   const { verificationRequest, verification, abortedVerification: aborted } = backup;
   return {
-    Secret: policy.secretName,
-    Schedule: policy.schedule,
-    Mode: policy.mode,
+    Secret: policy?.secretName ?? "",
+    Schedule: policy?.schedule ?? "off",
+    Mode: policy?.mode ?? "",
     DueAt: dueAt && formatTime(dueAt),
     OverdueAt: overdueAt && formatTime(overdueAt),
     QueuedJobID: requestId,
@@ -48,6 +49,7 @@ export function writeVolumeBackup({ labels, backup }: ManagedVolume): object | n
       JobID: last.jobId,
       Snapshot: writeSnapshot(last.snapshot),
       Warning: last.warning ?? "",
+      ...(policy && !isInLabelledRepository(last, policy.secretName) && { OtherRepository: true }),
     },
     Failure: failure && {
       JobID: failure.jobId,

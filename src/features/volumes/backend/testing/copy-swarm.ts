@@ -1,5 +1,6 @@
 /** A simulated swarm with the backed-up volume `shop_db`, whose nodes restore snapshots as a test says. */
 import { after } from "../../../../lib/clock.ts";
+import type { Controller } from "../../../../manager/common/controller.ts";
 import { currentLevel } from "../../../../model/feature-level.ts";
 import { insertRow, updateRow } from "../../../../store/actions.ts";
 import type { Action, View } from "../../../../store/types.ts";
@@ -30,8 +31,8 @@ export class CopySwarm extends StackFixture {
   /** The node of each restore that has been assigned, by the ID of its transfer. */
   readonly restores: Map<string, string> = new Map();
 
-  constructor(repository = "rest:http://backups.test/") {
-    super(1, [volumeDeclarationController, volumeController]);
+  constructor(repository = "rest:http://backups.test/", controllers: readonly Controller[] = []) {
+    super(1, [volumeDeclarationController, volumeController, ...controllers]);
     const data = btoa(`RESTIC_REPOSITORY=${repository}\nRESTIC_PASSWORD=b`);
     const spec = { name: "offsite", labels: {}, data, templating: null };
     const source = newManagedVolume({

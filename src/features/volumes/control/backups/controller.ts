@@ -9,6 +9,7 @@ import type { Random } from "../../../../lib/random.ts";
 import type { Steps } from "../../../../lib/steps.ts";
 import { type Controller, type Decision, inSteps } from "../../../../manager/common/controller.ts";
 import { stackExpires } from "../../../../manager/common/expiring-stacks.ts";
+import { listAppliedSteps } from "../../../../manager/common/missing-steps.ts";
 import { DecisionBuilder } from "../../../../manager/common/rows.ts";
 import { isInFuture } from "../../../../manager/common/slots.ts";
 import {
@@ -32,6 +33,8 @@ import { MaintenancePlan } from "./maintenance.ts";
 import { findBackupObstacle, findSecretProblem, findVerificationObstacle } from "./status.ts";
 
 const controllerKey = "backups";
+/** No label has this value, so the schedule begins anew when the label `shoal.backup` returns. */
+const noSchedule = "";
 
 export const backupController: Controller = {
   name: "backups",
@@ -101,7 +104,7 @@ function step(volume: ManagedVolume, context: Context): VolumeBackup | undefined
   const { backup } = volume;
   const { now } = context;
   const policy = readBackupPolicy(volume.labels);
-  if (policy === null) return undefined;
+  if (policy === null) return withoutPolicy(backup);
   const expires = stackExpires(context.view, volume.stack);
   const schedule = expires ? "off" : policy.schedule;
   if (backup?.schedule !== schedule || isInFuture(backup.scheduledAt, now)) {
@@ -117,6 +120,21 @@ function step(volume: ManagedVolume, context: Context): VolumeBackup | undefined
     (expires ? null : startMaintenance(volume, backup, policy, context)) ??
     backup
   );
+}
+
+/** Ends the schedule, the jobs and their failures. The snapshots still exist, so their record stays. */
+function withoutPolicy(backup: VolumeBackup | undefined): VolumeBackup | undefined {
+  if (backup?.last == null) return undefined;
+  if (backup.schedule === noSchedule) return backup;
+  const { last, scheduledAt, maintenance } = backup;
+  const idle = { dueAt: null, overdueAt: null, requestId: null, job: null, failure: null };
+  return {
+    ...idle,
+    schedule: noSchedule,
+    scheduledAt,
+    last: { ...last, warning: null },
+    maintenance: { at: maintenance.at, hasRun: false, error: null },
+  };
 }
 
 export function withSchedule(
@@ -153,7 +171,9 @@ function startBackup(
     const request = { id: requestId, kind: "backup", isScheduled: false } as const;
     return failJob({ ...backup, requestId: null }, request, obstacle, now);
   }
-  const job = { ...newJob(volume, "backup", requestId, secretId, policy, context), isScheduled };
+  const steps = listAppliedSteps(volume, view) ?? [];
+  const started = newJob(volume, "backup", requestId, secretId, policy, context);
+  const job = { ...started, isScheduled, steps };
   const dueAt = nextBackupTime(backup.schedule, now);
   return { ...backup, job, requestId: null, scheduledAt: now, dueAt };
 }

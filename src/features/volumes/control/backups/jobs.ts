@@ -49,7 +49,7 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
     snapshot,
     secret: toRepositorySecret(secret),
     swarmId: formatOwner(owner),
-    owner,
+    owner: { ...owner, ...(job.steps && { steps: job.steps }) },
     retention: (mayExpire && readBackupPolicy(volume.labels)?.retention) || null,
     ...(keptIds.length > 0 && { keptIds }),
     // A repository that has vanished is usually on a disk that is not mounted.
@@ -226,7 +226,7 @@ function finishJob(
 
 function toSnapshot(
   reported: BackupSnapshot | null,
-  { mode, phaseStartedAt }: BackupJob,
+  { mode, phaseStartedAt, steps }: BackupJob,
   now: InstantMs,
 ): BackupSnapshot | null {
   const time = toCount(reported?.time);
@@ -240,7 +240,7 @@ function toSnapshot(
     sizeBytes: toCount(reported?.sizeBytes),
     ...(diskBytes !== null && { diskBytes }),
   };
-  return { id, time: takenAt, ...sizes, mode };
+  return { id, time: takenAt, ...sizes, mode, ...(steps && { steps }) };
 }
 
 function toText(value: unknown): string {

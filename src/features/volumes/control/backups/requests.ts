@@ -37,6 +37,7 @@ import { newTransfer } from "../transfers.ts";
 import { requireNoTransfer } from "../volumes.ts";
 import { withSchedule } from "./controller.ts";
 import { findSecret } from "./jobs.ts";
+import { findLastBackupSecret } from "./last-backup.ts";
 import {
   describeMissingSecret,
   directoryCaveat,
@@ -104,19 +105,22 @@ export function requestVerification(
 
 /**
  * Returns the secret of the repository with a volume's backups: the requested one, the one in
- * the volume's label, or else the only secret that describes a repository.
+ * the volume's label, that of its last backup, or else the only secret that describes a repository.
  */
 export function chooseSecret(view: View, name: string, reference: string | null): Secret {
   return reference === null ? findDefaultSecret(view, name) : lookUp(view, "secrets", reference);
 }
 
 function findDefaultSecret(view: View, name: string): Secret {
-  const policy = readBackupPolicy(findVolume(view, name)?.labels ?? {});
+  const volume = findVolume(view, name);
+  const policy = readBackupPolicy(volume?.labels ?? {});
   if (policy !== null) {
     const secret = findSecret(view, policy.secretName);
     if (secret !== undefined) return secret;
     throw refusal("use the backups of", name, describeMissingSecret(policy.secretName));
   }
+  const recorded = volume && findLastBackupSecret(volume, view);
+  if (recorded !== undefined) return recorded;
   const candidates = [...view.table("secrets").all()].filter(
     ({ spec, contentOf }) => contentOf === undefined && namesBackupRepository(spec.data),
   );

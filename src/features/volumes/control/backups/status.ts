@@ -6,10 +6,11 @@ import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels, hasLevel } from "../../../../model/feature-level.ts";
 import type { Secret } from "../../../../model/secret.ts";
 import type { View } from "../../../../store/types.ts";
-import { parseBackupRepository } from "../../model/backup-repository.ts";
+import { isDirectoryRepository, parseBackupRepository } from "../../model/backup-repository.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { describeAmbiguousSecret } from "./ambiguities.ts";
 import { findSecret } from "./jobs.ts";
+import { findLastBackupSecret, formatSecretOption } from "./last-backup.ts";
 
 /** Returns the reason why the volume's node cannot start a backup now, or null. */
 export function findBackupObstacle(volume: ManagedVolume, view: View): string | null {
@@ -59,13 +60,10 @@ export function findSecretProblem(view: View, name: string): string | null {
 }
 
 /** Returns the ID of the node that wrote the last backup, if the repository is a directory. */
-function findDirectoryNodeId({ labels, backup }: ManagedVolume, view: View): string | undefined {
-  const secretName = readBackupPolicy(labels)?.secretName;
-  if (secretName === undefined || findSecretProblem(view, secretName) !== null) return undefined;
-  const secret = findSecret(view, secretName);
-  if (secret === undefined || secret.id !== backup?.last?.secretId) return undefined;
-  const { kind } = parseBackupRepository(secretName, secret.spec.data).location;
-  return kind === "directory" ? backup.last.nodeId : undefined;
+function findDirectoryNodeId(volume: ManagedVolume, view: View): string | undefined {
+  const [secret, last] = [findLastBackupSecret(volume, view), volume.backup?.last];
+  if (secret === undefined || secret.id !== last?.secretId) return undefined;
+  return isDirectoryRepository(secret.spec.data) ? last.nodeId : undefined;
 }
 
 /** Returns the caveat for any advice to restore the volume on another node, or "". */
@@ -97,7 +95,8 @@ export function backupNotices(volume: ManagedVolume, view: View): string[] {
   const notices: string[] = [];
   const secretProblem = findSecretProblem(view, policy.secretName);
   if (secretProblem !== null) notices.push(`volume ${name} is not backed up: ${secretProblem}`);
-  else notices.push(...describeDistantDirectory(volume, view));
+  else if (formatSecretOption(volume, view) === "")
+    notices.push(...describeDistantDirectory(volume, view));
   notices.push(...describeAmbiguousSecret(view, policy.secretName));
   if (backup?.failure != null) {
     notices.push(`the last backup of volume ${name} failed: ${backup.failure.reason}`);

@@ -3,8 +3,9 @@ import { findVolume } from "../../../../manager/common/task-volumes.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import type { View } from "../../../../store/types.ts";
 import { isShared, ownsStack, type UserSpec } from "../../../access/model/user.ts";
+import { findLastBackup } from "../../model/managed-volume.ts";
 import type { RestoreSource } from "../../model/volume-backup.ts";
-import { findSecret } from "../backups/jobs.ts";
+import { findLastBackupSecret } from "../backups/last-backup.ts";
 import { getVolumeStack } from "../lookup.ts";
 
 /** Returns the newest backup of a volume, or the reason why it cannot be copied, with the remedy. */
@@ -14,17 +15,13 @@ export function findCopySource(view: View, name: string): RestoreSource | string
     return `the swarm has no managed volume ${name}; use the full name, as "shoal volume ls" shows it`;
   }
   const command = `"shoal volume backup ${name}"`;
-  const policy = readBackupPolicy(source.labels);
-  if (policy === null) {
-    return `volume ${name} has no backup; give it the label shoal.backup=SECRET, and run ${command}`;
+  const last = findLastBackup(source);
+  if (last === null) {
+    return readBackupPolicy(source.labels) === null
+      ? `volume ${name} has no backup; give it the label shoal.backup=SECRET, and run ${command}`
+      : `volume ${name} has no backup yet; make one with ${command}`;
   }
-  const last = source.backup?.last;
-  if (last == null) return `volume ${name} has no backup yet; make one with ${command}`;
-  // Users change a secret by creating it again. No deployer can create one that a label names.
-  const secret =
-    (last.secretName ?? policy.secretName) === policy.secretName
-      ? findSecret(view, policy.secretName)
-      : view.table("secrets").get(last.secretId);
+  const secret = findLastBackupSecret(source, view);
   if (secret !== undefined) return { secretId: secret.id, snapshot: last.snapshot };
   return `the secret of the last backup of volume ${name} was removed; once the volume has a backup secret, run ${command}`;
 }
