@@ -204,6 +204,7 @@ describe("the dashboard", () => {
       "POST /shoal/v1/nodes/:node/containers/:id/exec",
       "POST /shoal/v1/nodes/:node/containers/:id/start",
       "POST /shoal/v1/nodes/:node/containers/:id/stop",
+      "POST /shoal/v1/nodes/review",
       "POST /shoal/v1/placement/trial",
       "POST /shoal/v1/quotas/:name",
       "POST /shoal/v1/services/:id/abort",

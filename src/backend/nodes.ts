@@ -1,4 +1,5 @@
 /** The backend contract for the nodes of the swarm. */
+import type { ReviewJson } from "../features/stacks/model/loss.ts";
 import type { DiskUsage } from "../model/disk-usage.ts";
 import type { GarbageReport } from "../model/garbage.ts";
 import type { Node, NodeLoad, NodeSpec } from "../model/node.ts";
@@ -28,6 +29,11 @@ export interface LossForecast {
     readonly volumes: readonly string[];
   }[];
 }
+export interface NodeChange {
+  readonly reference: string;
+  readonly spec: NodeSpec;
+}
+
 export interface NodeBackend {
   list(): Promise<readonly Node[]>;
   get(reference: string): Promise<Node>;
@@ -40,7 +46,10 @@ export interface NodeBackend {
     signal: AbortSignal,
     isDrain?: boolean,
   ): Promise<LossForecast>;
-  update(reference: string, version: number, spec: NodeSpec): Promise<void>;
+  /** Finds the services that the new specs would leave without a place, and changes nothing. */
+  review(changes: readonly NodeChange[]): Promise<ReviewJson>;
+  /** Returns a warning for each service whose constraints no node meets any more. */
+  update(reference: string, version: number, spec: NodeSpec): Promise<readonly string[]>;
   /** Returns warnings about the data and the tasks that the node had. */
   remove(reference: string, force: boolean): Promise<readonly string[]>;
   /** Marks the exclusive tasks of a node that is off as stopped, and returns their names. */

@@ -297,6 +297,7 @@ it("rejects an unsupported option and names it before sending any request", asyn
 function writes(asked: readonly RecordedRequest[]): RecordedRequest[] {
   return asked
     .filter(({ method }) => method !== "GET" && method !== "HEAD")
+    .filter(({ path }) => !path.endsWith("/review"))
     .map(({ method, path, body: sent }) => ({
       method,
       path: path.replace("noprune=1&", ""),

@@ -38,12 +38,21 @@ export function madeRoomFor(taskName: string): string {
   return `made room for ${taskName}`;
 }
 
+/** The whole clause is hidden with the service, because it also names the service's stack. */
+export function ownedByStack(service: string, stack: string): string {
+  return `; service ${service} of stack ${stack} has it, so if this is that project in a renamed folder, run "shoal stack deploy ${stack}"`;
+}
+
 /** Returns the text without the names of the hidden objects that it mentions. */
 export function hideMentions(
   text: string,
   isHidden: (kind: MentionedKind, reference: string) => boolean,
 ): string {
   return text
+    .replace(
+      /; service ([\w.-]+) of stack .*? has it, so .*?, run ".*?"/g,
+      (match, service: string) => (isHidden("service", service) ? "" : match),
+    )
     .replace(
       /\b(by|of) (service|network|task) '?([\w.-]+)'?(?: \(\w+\))?/g,
       (match, word: string, kind: MentionedKind, reference: string) =>

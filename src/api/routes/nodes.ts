@@ -8,6 +8,7 @@ import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import type { Node } from "../../model/node.ts";
 import type { ApiContext } from "../context.ts";
+import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { readNodeSpec, writeNode } from "../convert/node.ts";
 import {
   type Filters,
@@ -19,7 +20,7 @@ import {
   requireValues,
 } from "../filters.ts";
 import { sendJsonList } from "../json-list.ts";
-import { clientSignal, sendEmpty, sendJson, sendWarnings } from "../reply.ts";
+import { clientSignal, sendJson, sendWarnings } from "../reply.ts";
 import { getQuery, pathParameter, readJson, versionParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
@@ -113,8 +114,22 @@ export function nodeRoutes(routes: RouteTable, { closing }: ApiContext): void {
       const backend = getBackend(request);
       const spec = readNodeSpec(await readJson(request));
       const version = versionParameter(getQuery(request), "node");
-      await backend.nodes.update(pathParameter(request, "id"), version, spec);
-      return sendEmpty(reply, 200);
+      const warnings = await backend.nodes.update(pathParameter(request, "id"), version, spec);
+      return sendWarnings(reply, warnings);
+    },
+  );
+
+  routes.post(
+    "/shoal/v1/nodes/review",
+    { action: "simulate", resource: "node", role: "admin" },
+    async (request, reply) => {
+      const fields = GoJsonReader.root(await readJson(request), "node review", "NodeReview");
+      const changes = fields.objects("Nodes", (entry) => ({
+        reference: entry.text("ID"),
+        spec: readNodeSpec(entry.raw("Spec")),
+      }));
+      fields.rejectUnknownFields();
+      return sendJson(reply, await getBackend(request).nodes.review(changes));
     },
   );
 

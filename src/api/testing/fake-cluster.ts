@@ -34,6 +34,7 @@ export function fakeCluster(
         { nodeId: ids.node, leader: true, reachability: "reachable", address: "192.0.2.1:2377" },
       ],
       forecast: async (lostNodes) => ({ keepsMajority: lostNodes.length < 2, tasks: [] }),
+      review: async () => ({ Warnings: [], Losses: [] }),
       fence: async (reference) => [`db.1.${node(reference).id}`],
       loads: async () =>
         new Map(
@@ -44,6 +45,7 @@ export function fakeCluster(
         ),
       update: async (reference, version, spec) => {
         record("nodes.update", { id: node(reference).id, version, spec });
+        return [];
       },
       remove: async (reference, force) => {
         record("nodes.remove", { id: node(reference).id, force });

@@ -9,7 +9,7 @@ import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { type Cli, printLine } from "../cli.ts";
-import { filterQuery } from "../client.ts";
+import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import {
   filterFlag,
@@ -21,6 +21,8 @@ import {
   quietFlag,
 } from "../common-flags.ts";
 import { forEach } from "../each.ts";
+import type { Flags } from "../flag.ts";
+import { LossConfirmation, lossFlags } from "../losses.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { nodePretty } from "../output/node-pretty.ts";
@@ -29,6 +31,7 @@ import { naturalOrder } from "../output/units.ts";
 import { printWarnings, type WarningsJson } from "../output/warnings.ts";
 import { nodeDf } from "./disk-space.ts";
 import { waitUntilDrained } from "./drain.ts";
+import { confirmNodeChanges } from "./node-review.ts";
 import { showForecast } from "./simulate.ts";
 
 /** The default timeout of `drain --wait`. */
@@ -130,21 +133,25 @@ const update: CommandSpec = {
     { name: "label-add", kind: "list", help: 'Add or update a node label ("key=value")' },
     { name: "label-rm", kind: "list", help: "Remove a node label if exists" },
     { name: "role", kind: "string", help: 'Role of the node ("worker", "manager")' },
+    ...lossFlags,
   ],
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
-    await changeNode(cli, reference, (node) => {
+    const confirmation = new LossConfirmation(cli, flags);
+    await changeNode(cli, reference, async (node) => {
       const labels = { ...node.Spec.Labels, ...parseKeyValuePairs(flags.list("label-add")) };
       for (const key of flags.list("label-rm")) {
         if (!(key in labels)) throw failure("invalid", `key ${key} doesn't exist in node's labels`);
         delete labels[key];
       }
-      return {
+      const Spec = {
         ...node.Spec,
         Labels: labels,
         Role: flags.text("role") ?? node.Spec.Role,
         Availability: flags.text("availability") ?? node.Spec.Availability,
       };
+      await confirmNodeChanges(cli, confirmation, [{ ID: node.ID, Spec }]);
+      return Spec;
     });
     printLine(cli, reference);
     return 0;
@@ -208,26 +215,16 @@ const promote: CommandSpec = {
   usage: "NODE [NODE...]",
   summary: "Promote one or more nodes to manager in the swarm",
   arguments: [1, null],
-  run: async ({ cli, args }) =>
-    await forEach(cli, args, (node) =>
-      changeRole(
-        cli,
-        node,
-        "manager",
-        "is already a manager.",
-        "promoted to a manager in the swarm.",
-      ),
-    ),
+  flags: lossFlags,
+  run: ({ cli, args, flags }) => changeRoles(cli, args, flags, "manager"),
 };
 const demote: CommandSpec = {
   name: "demote",
   usage: "NODE [NODE...]",
   summary: "Demote one or more nodes from manager in the swarm",
   arguments: [1, null],
-  run: async ({ cli, args }) =>
-    await forEach(cli, args, (node) =>
-      changeRole(cli, node, "worker", "is already a worker.", "demoted in the swarm."),
-    ),
+  flags: lossFlags,
+  run: ({ cli, args, flags }) => changeRoles(cli, args, flags, "worker"),
 };
 
 const rm: CommandSpec = {
@@ -278,15 +275,17 @@ async function resolveSelf(cli: Cli, reference: string): Promise<string> {
   return id;
 }
 
+async function fetchNode(cli: Cli, reference: string): Promise<NodeJson> {
+  return await cli.engine().json<NodeJson>("GET", `/nodes/${await resolveSelf(cli, reference)}`);
+}
+
 async function changeNode(
   cli: Cli,
   reference: string,
-  change: (node: NodeJson) => NodeJson["Spec"] | null,
+  change: (node: NodeJson) => Promise<NodeJson["Spec"]> | NodeJson["Spec"] | null,
 ): Promise<boolean> {
-  const node = await cli
-    .engine()
-    .json<NodeJson>("GET", `/nodes/${await resolveSelf(cli, reference)}`);
-  const spec = change(node);
+  const node = await fetchNode(cli, reference);
+  const spec = await change(node);
   if (spec === null) return false;
   await cli.engine().json("POST", `/nodes/${node.ID}/update`, {
     query: { version: String(node.Version.Index) },
@@ -295,13 +294,24 @@ async function changeNode(
   return true;
 }
 
-async function changeRole(
-  cli: Cli,
-  reference: string,
-  role: string,
-  unchangedMessage: string,
-  changedMessage: string,
-): Promise<void> {
+async function changeRoles(cli: Cli, references: readonly string[], flags: Flags, Role: string) {
+  const confirmation = new LossConfirmation(cli, flags);
+  const changes = [];
+  for (const reference of references) {
+    const node = await fetchNode(cli, reference).catch((error: unknown) => {
+      // The change itself reports a node that does not exist, and goes on with the others.
+      if (error instanceof DaemonError && error.status < 500) return null;
+      throw error;
+    });
+    if (node !== null && node.Spec.Role !== Role) {
+      changes.push({ ID: node.ID, Spec: { ...node.Spec, Role } });
+    }
+  }
+  await confirmNodeChanges(cli, confirmation, changes);
+  return await forEach(cli, references, (reference) => changeRole(cli, reference, Role));
+}
+
+async function changeRole(cli: Cli, reference: string, role: string): Promise<void> {
   let nodeId = reference;
   let isAway = false;
   const isChanged = await changeNode(cli, reference, (node) => {
@@ -313,10 +323,10 @@ async function changeRole(
     printLine(
       cli,
       role === "manager"
-        ? `Node ${reference} ${changedMessage}`
-        : `Manager ${reference} ${changedMessage}`,
+        ? `Node ${reference} promoted to a manager in the swarm.`
+        : `Manager ${reference} demoted in the swarm.`,
     );
-  else printLine(cli, `Node ${nodeId} ${unchangedMessage}`);
+  else printLine(cli, `Node ${nodeId} is already a ${role}.`);
   if (isChanged && isAway && role === "worker") {
     const effect = "Until it reconnects, its disk keeps the swarm's keys and secrets";
     printWarnings(cli, {

@@ -29,6 +29,10 @@ import type { ShownTasks } from "../../features/logs/backend/service-logs.ts";
 import { createRebootBackend } from "../../features/maintenance/backend/reboots.ts";
 import { createMeshBackend } from "../../features/mesh/backend/mesh.ts";
 import { checkMeshEnd, checkPromotion } from "../../features/mesh/backend/reachability.ts";
+import {
+  reviewNodeChanges,
+  warnAboutNodeChange,
+} from "../../features/stacks/backend/node-review.ts";
 import { createStackBackend } from "../../features/stacks/backend/stacks.ts";
 import {
   createSwarmBackupBackend,
@@ -203,6 +207,7 @@ export function createClusterBackend(
     loads: () => nodeLoads(swarm),
     forecast: (references, signal, isDrain = false) =>
       simulateLoss(store, references, { clock, random, signal, isDrain }),
+    review: (changes) => reviewNodeChanges(store, changes, { clock, random }),
     async update(reference, version, spec) {
       if (spec.role === "manager") {
         // Otherwise the promotion would cancel the demotion, and the node would keep its Raft log.
@@ -211,9 +216,11 @@ export function createClusterBackend(
         await checkPromotion(swarm, node, spec);
         await waitForDemotion(manager, node.id, clock);
       }
+      const warnings = await warnAboutNodeChange(store, { reference, spec });
       await change(reference, (view, manager) =>
         updateNode(view, reference, version, spec, manager.raft.status()),
       );
+      return warnings;
     },
     async remove(reference, force) {
       const { manager, view } = await linearizedState();

@@ -1,9 +1,11 @@
 /** Changes the availability or the labels of a node. The preview of a drain comes from the manager's simulation. */
 import { type ComponentChild, h } from "preact";
+import { describeLoss, type ReviewJson } from "../../features/stacks/model/loss.ts";
 import type { Proposal } from "./dialog.ts";
 import { apiRequest, type NodeJson } from "./engine.ts";
 import { compareNames, plural } from "./format.ts";
 import type { NodeRow, Overview } from "./overview.ts";
+import { warningList } from "./plan-view.ts";
 import { table } from "./table.ts";
 
 export type Availability = "active" | "pause" | "drain";
@@ -41,22 +43,27 @@ export function proposeAvailability(
 /** A null value removes the label. */
 export function proposeLabel(node: NodeRow, key: string, value: string | null): Proposal {
   const change = value === null ? `Remove label ${key} from` : `Set label ${key}=${value} on`;
+  const withLabel = (spec: NodeJson["Spec"]) => {
+    const others = Object.entries(spec.Labels ?? {}).filter(([name]) => name !== key);
+    const Labels = Object.fromEntries(value === null ? others : [...others, [key, value]]);
+    return { ...spec, Labels };
+  };
   return {
     title: `${change} ${node.name}`,
-    prepare: async () => ({
-      preview:
-        "Tasks on this node are stopped if it does not meet their constraints afterward. They are replaced only if another node does.",
-      action: value === null ? "Remove" : "Set label",
-      isDangerous: Object.hasOwn(node.labels, key),
-      run: () =>
-        updateNode(node, (spec) => {
-          const others = Object.entries(spec.Labels ?? {}).filter(([name]) => name !== key);
-          return {
-            ...spec,
-            Labels: Object.fromEntries(value === null ? others : [...others, [key, value]]),
-          };
-        }),
-    }),
+    async prepare() {
+      const { Spec } = await apiRequest<NodeJson>("GET", `/nodes/${node.id}`);
+      const { Warnings, Losses } = await apiRequest<ReviewJson>("POST", "/shoal/v1/nodes/review", {
+        Nodes: [{ ID: node.id, Spec: withLabel(Spec) }],
+      });
+      const effect =
+        "Tasks on this node are stopped if it does not meet their constraints afterward. They are replaced only if another node does.";
+      return {
+        preview: [h("p", null, effect), warningList([...Warnings, ...Losses.map(describeLoss)])],
+        action: value === null ? "Remove" : "Set label",
+        isDangerous: Object.hasOwn(node.labels, key) || Losses.length > 0,
+        run: () => updateNode(node, withLabel),
+      };
+    },
   };
 }
 

@@ -31,7 +31,11 @@ export function warningList(warnings: readonly string[]): ComponentChild {
 }
 
 export function unschedulableNotice(tasks: number, reason: string): ComponentChild {
-  return h("p", { class: "error" }, `${plural(tasks, "task")} would not fit: ${reason}`);
+  return h("p", { class: "error" }, describeUnschedulable(tasks, reason));
+}
+
+function describeUnschedulable(tasks: number, reason: string): string {
+  return `${plural(tasks, "task")} would not fit: ${reason}`;
 }
 
 /** Returns the warnings of an applied change that its plan has not shown already. */
@@ -39,7 +43,12 @@ export function findNewWarnings(
   plan: PlanJson,
   warnings: readonly string[] | null | undefined,
 ): readonly string[] {
-  const messages = plan.Services.flatMap(({ Warnings }) => Warnings.map(({ Message }) => Message));
+  const messages = plan.Services.flatMap(({ Name, Warnings, Unschedulable }) =>
+    [
+      ...Warnings.map(({ Message }) => Message),
+      ...Unschedulable.map(({ Tasks, Reason }) => describeUnschedulable(Tasks, Reason)),
+    ].map((message) => `service ${Name}: ${message}`),
+  );
   const shown = [...plan.Warnings, ...messages];
   return (warnings ?? []).filter((warning) => !shown.some((text) => text.includes(warning)));
 }

@@ -4,6 +4,7 @@ import { h } from "preact";
 import type { ParsedStack, StackSource } from "../../features/stacks/backend/stack-request.ts";
 import { toPlanRequest, toStackRequest } from "../../features/stacks/files/deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../../features/stacks/files/deploy/deployment.ts";
+import { describeLoss, type ReviewJson } from "../../features/stacks/model/loss.ts";
 import { describeSnapshots } from "../../features/stacks/model/rollout-text.ts";
 import type { DeploymentJson, PlanJson } from "../../features/stacks/model/stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
@@ -112,20 +113,30 @@ export function proposeStackPromotion(name: string): Proposal {
 export function proposeStackAbort(name: string): Proposal {
   return {
     title: `Abort the deployment of ${name}`,
-    prepare: async () => ({
-      preview: `All services return to their settings before the deployment, and those that it added are removed. ${dataRollbackNotice}`,
-      action: "Abort",
-      isDangerous: true,
-      run: async () => {
-        const result = await apiRequest<DeploymentJson>("POST", `${stackApiPath(name)}/abort`, {});
-        return [...result.Warnings, ...describeSnapshots(result.Snapshots ?? [])];
-      },
-    }),
+    async prepare() {
+      const path = `${stackApiPath(name)}/abort`;
+      const { Warnings, Losses } = await apiRequest<ReviewJson>("POST", `${path}/review`, {});
+      const shown = [...Warnings, ...Losses.map(describeLoss)];
+      const notice = `All services return to their settings before the deployment, and those that it added are removed. ${dataRollbackNotice}`;
+      return {
+        preview: [h("p", null, notice), warningList(shown)],
+        action: "Abort",
+        isDangerous: true,
+        async run() {
+          const body = { AcceptedLosses: Losses.map(({ ID }) => ID) };
+          const result = await apiRequest<DeploymentJson>("POST", path, body);
+          return [
+            ...result.Warnings.filter((warning) => !shown.includes(warning)),
+            ...describeSnapshots(result.Snapshots ?? []),
+          ];
+        },
+      };
+    },
   };
 }
 
-function isDangerous({ Fits, Services }: PlanJson): boolean {
-  return !Fits || Services.some(({ Action }) => Action === "remove");
+function isDangerous({ Fits, Services, Losses }: PlanJson): boolean {
+  return !Fits || Losses !== undefined || Services.some(({ Action }) => Action === "remove");
 }
 
 function createClient(warn: (message: string) => void): DeployClient {

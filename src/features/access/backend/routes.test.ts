@@ -23,11 +23,11 @@ const backend = fakeBackend(aFakeState());
 const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).routes.list();
 /** The allowed requests of users that are audited although they change no row. */
 const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
-const unauditedPosts = /\/(wait|resize|plan|trial|settings\/check)$|\/exec\/:id\//;
+const unauditedPosts = /\/(wait|resize|plan|review|trial|settings\/check)$|\/exec\/:id\//;
 /** `docker inspect` tries these in turn, so they find nothing instead of refusing a lower role. */
 const lookups = /^GET \/(containers\/:id.*\/json|(images|plugins)\/\*)$/;
 /** These pass the access check and then fail, because the fixture has no update in progress. */
-const needsUpdate = /(services\/:id|stacks\/:name)\/(resume|promote|abort)$/;
+const needsUpdate = /(services\/:id|stacks\/:name)\/(resume|promote|abort|abort\/review)$/;
 /** These do the same, because no volume of the fixture is backed up. */
 const needsBackups = /volumes\/:name\/(backup|snapshots|restore|verify)$/;
 /** These do the same, because no volume of the fixture has a restore in progress or a kept copy. */
@@ -149,7 +149,7 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
         expect(text, name).not.toMatch(/GET|POST|PUT|DELETE/);
       } else if (needsUpdate.test(name)) {
         expect(text, name).toMatch(/cannot \w+ the (update of service shop_a|deployment)/);
-        expect(results, name).toEqual([`${role} failed`]);
+        expect(results, name).toEqual(unauditedPosts.test(name) ? [] : [`${role} failed`]);
       } else if (/\/(grpc|session)$/.test(name)) {
         expect(text, name).toContain("it must be h2c");
       } else if (name.endsWith("/registry-token")) {

@@ -124,6 +124,6 @@ export function parseExpiry(text: string): Exclude<ExpiryRequest, null> {
   if (periodMs >= periodMsMin && periodMs <= periodMsMax) return periodMs;
   throw failure(
     "invalid",
-    `invalid value ${JSON.stringify(text.slice(0, 100))} for --expires: expected a duration from 1m to 3650d, such as 12h or 7d, or never`,
+    `invalid value ${JSON.stringify(text.slice(0, 100))} for --expires: expected a duration from 1 minute to 3650 days, such as 12h, 7d, or 180d for six months, or never`,
   );
 }

@@ -2,6 +2,7 @@
 
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure } from "../../../lib/errors.ts";
+import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { findHttpNetwork, hasRoutedServices } from "../../../manager/common/proxy-network.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
 import {
@@ -13,7 +14,7 @@ import {
   readRouting,
 } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
-import { byObject } from "../../../model/mentions.ts";
+import { byObject, ownedByStack } from "../../../model/mentions.ts";
 import type { Network, NetworkSpec } from "../../../model/network.ts";
 import type { PublishedPort } from "../../../model/port.ts";
 import type { Secret, SecretSpec } from "../../../model/secret.ts";
@@ -158,10 +159,13 @@ function checkHosts(view: View, spec: ServiceSpec, current: Service | null): voi
     for (const other of others) {
       if (getOwner(other) === getOwner({ spec })) checkNeighbor(spec, own, host, other, settings);
       else if (!isOwner) {
-        // The message does not name the owner, which a deployer may not be allowed to see.
+        const [stack, owner] = [getOwner({ spec }), getOwner(other)];
+        // A preview must not be advised to replace production.
+        const mayBeRenamed = stack !== "" && owner !== "" && !findLifetime(view, stack);
+        const advice = mayBeRenamed ? ownedByStack(other.spec.name, owner) : "";
         throw refuse(
           spec,
-          `the host name ${host} belongs to another stack, and a name can have only one; remove its routes there first, or choose another name (an admin can find them with \`shoal http ls\`)`,
+          `the host name ${host} belongs to another stack, and a name can have only one${advice}; to move the name, remove its routes there first, or choose another name (an admin can find them with \`shoal http ls\`)`,
         );
       }
     }

@@ -24,6 +24,7 @@ export function warnAboutRoutes(spec: ServiceSpec, view: View): readonly string[
     ...listForeignRestrictions(spec),
     ...listWideSubnets(spec),
     ...listQuotedHeaders(spec),
+    ...listShortHsts(spec),
     ...listHiddenWildcards(spec, view),
   ].slice(0, warningsMax);
 }
@@ -70,6 +71,17 @@ function listQuotedHeaders({ labels }: ServiceSpec): readonly string[] {
           `${label.key} sends the quotes around the value of ${name}; remove them unless they belong to it`,
       ),
   );
+}
+
+/** In `shoal.backup.keep`, `6m` means six months. */
+function listShortHsts({ labels }: ServiceSpec): readonly string[] {
+  const { httpHsts } = shoalLabels;
+  return splitList(labelText(httpHsts, labels) ?? "").flatMap((entry) => {
+    const count = Number(/^(\d+)m$/.exec(entry)?.[1]);
+    return count > 0
+      ? `${httpHsts.key} has ${entry}, in which m means minutes; for months, write ${count * 30}d, and for minutes, write ${count * 60}s`
+      : [];
+  });
 }
 
 /** An address with a short prefix length is often a slip for a single host. */

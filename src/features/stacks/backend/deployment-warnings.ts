@@ -4,12 +4,7 @@ import { ShoalError } from "../../../lib/errors.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import type { StepContext } from "../control/deployment-steps.ts";
 import { holdsData } from "../control/losses/change.ts";
-import {
-  listWrittenServices,
-  noPrediction,
-  type Prediction,
-  predictTasks,
-} from "../control/prediction.ts";
+import { listWrittenServices, noPrediction, predictTasks } from "../control/prediction.ts";
 import { findWarnings, listWarnings, type RehearsedDeployment } from "../control/warnings.ts";
 import type { LossJson } from "../model/loss.ts";
 
@@ -50,7 +45,7 @@ export function* findDeploymentWarnings(
 }
 
 /** Returns null if the prediction exceeds a limit. */
-function* tryPrediction(steps: Steps<Prediction>): Steps<Prediction | null> {
+export function* tryPrediction<T>(steps: Steps<T>): Steps<T | null> {
   const deadline = performance.now() + deploymentPredictionMsMax;
   try {
     while (performance.now() < deadline) {

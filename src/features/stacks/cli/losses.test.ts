@@ -218,3 +218,42 @@ test.runIf(hasGit).each([
   const text = "deployed from docker/ of the Git repository git.test/team/shop, but";
   expect([result.code, err.includes(text)]).toEqual([code, code === 1]);
 });
+
+test("a renamed folder is told which stack has its host name", async () => {
+  const text = 'services: {web: {image: app, deploy: {labels: {shoal.http: "a.test:80"}}}}';
+  const swarm = await openWith(text);
+  const advice = 'run "shoal stack deploy shop"';
+  const { code, err } = await swarm.deploy(text, "shop-old");
+  expect([code, err]).toEqual([1, expect.stringContaining(advice)]);
+  expect((await swarm.deploy(text, "--fail-on-loss", "shop")).code).toBe(0);
+  const preview = await swarm.deploy(text, "--expires", "1d", "shop-pr-1");
+  expect([preview.code, preview.err.includes(advice)]).toEqual([1, false]);
+});
+
+test.each([
+  ["6m", true],
+  ["180d", false],
+  ["360s", false],
+])("shoal.http.hsts=%s has a warning: %s", async (value, isWarned) => {
+  const labels = `{shoal.http: "a.test:80", shoal.http.hsts: ${value}}`;
+  const swarm = await ProjectSwarm.open();
+  const { code, err } = await swarm.deploy(
+    `services: {web: {image: app, deploy: {labels: ${labels}}}}`,
+  );
+  expect([code, err.includes("m means minutes; for months, write 180d")]).toEqual([0, isWarned]);
+});
+
+test.each([
+  ["shoal.http.auth", "passwords"],
+  ["shoal.http.forward-auth", "web:80/auth"],
+])("a site that loses %s has a loss", async (key, value) => {
+  const swarm = await ProjectSwarm.open();
+  swarm.write({ passwords: `ann:$2y$05$${"a".repeat(53)}\n` });
+  const file = (more: string) => `secrets: {passwords: {file: passwords}}
+services:
+  web: {image: app, secrets: [passwords], deploy: {labels: {shoal.http: "sso.test:80"}}}
+  site: {image: app, deploy: {labels: {shoal.http: "a.test:80"${more}}}}`;
+  expect(await swarm.deploy(file(`, ${key}: "${value}"`))).toMatchObject({ code: 0 });
+  const { code, err } = await swarm.deploy(file(""), "--fail-on-loss");
+  expect([code, err]).toEqual([1, expect.stringContaining(`loses the label ${key}`)]);
+});

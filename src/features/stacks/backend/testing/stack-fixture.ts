@@ -100,6 +100,7 @@ export class StackFixture {
         propose: (groups: readonly ActionGroup[]) => proposer.propose(groups),
         linearize: () => this.linearize(),
         diskStatus: () => ({ mode: "open" }),
+        status: () => ({}),
       },
     };
     this.cluster = cluster;
