@@ -63,7 +63,8 @@ export function isCompanion({ newcomer, holder }: Sharing, all: readonly Writer[
   }
   if (own.group !== undefined && own.group === other.group) return true;
   const holderRuns = listRuns(holder, all);
-  return listRuns(newcomer, all).some(({ start, end }) =>
+  const otherPrograms = all.filter((one) => !runSameProgram(one, holder));
+  return listRuns(newcomer, otherPrograms).some(({ start, end }) =>
     holderRuns.some((run) => run.start < end && start < run.end),
   );
 }
