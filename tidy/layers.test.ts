@@ -159,7 +159,8 @@ test("each package is imported only by its owners, and none by pure code", () =>
     packages
       .filter((target) => {
         // A hash is a pure function.
-        if (file === "store/digest.ts" && target === "node:crypto") return false;
+        const isHash = file === "store/digest.ts" || file === "lib/sha256.ts";
+        if (isHash && target === "node:crypto") return false;
         if (isPure(file)) return true;
         const name = /^(@[^/]+\/)?[^/]+/.exec(target)?.[0] ?? "";
         const owners = packageOwners[name]?.split(" ") ?? [];

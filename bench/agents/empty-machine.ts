@@ -3,9 +3,9 @@
  * stopped.
  */
 
-import { taskContainerId } from "../../src/engine/containers/task-container-id.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 import { defaultDataPathPort } from "../../src/model/defaults.ts";
+import { taskContainerId } from "../../src/model/task-container-id.ts";
 import { type Networks, noNetworking } from "../../src/overlay-net/node/networks.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 import type { WorkerDb } from "../../src/worker/worker-db.ts";

@@ -1,6 +1,6 @@
 /** Tests `docker exec` with a real container. Requires root, the built core and the Docker CLI. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { taskContainerId } from "../../src/engine/containers/task-container-id.ts";
+import { taskContainerId } from "../../src/model/task-container-id.ts";
 import { type EngineApi, openEngineApi } from "../lib/engine-api.ts";
 import { missing } from "../lib/engine-node.ts";
 

@@ -103,29 +103,128 @@ test("files follow the revision, and what the application wrote stays", options,
   await volumes.shoal("stack", "rm", "shop");
 });
 
-test(
-  "a VOLUME that hides a volume causes a warning, whose advice keeps the data",
-  options,
-  async () => {
-    const build = { dockerfile_inline: "FROM busybox\nVOLUME /db/data" };
-    const create = (mount: string, version: string) => ({
-      "compose.yaml": {
-        services: {
-          db: { ...base, image: undefined, build, environment: { version }, volumes: [mount] },
-        },
-        volumes: { data: null },
-      },
-    });
-    expect(await deploy("hide", create("data:/db", "1"))).toContain(
-      "the data in /db/data ends with this task",
-    );
-    expect(await deploy("hide", create("data:/db/data", "1"))).not.toContain("ends with this task");
-    await shell("hide_db", "echo mine > /db/data/rows");
-    await deploy("hide", create("data:/db/data", "2"));
-    expect(await shell("hide_db", "cat /db/data/rows")).toBe("mine");
-    await volumes.shoal("stack", "rm", "hide");
-  },
-);
+/** Returns a service whose image is busybox with further instructions. */
+function building(instructions: string, keys: object = {}) {
+  const build = { dockerfile_inline: `FROM busybox\n${instructions}` };
+  return { ...base, image: undefined, build, ...keys };
+}
+
+/** Ends the task as a crash does, and waits for the next one. */
+async function crash(service: string): Promise<void> {
+  const { id, machine, container } = await findTask(service);
+  await swarm.docker(machine, "kill", container);
+  await until("the next task", async () => (await findTask(service)).id !== id || null);
+}
+
+test("a VOLUME below a moved mount is announced before the change", options, async () => {
+  const create = (mount: string) => ({
+    "compose.yaml": {
+      services: { db: building("VOLUME /db/data", { volumes: [mount] }) },
+      volumes: { data: null },
+    },
+  });
+  await deploy("hide", create("data:/db/data"));
+  await shell("hide_db", "echo mine > /db/data/rows");
+  await write("hide", create("data:/db"));
+  const { out, err } = await volumes.run("stack", "plan", "-f", locate("hide"), "hide");
+  const warning = /data in \/db\/data goes to volume \S+ and not to volume hide_data.* on exactly/;
+  expect(out + err).toMatch(warning);
+  expect(await deploy("hide", {})).toMatch(warning);
+  await deploy("hide", create("data:/db/data"));
+  expect(await shell("hide_db", "cat /db/data/rows")).toBe("mine");
+  await volumes.shoal("stack", "rm", "hide");
+});
+
+test("the data in a VOLUME, and the host name, outlive each task", options, async () => {
+  const create = (key: string, version: string, environment = {}) => ({
+    "compose.yaml": {
+      services: { [key]: building(`VOLUME /state /tmp\nENV V=${version}`, { environment }) },
+    },
+  });
+  // Like RabbitMQ, it finds its data only under its host name.
+  const read = (service = "keep_mq") => shell(service, "cat /state/$(hostname); ls /tmp");
+  await deploy("keep", create("mq", "1"));
+  await shell("keep_mq", "echo mine | tee /state/$(hostname) /tmp/scratch; hostname -i");
+  await crash("keep_mq");
+  expect(await read()).toBe("mine");
+  await deploy("keep", create("mq", "2", { changed: "yes" }));
+  expect(await read()).toBe("mine");
+  await volumes.shoal("stack", "rollback", "--wait", "--timeout", "40s", "keep");
+  expect(await read()).toBe("mine");
+  await write("keep", create("broker", "1"));
+  await volumes.shoal("stack", "deploy", "--prune", "-f", locate("keep"), "keep");
+  expect(await read("keep_broker")).toBe("mine");
+  await volumes.shoal("node", "drain", "--wait", (await findTask("keep_broker")).machine);
+  expect(await read("keep_broker")).toBe("mine");
+  await volumes.shoal("stack", "rm", "keep");
+});
+
+test("a running task passes on its anonymous volume and its host name", options, async () => {
+  await swarm.dockerRun(
+    services.manager,
+    ["build", "-t", "mq", "-"],
+    "FROM busybox\nVOLUME /state/",
+  );
+  const { restart: _, ...mq } = { ...base, image: "mq" };
+  // The services of a stack file have neither, like those of a project of release 0.3.
+  await volumes.deploy("old", { services: { mq } });
+  await shell("old_mq", "echo mine > /state/$(hostname)");
+  await deploy("old", { "compose.yaml": { services: { mq: { ...mq, restart: "always" } } } });
+  await crash("old_mq");
+  expect(await shell("old_mq", "cat /state/$(hostname)")).toBe("mine");
+  await volumes.shoal("node", "drain", "--wait", (await findTask("old_mq")).machine);
+  expect(await shell("old_mq", "cat /state/$(hostname)")).toBe("mine");
+  await volumes.shoal("stack", "rm", "old");
+});
+
+/** Like the image of PostgreSQL, it runs its script only on an empty volume, and serves afterward. */
+function initializing(script: string) {
+  const start = `[ -e /db/version ] || { touch /db/version; ${script}; }; touch /up; exec sleep 1d`;
+  const healthcheck = { test: ["CMD", "test", "-e", "/up"], interval: "200ms", retries: 2 };
+  const db = { ...base, command: ["sh", "-ec", start], volumes: ["db:/db"], healthcheck };
+  return { "compose.yaml": { services: { db }, volumes: { db: null } } };
+}
+
+test("a health check lets a first start fill its volume", options, async () => {
+  const script = "touch /db/a; until [ -e /db/go ]; do sleep 0.1; done; touch /db/b";
+  const deployed = deploy("slow", initializing(script));
+  const { Status } = await until(
+    "the report of the first start",
+    async () =>
+      (await services.rows("slow_db")).find(({ Status }) => Status.Err?.includes("is filling")) ??
+      null,
+  );
+  expect(Status.Err).toMatch(/unhealthy, but keeps running.* new volume slow_db$/);
+  const { Node: node } = await volumes.get("slow_db");
+  await writeFile(join(volumes.dataDirectory(node, "slow_db"), "go"), "");
+  await deployed;
+  expect(await services.rows("slow_db")).toHaveLength(1);
+  expect(await shell("slow_db", "ls /db | xargs")).toBe("a b go version");
+  await volumes.shoal("stack", "rm", "slow");
+});
+
+test("the advice after a failed first start lets the corrected script run", options, async () => {
+  const output = await deploy("half", initializing("touch /db/a; false; touch /db/b"), 1);
+  expect(output).toContain("the new volume half_db may be half initialized");
+  expect(await shell("half_db", "ls /db | xargs")).toBe("a version");
+  await volumes.follow(output, /service rm/);
+  await volumes.follow(output, /volume rm/);
+  expect(await deploy("half", initializing("touch /db/a /db/b"))).not.toContain("half init");
+  expect(await shell("half_db", "ls /db | xargs")).toBe("a b version");
+  await volumes.shoal("stack", "rm", "half");
+});
+
+test.runIf(isLong)("a service whose VOLUME is empty fails over by itself", options, async () => {
+  await deploy("idle", { "compose.yaml": { services: { web: building("VOLUME /unused /tmp") } } });
+  const { machine } = await findTask("idle_web");
+  const others = swarm.workers.filter((other) => other !== machine);
+  await swarm.machine("kill", machine);
+  await services.placedOn("idle_web", others).finally(async () => {
+    await swarm.machine("start", machine);
+    await swarm.allReady(services.manager);
+  });
+  await volumes.shoal("stack", "rm", "idle");
+});
 
 test("the advice for a missing image and for a private port works", options, async () => {
   const command = ["httpd", "-f", "-p", "80", "-h", "/etc"];

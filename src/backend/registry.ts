@@ -1,5 +1,6 @@
 /** The registry section of the backend interface (see backend.ts). */
 
+import type { DeclaredVolume } from "../model/image-volumes.ts";
 import type {
   Distribution,
   PullProgress,
@@ -50,6 +51,13 @@ export interface RegistryBackend {
    * or imported on a manager. `any` also finds a pulled copy, and the digest that a service pins.
    */
   findLocal(name: string, scope: "own" | "any", signal: AbortSignal): Promise<Distribution | null>;
+  /** Returns the `VOLUME` paths of an image, from the managers or else from its registry. */
+  findVolumes(
+    name: string,
+    credentials: RegistryCredentials | null,
+    signal: AbortSignal,
+    findLogins: (domain: string) => Promise<readonly RegistryLoginSpec[]>,
+  ): Promise<readonly DeclaredVolume[]>;
   /**
    * Downloads an HTTP or HTTPS URL through the daemon's proxies. On failure, it rejects with
    * ShoalError("invalid").

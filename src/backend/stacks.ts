@@ -12,6 +12,7 @@ import type {
   RevisionJson,
   StackFileJson,
 } from "../features/stacks/model/stack-plan.ts";
+import type { DeclaredVolume } from "../model/image-volumes.ts";
 import type { NetworkSpec } from "../model/network.ts";
 import type { SecretSpec } from "../model/secret.ts";
 import type { ServiceSpec } from "../model/service.ts";
@@ -30,6 +31,11 @@ export interface StackDefinition {
   readonly servicesWithDependsOn?: readonly string[];
   readonly origin?: Origin | undefined;
   readonly localData?: readonly LocalData[] | undefined;
+  /** Looks up an image of a project with the caller's rights. If absent, no service gains a volume. */
+  readonly findImageVolumes?: (
+    image: string,
+    registryAuth: string | null,
+  ) => Promise<readonly DeclaredVolume[]>;
 }
 
 export interface PlanOptions {

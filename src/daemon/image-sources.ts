@@ -68,6 +68,7 @@ export function imageSources(
       return manager === null ? null : pinnedImage(manager.store.view(), name);
     },
     named: (name, signal, wanted = platform) => findImage(name, wanted, signal),
+    peers: (digest, signal) => findPeers(peers, digest, signal),
   };
   return {
     blobs,

@@ -5,6 +5,7 @@
 
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
+import { createVolumeContent } from "../engine/adapters/containers/volume-content.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { FeatureHosts } from "../features/agent-parts.ts";
 import { createAgentParts } from "../features/agent-parts.ts";
@@ -187,6 +188,7 @@ export function createWorkerOpener(dependencies: {
           engine,
           images: dependencies.images,
           sockets: dependencies.sockets,
+          volumeContent: createVolumeContent(engine.volumes.getMountpoint),
           hasFilledDisk: dependencies.hasFilledDisk,
           beforeStop: dependencies.beforeStop,
           logArchive: dependencies.logs.archive,

@@ -175,6 +175,8 @@ export interface TaskVolumeUse {
   readonly isOneOff?: true;
   /** Set if the stack expires. See `Volume.lifetimeId`. */
   readonly lifetimeId?: string;
+  /** The volumes that had no files before the container. Only a project's replica has the field. */
+  readonly emptyVolumes?: readonly string[];
 }
 
 /** The label that marks build containers. */

@@ -99,5 +99,5 @@ export interface ImageUsage {
   readonly children: number;
 }
 
-/** The stack for which the swarm has built an image. Compose sets it too, also on volumes. */
+/** The stack of a built image, and of a project's service. Compose sets it too, also on volumes. */
 export const projectLabel = "com.docker.compose.project";

@@ -252,6 +252,8 @@ export interface TaskStatus {
   readonly isUnready?: boolean;
   /** What the user should know about a task that has started nevertheless. */
   readonly warning?: string;
+  /** The new volumes that a project's task has begun to fill, until its first start has succeeded. */
+  readonly newVolumes?: readonly string[];
 }
 /** An address of a task on a network. */
 export interface Attachment {
@@ -337,6 +339,8 @@ export interface Task extends Stored {
   readonly isAdmitted?: true;
   /** The ID of the running task in the same slot that stops once this task is running. */
   readonly replaces?: string;
+  /** Ends a generated host name if another task of the slot had that name at the placement. */
+  readonly hostnameSuffix?: string;
   /** True for an additional task that tries the spec of an update. */
   readonly isCanary?: boolean;
   /** Set if the task is no replica, but a release step or a user's command. */

@@ -146,6 +146,8 @@ export type AssignmentReport = { readonly volumeId: string } & (
       readonly copyId: string;
       readonly problem: string | null;
       readonly sizeBytes: number | null;
+      /** Set for the volume of an image's `VOLUME` that has no files. */
+      readonly isEmpty?: true;
       /** The lineage that is stored with the data. An adopted volume continues it. */
       readonly lineage?: string | undefined;
     }

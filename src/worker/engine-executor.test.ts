@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { taskContainerId } from "../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../model/task-container-id.ts";
 import { createEngineExecutor, type EngineExecutorOptions } from "./engine-executor.ts";
 import { FakeClock } from "./testing/fake-clock.ts";
 

@@ -2,9 +2,9 @@
 
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
-import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
 import { describeHiddenData } from "../engine/volumes/hidden-data.ts";
+import type { VolumeContent } from "../engine/volumes/volume-store.ts";
 import { getStack } from "../features/access/model/user.ts";
 import { type Clock, monotonic, sleep } from "../lib/clock.ts";
 import type { Container } from "../model/container.ts";
@@ -23,6 +23,7 @@ import {
 import { canSleep } from "../model/sleep.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
+import { taskContainerId } from "../model/task-container-id.ts";
 import { resolveTaskDevices } from "../model/task-devices.ts";
 import { withSpecOptions } from "../model/task-options.ts";
 import { userNamespaceOfTask } from "../model/task-user-namespace.ts";
@@ -30,6 +31,7 @@ import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { TaskImages } from "../specs/image/task-images.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
+import { listEmptyVolumes, listFilledVolumes, waitUntilHealthy } from "./first-start.ts";
 import { drainMsMax, listenNoticeMs, listenPollMsMax, listenPollMsMin } from "./limits.ts";
 import { oomScore } from "./out-of-memory.ts";
 import { findListenProblem, findWakeProblem, type Listener } from "./routed-ports.ts";
@@ -49,6 +51,8 @@ export interface EngineExecutorOptions {
   readonly engine: Engine;
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
+  /** If absent, a first start on a new volume is like any other. */
+  readonly volumeContent?: VolumeContent;
   /** If absent, a log ends with its container. Neither method rejects. */
   readonly logArchive?: {
     /** Returns the directory into which the task's log is linked, or null. */
@@ -108,8 +112,11 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const spec = withHealthProbe(request.spec, task.serviceLabels, corePath);
       const oomScoreAdj = oomScore(task, options.memoryBytes);
       const logArchiveDirectory = await options.logArchive?.register(task);
+      const emptyVolumes = await listEmptyVolumes(task, options.volumeContent);
+      const { volumeUse } = request;
       const container = await engine.create({
         ...request,
+        ...(volumeUse && emptyVolumes.length > 0 && { volumeUse: { ...volumeUse, emptyVolumes } }),
         spec: { ...spec, oomScoreAdj },
         userNamespace: userNamespaceOfTask(task),
         ...(logArchiveDirectory && { logArchiveDirectory }),
@@ -132,9 +139,13 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
         .join("; ");
       return { containerId: container.id, pid: container.pid, ...(warning && { warning }) };
     },
-    async waitUntilHealthy(taskId, signal) {
-      const { health } = await engine.waitUntilHealthKnown(taskContainerId(taskId), signal);
-      return health === null || health.status === "healthy";
+    waitUntilHealthy: (taskId, signal, onFilling = () => {}) =>
+      waitUntilHealthy(options, taskContainerId(taskId), onFilling, signal),
+    async findFilledVolumes(taskId) {
+      const container = await engine.get(taskContainerId(taskId)).catch(() => null);
+      if (container?.startedAt == null) return null;
+      const names = await listFilledVolumes(container, options.volumeContent);
+      return names.length === 0 ? null : { names, startedAt: container.startedAt };
     },
     async waitUntilListening({ id, spec, serviceLabels, attachments }, onWait, signal, published) {
       const { ports } = readRouting(serviceLabels);

@@ -80,9 +80,18 @@ export interface Executor {
   ): Promise<{ readonly containerId: string; readonly pid: number; readonly warning?: string }>;
   /**
    * Waits for the first verdict of a started task's health check, if it has one. Resolves to false
-   * if the task is unhealthy or has exited, in which case `wait` returns the details.
+   * if the task is unhealthy or has exited, in which case `wait` returns the details. A project's
+   * task that fills a new volume may be unhealthy meanwhile, which `onFilling` reports.
    */
-  waitUntilHealthy(taskId: string, signal: AbortSignal): Promise<boolean>;
+  waitUntilHealthy(
+    taskId: string,
+    signal: AbortSignal,
+    onFilling?: (volumes: readonly string[], isUnhealthy: boolean) => void,
+  ): Promise<boolean>;
+  /** Returns the volumes that a project's task was the first to write, or null. It never rejects. */
+  findFilledVolumes?(
+    taskId: string,
+  ): Promise<{ readonly names: readonly string[]; readonly startedAt: InstantMs } | null>;
   /**
    * Waits until a started task listens on the ports of its routes, and on `publishedPorts` if its
    * service can sleep. `onWait` receives the reason if that takes a while. Resolves to false if the task has exited.

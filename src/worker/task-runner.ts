@@ -3,7 +3,6 @@
  * between any two steps. If a step has to wait, the task status contains the reason.
  */
 
-import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, nsPerMs, waitAtMost } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
@@ -14,6 +13,7 @@ import { isExclusive } from "../model/exclusive.ts";
 import { isRouted } from "../model/http-routes.ts";
 import { readReadinessProbe } from "../model/probes.ts";
 import { type TaskStatus, taskName } from "../model/task.ts";
+import { taskContainerId } from "../model/task-container-id.ts";
 import {
   exitError,
   filledDiskError,
@@ -29,6 +29,7 @@ import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { TaskHooks } from "./agent-part.ts";
 import type { Executor, TaskExit } from "./executor.ts";
+import { describeFirstStart, findUnfinishedVolumes } from "./first-start.ts";
 import type { TaskLeases } from "./leases.ts";
 import { moveDrainMsMax, rejectionSaveMsMax, retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
@@ -272,7 +273,9 @@ export class TaskRunner {
   /** Returns false if the task is unhealthy or has exited. */
   async #waitUntilUsable(signal: AbortSignal): Promise<boolean> {
     const { executor } = this.#options;
-    if (!(await executor.waitUntilHealthy(this.#task.id, signal))) return false;
+    const onFilling = (volumes: readonly string[], isUnhealthy: boolean) =>
+      this.#report("starting", "starting", describeFirstStart(volumes, isUnhealthy));
+    if (!(await executor.waitUntilHealthy(this.#task.id, signal, onFilling))) return false;
     const onWait = (reason: string) => this.#report("starting", "starting", notReadyError(reason));
     const published = this.#options.listPublishedPorts?.();
     return (await executor.waitUntilListening?.(this.#task, onWait, signal, published)) ?? true;
@@ -364,6 +367,7 @@ export class TaskRunner {
     const { executor } = this.#options;
     const hasFilledDisk =
       executor.hasFilledDisk !== undefined && (await executor.hasFilledDisk(this.#task.id));
+    const filled = executor.findFilledVolumes && (await executor.findFilledVolumes(this.#task.id));
     if (this.#stopped) return;
     if (exit.exitCode === 0 && exit.known && exit.error === "") {
       const warning = hasFilledDisk && filledDiskError("task: exit (0)");
@@ -377,7 +381,13 @@ export class TaskRunner {
     const { error } = failed;
     const names = { task: this.#task.id, taskName: taskName(this.#task) };
     this.#options.log.warn({ ...names, exitCode: exit.exitCode, error }, "task failed");
-    this.#report("failed", "started", { ...failed, exitCode: exit.exitCode, pid: 0 });
+    const unfinished = findUnfinishedVolumes(filled ?? null, exit, this.#status.state);
+    this.#report("failed", "started", {
+      ...failed,
+      ...unfinished,
+      exitCode: exit.exitCode,
+      pid: 0,
+    });
   }
 
   async #handleStepError(step: Step, error: unknown, seenChangeCount: number): Promise<void> {
@@ -469,8 +479,10 @@ export class TaskRunner {
       !isBefore(state, last.state),
       `the state of task ${this.#task.id} does not move backward (from ${last.state} to ${state})`,
     );
+    // A task that runs or has completed has finished its first start.
+    const { newVolumes: _, ...finished } = last;
     return {
-      ...withError(last, null),
+      ...withError(state === "running" || state === "complete" ? finished : last, null),
       containerId: isBefore(state, "starting") ? null : taskContainerId(this.#task.id),
       ...overrides,
       // A task in a terminal state has no reachable ports.

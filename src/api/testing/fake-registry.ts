@@ -18,6 +18,7 @@ export function fakeRegistry(record: (name: string, value: unknown) => void): Re
       if (request.name === "half") throw failure("unavailable", "unexpected EOF");
       yield { id: "", status: "Status: Downloaded", current: null, total: null };
     },
+    findVolumes: async () => [],
     verifyLogin: async () => {},
     async *push({ signal: _signal, ...request }) {
       record("registry.push", request);

@@ -18,6 +18,7 @@ import type { RegistryLoginSpec } from "../../model/registry-login.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import { getPin, isFromRegistry, isSwarmOnlyName } from "../../specs/image/origin.ts";
 import { familiarReference, type Reference } from "../../specs/image/reference.ts";
+import type { BlobSource } from "../../specs/image/registry.ts";
 import type { NamedImage } from "../../wire/session.ts";
 
 /** The media type that is reported for an image that no registry has described. */
@@ -34,6 +35,11 @@ export interface ImageResolverOptions {
     signal: AbortSignal,
     platform?: string,
   ) => Promise<NamedImage | null>;
+  /** Yields the other managers that have the image with this digest or ID. */
+  readonly peers?: (
+    digest: string,
+    signal: AbortSignal,
+  ) => AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -197,7 +203,7 @@ function describePin(digest: string, platforms: PinnedImage["platforms"]): Distr
 class TimeoutError extends Error {}
 
 /** Runs `work`, and aborts it with a TimeoutError after `ms`. */
-async function withTimeout<T>(
+export async function withTimeout<T>(
   clock: Clock,
   ms: number,
   signal: AbortSignal,

@@ -18,11 +18,13 @@ import {
   withDefaultTag,
 } from "../../specs/image/reference.ts";
 import { findLocalImage, type ImageResolverOptions, resolveImage } from "./image-resolver.ts";
+import { createVolumeLookup } from "./image-volumes.ts";
 
 export function createRegistryBackend(
   dependencies: ImageResolverOptions & { readonly images: ImageStore },
 ): RegistryBackend {
   const { client, images } = dependencies;
+  const lookUpVolumes = createVolumeLookup(dependencies);
   return {
     async *pull({ name, tag, credentials, ...options }) {
       const reference = buildReference(name, tag);
@@ -54,6 +56,11 @@ export function createRegistryBackend(
       const reference = withDefaultTag(buildReference(name, null));
       images.collection.reserve(familiarReference(reference));
       return await findLocalImage(dependencies, reference, scope, signal);
+    },
+    async findVolumes(name, credentials, signal, findLogins) {
+      const reference = withDefaultTag(buildReference(name, null));
+      const logins = { credentials, findLogins: () => findLogins(reference.domain), signal };
+      return await lookUpVolumes(reference, logins);
     },
     download: async (url, signal) => (await client.downloader.open(url, signal)).body,
     login: (credentials, signal) =>

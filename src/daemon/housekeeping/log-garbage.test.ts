@@ -2,9 +2,9 @@ import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { withTaskLogLimit } from "../../model/log-options.ts";
+import { taskContainerId } from "../../model/task-container-id.ts";
 import type { GarbageSource } from "./garbage-source.ts";
 import { logGarbage, ownLogGarbage } from "./log-garbage.ts";
 

@@ -3,8 +3,8 @@
 import { readlink, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { keepEndOfLog, listLogFiles } from "../../engine/adapters/containers/logs/log-files.ts";
-import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import type { Container } from "../../model/container.ts";
+import { taskContainerId } from "../../model/task-container-id.ts";
 import type { GarbageSource } from "./garbage-source.ts";
 
 /** The end of a finished task's log stays, because it tells why the task ended. */

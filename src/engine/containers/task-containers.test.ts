@@ -1,9 +1,9 @@
 // Checks a task whose daemon restarts between the creation and the start of its container.
 import { expect, test } from "vitest";
+import { taskContainerId } from "../../model/task-container-id.ts";
 import { aMount, aTaskSpec } from "../../model/testing/rows.ts";
 import { EngineFixture } from "../testing/engine-fixture.ts";
 import type { ContainerRequest } from "./request.ts";
-import { taskContainerId } from "./task-container-id.ts";
 
 function aWriter(name: string): ContainerRequest {
   const mounts = [aMount({ kind: "volume", source: "data" })];

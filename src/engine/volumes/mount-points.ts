@@ -2,8 +2,9 @@
  * Computes a container's mount points: the requested mounts, and a volume for each VOLUME of its
  * image.
  */
-import { createHash } from "node:crypto";
+
 import type { Container, MountPoint } from "../../model/container.ts";
+import { anonymousVolumeName } from "../../model/image-volumes.ts";
 import type { Mount } from "../../model/task.ts";
 
 /**
@@ -22,10 +23,7 @@ export function buildMountPoints(
     .map(imageVolume);
   return [...mounts, ...imageMounts].map((mount) => {
     if (mount.kind !== "volume") return { ...mount, isAnonymous: false, hostPath: null };
-    const generatedName = createHash("sha256")
-      .update(`${containerId} ${mount.target}`)
-      .digest("hex");
-    const source = mount.source ?? generatedName;
+    const source = mount.source ?? anonymousVolumeName(containerId, mount.target);
     return {
       ...mount,
       source,

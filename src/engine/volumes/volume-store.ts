@@ -36,6 +36,14 @@ export interface FilesRequest {
   readonly mountPoints: ReadonlySet<string>;
 }
 
+/** Neither method rejects. A directory that cannot be read is neither empty nor written. */
+export interface VolumeContent {
+  /** Returns true if the volume is missing, or has nothing but directories. */
+  isEmpty(name: string): Promise<boolean>;
+  /** Looks only at the volume's directory and at the first entries in it. */
+  isWrittenSince(name: string, sinceMs: number): Promise<boolean>;
+}
+
 export interface VolumeStore {
   /**
    * Returns all volumes, including directories with `_data` that have no record. `foreign` lists

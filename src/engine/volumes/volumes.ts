@@ -57,6 +57,7 @@ export class Volumes {
   readonly plugins: PluginVolumes | undefined;
   readonly admission: VolumeAdmission;
   readonly protection: VolumeProtection = new VolumeProtection();
+  readonly getMountpoint = (name: string): string => this.#options.store.getMountpoint(name);
   readonly #options: VolumesOptions;
   readonly #volumes = new Map<string, Volume>();
   /**

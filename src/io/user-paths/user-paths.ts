@@ -54,7 +54,7 @@ let hostTable = new MountTable("");
 
 export type PathStats = Pick<
   Stats,
-  "dev" | "ino" | "mode" | "uid" | "gid" | "rdev" | "isDirectory" | "isSymbolicLink"
+  "dev" | "ino" | "mode" | "uid" | "gid" | "rdev" | "mtimeMs" | "isDirectory" | "isSymbolicLink"
 >;
 
 type Entry = { readonly name: string; readonly isDirectory: boolean };
@@ -235,10 +235,10 @@ export class PathView {
 
   /** The path must have no symlink before its last component, like those of the methods below. */
   async lstat(path: string): Promise<PathStats> {
-    const { dev, ino, mode, uid, gid, rdev } = (await this.call("lstat", path)) as Stats;
+    const { dev, ino, mode, uid, gid, rdev, mtimeMs } = (await this.call("lstat", path)) as Stats;
     const isDirectory = () => (mode & constants.S_IFMT) === constants.S_IFDIR;
     const isSymbolicLink = () => (mode & constants.S_IFMT) === constants.S_IFLNK;
-    return { dev, ino, mode, uid, gid, rdev, isDirectory, isSymbolicLink };
+    return { dev, ino, mode, uid, gid, rdev, mtimeMs, isDirectory, isSymbolicLink };
   }
 
   async readlink(path: string): Promise<string> {

@@ -17,6 +17,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { hasCompleted } from "../common/dependencies.ts";
 import { managersHaveLevel } from "../common/feature-levels.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
+import { withKeptState } from "../common/kept-state.ts";
 import { hasReleaseSteps } from "../common/passed-steps.ts";
 import { hooksOf } from "../hooks.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
@@ -48,7 +49,8 @@ export function restoreSpec(
   requester: "user" | "leader",
 ): RestoredSpec {
   requireSameMode(earlier, service);
-  const named = keepDecidedCount(withCurrentFileNames(view, earlier), service);
+  const kept = withKeptState(view, service, earlier);
+  const named = keepDecidedCount(withCurrentFileNames(view, kept), service);
   const { networks, checks } = resolveNetworks(view, named, service.spec);
   const resolved = { ...named, task: { ...named.task, networks } };
   const keepsNewPorts = requester === "leader" && !arePortsFree(view, service, resolved);

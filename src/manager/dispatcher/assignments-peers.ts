@@ -17,6 +17,7 @@ import { scopeAliases } from "../../model/scoped-names.ts";
 import { getServedSpec } from "../../model/served-spec.ts";
 import type { Service } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
+import { withTaskHostname } from "../../model/task-hostname.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
@@ -99,7 +100,7 @@ function containerNames(
     return { hostname, containerName: name, names: [id.slice(0, shortIdDigits)] };
   }
   const hostname =
-    description === null ? "" : expandHostname(task.spec.container, task, description);
+    description === null ? "" : expandHostname(withTaskHostname(task), task, description);
   return { hostname, containerName: taskName(task), names: [] };
 }
 

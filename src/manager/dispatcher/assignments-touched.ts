@@ -180,6 +180,7 @@ function isUnchangedForAssignedNode(before: Task | null, after: Task | null): bo
   return (
     before.nodeId === after.nodeId &&
     before.desired === after.desired &&
+    before.hostnameSuffix === after.hostnameSuffix &&
     isSuspended(before) === isSuspended(after) &&
     isJsonEqual(before.attachments, after.attachments) &&
     isTerminal(before.status.state) === isTerminal(after.status.state) &&

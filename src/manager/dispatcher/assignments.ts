@@ -6,6 +6,7 @@ import { isExclusive } from "../../model/exclusive.ts";
 import type { Network } from "../../model/network.ts";
 import { readScalePolicy } from "../../model/scale-policy.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
+import { withTaskHostname } from "../../model/task-hostname.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import type { AssignedTask, AssignmentSet, ServiceEndpoint } from "../../wire/session.ts";
@@ -262,7 +263,7 @@ function toAssignedTask(task: Task): AssignedTask {
     ...(task.jobIteration === undefined ? {} : { jobIteration: task.jobIteration }),
     ...(task.oneOff && { isOneOff: true }),
     nodeId: task.nodeId ?? "",
-    spec: task.spec,
+    spec: task.hostnameSuffix ? { ...task.spec, container: withTaskHostname(task) } : task.spec,
     desired: desiredOnNode(task),
     attachments: task.attachments,
     serviceLabels: task.serviceLabels,
@@ -287,12 +288,13 @@ function desiredOnNode(task: Task): Task["desired"] {
 }
 
 /**
- * Compares the fields of an assigned task that can change. Its spec, name and slot never change.
+ * Compares the fields of an assigned task that can change. Of its spec, only the host name can.
  */
 function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
   return (
     sent === current ||
     (sent.desired === current.desired &&
+      sent.spec.container.hostname === current.spec.container.hostname &&
       sent.desiredNext === current.desiredNext &&
       sent.isMeasured === current.isMeasured &&
       sent.isExclusive === current.isExclusive &&

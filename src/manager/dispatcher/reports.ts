@@ -6,6 +6,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
 import { nodeDevicesMax } from "../../model/device-reservations.ts";
+import { newVolumesMax } from "../../model/first-start.ts";
 import type { ConditionEffect, NodeDescription } from "../../model/node.ts";
 import { otherAddressesMax } from "../../model/node.ts";
 import { conditionEffects } from "../../model/node-conditions.ts";
@@ -19,6 +20,7 @@ import {
   taskReasonKinds,
 } from "../../model/task-reason.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
+import { isVolumeName } from "../../model/volume.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import type { StatusReport } from "../../wire/session.ts";
@@ -91,9 +93,16 @@ export function parseStatusReport(report: unknown): StatusReport | null {
       appliedAt: null,
       ...(ports.length > 0 && { ports }),
       ...(state === "running" && status["isUnready"] === true && { isUnready: true }),
+      ...parseNewVolumes(status["newVolumes"]),
       ...(typeof warning === "string" && { warning: warning.slice(0, statusTextLengthMax) }),
     },
   };
+}
+
+function parseNewVolumes(names: unknown): Pick<TaskStatus, "newVolumes"> {
+  if (!Array.isArray(names) || names.length === 0 || names.length > newVolumesMax) return {};
+  const isValid = names.every((name) => typeof name === "string" && isVolumeName(name));
+  return isValid ? { newVolumes: names } : {};
 }
 
 /**
@@ -233,6 +242,7 @@ function isSameStatus(a: TaskStatus, b: TaskStatus): boolean {
     a.pid === b.pid &&
     a.isUnready === b.isUnready &&
     a.warning === b.warning &&
+    a.newVolumes?.join() === b.newVolumes?.join() &&
     JSON.stringify(a.ports ?? []) === JSON.stringify(b.ports ?? [])
   );
 }

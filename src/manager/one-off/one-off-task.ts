@@ -4,10 +4,12 @@ import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readOwnNames } from "../../model/etc-entries.ts";
 import { getMountImage } from "../../model/image-mounts.ts";
+import { isImageVolume } from "../../model/image-volumes.ts";
 import { findLabel, type LabelDefinition, shoalLabels } from "../../model/labels.ts";
 import type { OneOff } from "../../model/one-off.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
-import type { ContainerSpec, Task, TaskSpec } from "../../model/task.ts";
+import type { ContainerSpec, Mount, Task, TaskSpec } from "../../model/task.ts";
+import { isGeneratedHostname } from "../../model/task-hostname.ts";
 import { isPerSlot } from "../../model/task-volumes.ts";
 import { insertRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
@@ -86,7 +88,13 @@ export function createOneOffTask(
 
 /** Returns the source of a mount that exists once for each slot, which a one-off task does not have. */
 export function findSlotMount({ task }: ServiceSpec): string | null {
-  return task.container.mounts.find(({ source }) => isPerSlot(source ?? ""))?.source ?? null;
+  const mounts = task.container.mounts.filter((mount) => !isReplicaVolume(mount));
+  return mounts.find(({ source }) => isPerSlot(source ?? ""))?.source ?? null;
+}
+
+/** A one-off task gets a new volume in its place, as with `docker compose run`. */
+function isReplicaVolume(mount: Mount): boolean {
+  return isImageVolume(mount) && isPerSlot(mount.source ?? "");
 }
 
 export function listOneOffTasks(view: View, serviceId: string, kind: OneOff["kind"]): Task[] {
@@ -104,6 +112,8 @@ function toOneOffSpec(task: TaskSpec, overrides: Partial<ContainerSpec>): TaskSp
       ...task.container,
       tty: false,
       openStdin: false,
+      hostname: isGeneratedHostname(task.container.hostname) ? null : task.container.hostname,
+      mounts: task.container.mounts.filter((mount) => !isReplicaVolume(mount)),
       ...overrides,
       env: [...kept, ...added],
       // The service's names must lead to its replicas.

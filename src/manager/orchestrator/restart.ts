@@ -256,7 +256,10 @@ function stopSurplus(context: ReconcileContext, slot: Slot): boolean {
   // The node has found a database in a volume of both tasks, so the new one cannot start first.
   const isDue = next?.state === "running" || next?.reason?.kind === "replaces-writer";
   const surplus = [...upToDate.slice(1), ...(isDue ? dirty : dirty.slice(1))];
-  context.builder.add(surplus.map((task) => setDesiredState(task, "shutdown", context.now)));
+  context.builder.add([
+    ...surplus.map((task) => setDesiredState(task, "shutdown", context.now)),
+    ...passOnHostname(dirty[0], upToDate[0]),
+  ]);
   return surplus.length > 0;
 }
 
@@ -290,4 +293,13 @@ function withoutNulls(policy: Task["spec"]["restart"]): Partial<typeof defaultRe
     ...(policy.maxAttempts === null ? {} : { maxAttempts: policy.maxAttempts }),
     ...(policy.windowNs === null ? {} : { windowNs: policy.windowNs }),
   };
+}
+
+/** A database that waits for its predecessor needs the host name under which that one has written. */
+function passOnHostname(previous: Task | undefined, next: Task | undefined): Action[] {
+  if (previous === undefined || next?.status.reason?.kind !== "replaces-writer") return [];
+  const { hostnameSuffix = "" } = previous;
+  return hostnameSuffix === (next.hostnameSuffix ?? "")
+    ? []
+    : [updateRow("tasks", next, { hostnameSuffix })];
 }

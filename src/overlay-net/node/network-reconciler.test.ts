@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { taskContainerId } from "../../engine/containers/task-container-id.ts";
+import { taskContainerId } from "../../model/task-container-id.ts";
 import { aNetwork, aTaskSpec } from "../../model/testing/rows.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";

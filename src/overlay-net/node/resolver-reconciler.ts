@@ -3,12 +3,12 @@
  * containers that may query them.
  */
 
-import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
 import { isHttpNetwork } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
+import { taskContainerId } from "../../model/task-container-id.ts";
 import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
 import type { NativeArguments, NativeCore } from "../../wire/native-core.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";

@@ -3,10 +3,10 @@
  * the node adds.
  */
 
-import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { planInterfaces } from "../../model/endpoint-options.ts";
 import { taskName } from "../../model/task.ts";
+import { taskContainerId } from "../../model/task-container-id.ts";
 import type { AssignedTask } from "../../wire/session.ts";
 import { findGatewayRequirement, gatewayAttachment } from "../plan/gateway-network.ts";
 import { deriveIpv6Address } from "../plan/ipv6.ts";

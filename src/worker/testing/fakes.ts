@@ -3,12 +3,12 @@
  * inject failures into them.
  */
 
-import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { defaultDataPathPort } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
 import type { TaskStatus } from "../../model/task.ts";
+import { taskContainerId } from "../../model/task-container-id.ts";
 import { aTaskSpec } from "../../model/testing/rows.ts";
 import {
   type NetworkAssignment,

@@ -157,7 +157,7 @@ function restrictImageParts(
   containers: Backend["containers"],
 ): Pick<Backend, "images" | "builds" | "registry"> {
   if (access === undefined) {
-    const allowed = ["distribution", "findLocal", "login", "verifyLogin"] as const;
+    const allowed = ["distribution", "findLocal", "findVolumes", "login", "verifyLogin"] as const;
     return {
       // `docker info` counts the images, and `docker ps` resolves those of the user's containers.
       images: reserveForAdmins(user, "images", backend.images, ["list", "get"]),

@@ -242,12 +242,23 @@ export function restrictRegistry({ registry }: Backend, own: UserImages): Regist
       requireVisible(name);
       return await registry.findLocal(name, ...rest);
     },
+    async findVolumes(name, credentials, ...rest) {
+      requireVisible(name);
+      return await registry.findVolumes(name, own.selectCredentials(name, credentials), ...rest);
+    },
     async *push(request) {
       const { name, credentials } = request;
       own.requireName("push", name);
       yield* registry.push({ ...request, credentials: own.selectCredentials(name, credentials) });
     },
   };
-  const allowed = ["distribution", "findLocal", "push", "login", "verifyLogin"] as const;
+  const allowed = [
+    "distribution",
+    "findLocal",
+    "findVolumes",
+    "push",
+    "login",
+    "verifyLogin",
+  ] as const;
   return reserveForAdmins(user, "images", restricted, allowed);
 }

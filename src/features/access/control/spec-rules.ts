@@ -29,6 +29,7 @@ import {
   type SharedKind,
 } from "../model/user.ts";
 import { checkTmpfsOptions } from "./container-option-rules.ts";
+import { toCheckedSource } from "./inherited-volumes.ts";
 import { checkLabels } from "./label-rules.ts";
 import { checkSharedAliases, checkVolumeName } from "./names.ts";
 import {
@@ -226,7 +227,8 @@ export const volumeRules: FieldRules<VolumeSpec & { readonly driver: string }> =
 };
 
 function checkMount(mount: Mount, context: RuleContext): void {
-  const { kind, source } = mount;
+  const { kind } = mount;
+  const source = mount.source && toCheckedSource(mount, context);
   switch (kind) {
     case "bind":
       // The path must match exactly, because a symbolic link below it could point anywhere.

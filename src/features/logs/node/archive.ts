@@ -5,7 +5,6 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { listLogFiles } from "../../../engine/adapters/containers/logs/log-files.ts";
-import { taskContainerId } from "../../../engine/containers/task-container-id.ts";
 import { listDirectory } from "../../../io/files/own-files.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { errorMessage } from "../../../lib/errors.ts";
@@ -13,6 +12,7 @@ import type { Log } from "../../../lib/log.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
 import type { Container } from "../../../model/container.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
+import { taskContainerId } from "../../../model/task-container-id.ts";
 import type { AssignedTask } from "../../../wire/session.ts";
 import { getStack } from "../../access/model/user.ts";
 import { isId, type LoggedTask, readLoggedTask } from "../model/task-log.ts";

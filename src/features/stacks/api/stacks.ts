@@ -28,6 +28,7 @@ import { stackLabel } from "../../access/model/user.ts";
 import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { originLengthMax } from "../model/origin.ts";
 import { revisionMessageLengthMax } from "../model/revision.ts";
+import { createImageLookup } from "./image-lookup.ts";
 
 export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
   const path = "/shoal/v1/stacks/:name";
@@ -251,6 +252,7 @@ async function readStackRequest(
     prune: fields.flag("Prune"),
     servicesWithDependsOn: fields.strings("ServicesWithDependsOn"),
     ...readOrigin(fields.object("Origin")),
+    findImageVolumes: createImageLookup(request),
   };
   const [isAtomic, wantsBackup] = [fields.flag("Atomic"), fields.flag("Backup")];
   const atomic = isAtomic || wantsBackup ? { wantsBackup } : undefined;

@@ -33,7 +33,8 @@ export function* computeToken(
     add([id, specVersion]);
   }
   for (const step of steps) {
-    add(step);
+    // A warning can quote the error of a registry, which differs each time.
+    add({ ...step, findings: undefined });
     if (step.kind === "service") {
       const { container, networks } = step.spec.task;
       add(findStackService(view, stack, step.name)?.specVersion ?? null);

@@ -306,9 +306,9 @@ export class StackDeployer {
     if (message !== "") requireLevel(view, featureLevels.delivery, "revisions");
     const lifetime = this.#planLifetime(view, stack, expires);
     const context = { ...this.createContext(stack), lifetime };
-    // Only quotas depend on the tasks.
-    const hasQuota = findQuotas(view, stack).length > 0;
-    const scratch = yield* ScratchStore.copy(view, context.now, hasQuota);
+    // Only quotas, and a user's right to the anonymous volume of a task, depend on the tasks.
+    const needsTasks = context.user !== null || findQuotas(view, stack).length > 0;
+    const scratch = yield* ScratchStore.copy(view, context.now, needsTasks);
     scratch.write([lifetime.group]);
     const rehearsed = yield* (atomic ? rehearseAtomically : rehearseSteps)(scratch, steps, context);
     const names = listServiceNames(steps);

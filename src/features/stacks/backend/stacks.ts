@@ -13,7 +13,8 @@ import { restrictView } from "../../access/control/visibility.ts";
 import { notFoundError, ownsStack } from "../../access/model/user.ts";
 import { waitForName } from "../../expiry/backend/waiting.ts";
 import { writeIdentity } from "../../login/model/identity.ts";
-import { decideStep, listSteps, visibleRows } from "../control/deployment-steps.ts";
+import { decideStep, visibleRows } from "../control/deployment-steps.ts";
+import { adviseOnVolumes } from "../control/kept-state/first-start.ts";
 import { adviseOnStack } from "../control/left-behind.ts";
 import { describeStepError } from "../control/rehearsal.ts";
 import {
@@ -28,6 +29,7 @@ import { hasDrifted, listStackRevisions } from "../control/stack-revisions.ts";
 import { planStackAbort, planStackRollback, wasEdited } from "../control/stack-rollback.ts";
 import type { RevisionOutcome, ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { RevisionJson } from "../model/stack-plan.ts";
+import { prepareSteps } from "./project-state.ts";
 import { describeRevision } from "./revision-details.ts";
 import { describeKeptData, warnAboutRunningSteps, writeRollout } from "./rollout-json.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
@@ -55,14 +57,17 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       remarks,
     };
   };
-  const selectDeployment = (stack: StackDefinition, file: string | null) => (view: View) => ({
-    steps: listSteps(view, stack),
-    rollbackTo: null,
-    file,
-    expires: stack.expires ?? null,
-    origin: stack.origin,
-    localData: stack.localData,
-  });
+  const selectDeployment = async (stack: StackDefinition, file: string | null) => {
+    const listSteps = await prepareSteps(store, stack, deployer.createContext(stack.name));
+    return (view: View) => ({
+      steps: listSteps(view),
+      rollbackTo: null,
+      file,
+      expires: stack.expires ?? null,
+      origin: stack.origin,
+      localData: stack.localData,
+    });
+  };
   const selectAbort = (name: string) => (view: View) => {
     if (listStackRevisions(view, name).length === 0) requireServices(view, name);
     requireLevel(view, featureLevels.teams, "shoal stack abort");
@@ -80,7 +85,12 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       const Rollout = writeRollout(revision, view, user);
       const Details = Rollout?.Message || describeServices(judged);
       const Advice = revision === revisions.at(-1) && adviseOnStack(view, name, clock.now());
-      const extras = { ...(Rollout && { Rollout }), ...(Advice && { Advice }) };
+      const VolumeAdvice = adviseOnVolumes(view, revision, revision === revisions.at(-1));
+      const extras = {
+        ...(Rollout && { Rollout }),
+        ...(Advice && { Advice }),
+        ...(VolumeAdvice && { VolumeAdvice }),
+      };
       return { ...writeRevision(revision, judged.outcome), Details, Edited, ...extras };
     });
   };
@@ -88,7 +98,12 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
   return {
     async plan(stack, planOptions) {
       requireOwnStack(stack.name);
-      return await deployer.plan(stack.name, selectDeployment(stack, null), planOptions, stack);
+      return await deployer.plan(
+        stack.name,
+        await selectDeployment(stack, null),
+        planOptions,
+        stack,
+      );
     },
     async review(change, { file, ...rest }) {
       const name = change.kind === "deploy" ? change.stack.name : change.name;
@@ -98,13 +113,15 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
         return await deployer.review(name, selectRollback(name, change.revision), rest);
       }
       await waitForName(store, clock, name);
-      const select = selectDeployment(change.stack, file);
+      // The images of a draft are not those that will run.
+      const { findImageVolumes: _, ...draft } = change.stack;
+      const select = await selectDeployment(change.isDraft ? draft : change.stack, file);
       return await deployer.review(name, select, rest, change.isDraft);
     },
     async deploy(stack, { file, ...rest }) {
       requireOwnStack(stack.name);
       await waitForName(store, clock, stack.name);
-      return await deployer.deploy(stack.name, selectDeployment(stack, file), rest);
+      return await deployer.deploy(stack.name, await selectDeployment(stack, file), rest);
     },
     async revision(name, number) {
       requireOwnStack(name);

@@ -11,7 +11,7 @@ import { findSpecProblems } from "../backend/spec-problems.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import { stackLabel } from "../files/stack.ts";
 import type { OriginJson } from "../model/origin.ts";
-import { warnAboutDatabasePorts, warnAboutDatabaseStorage } from "../project/databases.ts";
+import { warnAboutDatabasePorts } from "../project/databases.ts";
 import { toObjectName } from "../project/names.ts";
 import type { ProjectNote } from "../project/note.ts";
 import { beginPeriod, planStack, reviewDraft, type StackOptions } from "./deploy.ts";
@@ -69,7 +69,6 @@ export async function readInput(
           : `service ${toName(service)}: ${message}`,
     ),
     ...warnAboutDatabasePorts(project.stack.services, true),
-    ...warnAboutDatabaseStorage(project.stack.services),
     ...(options.prune ? [] : await warnAboutOrphans(cli, project.stack)),
   ];
   confirmation?.warn(warnings);

@@ -30,8 +30,11 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
       });
       return [rows, await fetchStack(cli, stack)] as const;
     });
-    const { Rollout: rollout, CreatedAt = "" } =
-      history.find((one) => one.Revision === number) ?? {};
+    const {
+      Rollout: rollout,
+      CreatedAt = "",
+      VolumeAdvice,
+    } = history.find((one) => one.Revision === number) ?? {};
     if (rollout === undefined || rollout.Phase === "superseded") throw replaced(stack, number);
     const { Phase: phase, Services: names } = rollout;
     const hasFailed = phase === "failing" || phase === "failed";
@@ -53,6 +56,9 @@ export async function waitForRollout(wait: Wait, number: number): Promise<void> 
       for (const { name, text } of troubled) {
         const line = `service ${name} was not changed, and is not ready: ${text}; see "shoal service explain ${name}"`;
         warn(cli, escapeLine(line));
+      }
+      if (VolumeAdvice !== undefined) {
+        warn(cli, escapeLine(`WARNING: a task has failed at its first start; ${VolumeAdvice}`));
       }
       return report.say("end", `Stack ${stack} converged`);
     }
@@ -115,10 +121,11 @@ async function followFailure(
   for (const line of [...describeSnapshots(Snapshots), ...lines]) warn(cli, line);
   const advice = adviseOnExecError(message);
   if (advice !== null) warn(cli, advice);
-  return failure(
-    "failed-precondition",
-    escapeLine(`stack ${stack} failed: ${message}; ${outcome}`),
-  );
+  // The commands depend on the services that the rollback has left.
+  const history = await fetchHistory(cli, stack).catch(() => []);
+  const volumeAdvice = history.find(({ Revision }) => Revision === number)?.VolumeAdvice ?? [];
+  const clauses = [message, outcome, volumeAdvice].flat();
+  return failure("failed-precondition", escapeLine(`stack ${stack} failed: ${clauses.join("; ")}`));
 }
 
 /** Returns a clause that says what the stack runs now. */

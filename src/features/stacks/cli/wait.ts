@@ -208,7 +208,9 @@ async function explainProblems(
     hasLines ||= lines.length > 0;
   }
   // Docker's daemon has no history.
-  const advice = (await fetchHistory(cli, stack).catch(() => [])).at(-1)?.Advice;
+  const latest = (await fetchHistory(cli, stack).catch(() => [])).at(-1);
+  const advice = latest?.Advice;
+  if (latest?.VolumeAdvice !== undefined) states.push(latest.VolumeAdvice);
   const explanation = `${states.join("; ")}; see "shoal service explain ${problems[0]?.name}"`;
   return escapeLine(advice === undefined ? explanation : `${explanation}. ${advice}`);
 }

@@ -48,6 +48,7 @@ import { getStack, stackLabel, type UserSpec } from "../../access/model/user.ts"
 import type { LifetimePlan } from "../../expiry/control/deployments.ts";
 import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { findFailedCopy } from "../../volumes/control/initial-copies/state.ts";
+import type { LossJson } from "../model/loss.ts";
 import type { PlanAction } from "../model/stack-plan.ts";
 import { hideServices, joinGroups } from "./joint-write.ts";
 
@@ -69,10 +70,17 @@ export type DeploymentStep = { readonly name: string } & (
        * `previous` restores the previous spec, as `docker service rollback` does.
        */
       readonly origin: "file" | "revision" | "update" | "previous";
+      /** What the managers have found while they completed the spec of a project. */
+      readonly findings?: Findings;
       /** The steps of other services that are written in the same group. */
       readonly together?: readonly DeploymentStep[];
     }
 );
+
+export interface Findings {
+  readonly warnings: readonly string[];
+  readonly losses: readonly LossJson[];
+}
 
 export interface StepContext {
   /** The stack that the services belong to. It is null for a step that changes any one service. */

@@ -2,10 +2,17 @@
 
 import type { ControlFeature } from "../../../manager/hooks.ts";
 import { rolloutController } from "./atomic/controller.ts";
+import { createHostnamePass } from "./kept-state/placement.ts";
 import { withStackAdvice } from "./left-behind.ts";
 
 export const stacksFeature: ControlFeature = {
   name: "stacks",
   controllers: { onLeaderOnly: () => [rolloutController] },
+  placement: {
+    *openPass(view) {
+      yield;
+      return createHostnamePass(view);
+    },
+  },
   verdicts: { refineVerdict: withStackAdvice },
 };

@@ -4,6 +4,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findRemovedFile, withCurrentFileNames } from "../../../manager/common/file-names.ts";
+import { withKeptState } from "../../../manager/common/kept-state.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
@@ -151,7 +152,10 @@ export function readArchivedSpec(
   revision: number | null,
 ): ServiceSpec {
   const file = findRemovedFile(archived, view);
-  if (file === null) return withCurrentFileNames(view, archived);
+  const [service] = view.table("services").by("name", archived.name.toLowerCase());
+  if (file === null) {
+    return withCurrentFileNames(view, service ? withKeptState(view, service, archived) : archived);
+  }
   throw failure(
     "failed-precondition",
     `cannot roll back${revision === null ? "" : ` to revision ${revision}`}: service ${archived.name} used ${file}, which was removed; create the ${file.split(" ")[0]} and deploy the earlier settings again`,

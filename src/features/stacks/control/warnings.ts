@@ -100,6 +100,7 @@ function* findLosses(
     ...(stack !== null && origin ? findOriginChanges(view, stack, origin) : []),
     ...(stack !== null && lifetime ? findEarlyExpiry(view, stack, lifetime, now) : []),
     ...(yield* findLostData(change)),
+    ...steps.flatMap(({ step }) => (step.kind === "service" && step.findings?.losses) || []),
     ...(yield* findUnsentData(change, localData)),
     ...[...prediction.tasks.values()].flatMap((tasks) => tasks.losses),
     ...(yield* findLostProtections(change)),
@@ -138,6 +139,7 @@ function* collectWarnings(
     const add = (texts: readonly string[]) =>
       warnings.push(...texts.map((text) => `${step.kind} ${step.name}: ${text}`));
     if (step.kind === "service") {
+      add(step.findings?.warnings ?? []);
       add(specWarnings(written, step.spec));
       add(missingSecretWarnings(step.spec, written));
       for (const line of describeInitialCopies(step.spec, written, now)) copies.add(line);

@@ -58,6 +58,8 @@ export interface RolloutFailure {
   readonly message: string;
   /** An error from a node, which may contain a command. */
   readonly error?: string | undefined;
+  /** The volumes whose first start had not finished. */
+  readonly newVolumes?: readonly string[];
   /** The task whose output may explain the failure. */
   readonly task?: { readonly id: string; readonly serviceName: string } | undefined;
 }

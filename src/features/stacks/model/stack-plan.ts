@@ -144,6 +144,8 @@ export interface RevisionJson {
   readonly Edited: boolean;
   readonly RollbackTo: number | null;
   readonly Services: readonly { readonly Name: string; readonly Image: string }[];
+  /** Set if a first start on a new volume has not finished. It says how to begin again. */
+  readonly VolumeAdvice?: string;
   /** Set for an atomic deployment, and for the revision with which the leader has undone one. */
   readonly Rollout?: RolloutJson;
   /** What to do about the latest revision of a stack, if it has left the stack between two versions. */

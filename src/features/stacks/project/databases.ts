@@ -1,4 +1,4 @@
-/** Finds the settings of databases that suit a laptop, but not a server. */
+/** Finds the published ports of databases that suit a laptop, but not a server. */
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 
 const databases: ReadonlyMap<number, string> = new Map([
@@ -38,31 +38,4 @@ export function warnAboutDatabasePorts(
       },
     ),
   );
-}
-
-/** These images declare a volume. Compose keeps its data when it recreates the container, and a swarm does not. */
-const databaseImage =
-  /(^|\/)(postgres|postgis|pgvector|timescaledb|mysql|mariadb|percona|mongo|couchdb|influxdb|neo4j|cassandra|rabbitmq|clickhouse-server|minio)(:[^/]*)?$/;
-
-/** These also declare a volume, but often hold only a cache. */
-const cacheImage = /(^|\/)(redis|valkey)(:[^/]*)?$/;
-
-/** Projects often mount these without `:ro`, but no database keeps its data there. */
-const auxiliaryPath =
-  /^\/(docker-entrypoint-initdb\.d|(usr\/local\/)?etc|(var\/)?run|var\/log|backups?|dumps?|\.shoal)(\/|$)/;
-
-export function warnAboutDatabaseStorage(specs: readonly ServiceSpecJson[]): string[] {
-  return specs.flatMap(({ Name, Mode, TaskTemplate: { ContainerSpec: container } }) => {
-    const image = container?.Image?.split("@")[0] ?? "";
-    const mayBeCache = cacheImage.test(image);
-    const isDatabase = mayBeCache || databaseImage.test(image);
-    const hasStorage = container?.Mounts?.some(
-      ({ ReadOnly, Target = "" }) => !ReadOnly && !auxiliaryPath.test(Target),
-    );
-    if (!isDatabase || hasStorage || Mode.ReplicatedJob || Mode.GlobalJob) return [];
-    const advice = mayBeCache
-      ? "unless it is only a cache, mount a named volume on /data"
-      : "mount a named volume on its data directory";
-    return `service ${Name}: the database has no volume, so each new task begins without its data; ${advice}`;
-  });
 }

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { findSpecProblems } from "../backend/spec-problems.ts";
 import { loadFiles } from "../cli/testing/project-folder.ts";
-import { warnAboutDatabasePorts, warnAboutDatabaseStorage } from "./databases.ts";
+import { warnAboutDatabasePorts } from "./databases.ts";
 import { withDependencyHashes } from "./pins.ts";
 
 const env = { TOKEN: "t0ken", EMPTY: "" };
@@ -178,18 +178,6 @@ describe("ports", () => {
       ),
     ]);
   });
-});
-
-test.each([
-  ["image: 'postgres:17'", 1],
-  ["image: postgis/postgis, volumes: ['./raw:/docker-entrypoint-initdb.d/a.sql']", 1],
-  ["image: 'postgres:17', volumes: ['./data:/var/lib/postgresql/data']", 0],
-  ["image: mysql, volumes: ['./sql:/docker-entrypoint-initdb.d', './conf:/etc/mysql/conf.d']", 1],
-  ["image: mongo-express", 0],
-  ["image: 'redis:7'", 1],
-  ["image: valkey/valkey, volumes: ['/data']", 0],
-])("%s gets %d warnings about a database without a volume", async (keys, count) => {
-  expect(warnAboutDatabaseStorage((await load(keys)).stack.services)).toHaveLength(count);
 });
 
 describe("dependencies", () => {

@@ -1,4 +1,5 @@
 /** Translates a Compose project to the objects of a stack, with the meaning of `docker compose up`. */
+import { projectLabel } from "../../../model/image.ts";
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
 import { parsePlatform } from "../../../specs/image/platform.ts";
 import type { FilesSource } from "../../builds/model/source.ts";
@@ -70,7 +71,9 @@ export function translateProject(
     const placed = attempt(report, service.child("platform").keyPath, () =>
       withPlatform(spec, service),
     );
-    return applyContainerKeys(placed ?? spec, service, { ...context, readText });
+    const complete = applyContainerKeys(placed ?? spec, service, { ...context, readText });
+    // With this label, the managers add the volumes of the image and a host name.
+    return { ...complete, Labels: { ...complete.Labels, [projectLabel]: name } };
   });
   checkNames(services, context);
   const restartsWith = listDefinitions(project, "services").map(([key, service]) => {

@@ -23,6 +23,7 @@ import {
 } from "../model/managed-volume.ts";
 import { stepActivation } from "./activation.ts";
 import { hasElapsed } from "./deadlines.ts";
+import { resetEmptyVolume } from "./empty-volumes.ts";
 import { cancelUnwantedCopy, startInitialCopy } from "./initial-copies/start.ts";
 import {
   downtimeBackOffFactor,
@@ -106,6 +107,7 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
       const action =
         dropAbandonedRow(volume, view) ??
         dropLostCopies(volume, view) ??
+        resetEmptyVolume(volume, users.get(volume.id) ?? [], view, random) ??
         startInitialCopy(volume, context, random) ??
         closeFailures(volume, context) ??
         stepStandby(volume, context, random);

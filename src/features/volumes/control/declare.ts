@@ -23,6 +23,7 @@ import { getStack } from "../../access/model/user.ts";
 import { type ManagedVolume, newManagedVolume } from "../model/managed-volume.ts";
 import { isRestrictedMount } from "../model/volume-owner.ts";
 import { createDataNodeLookup, toLocation } from "./existing-data.ts";
+import { addHostname } from "./hostnames.ts";
 import { managedVolumesMax } from "./limits.ts";
 import { getVolumeStack, servicesUsing, serviceVolumes } from "./lookup.ts";
 import { findListedCopies } from "./node-lists.ts";
@@ -44,6 +45,7 @@ export const volumeDeclarationController: Controller = {
           updateLabels(volume, declaration, service, view) ??
           applyRemaining(volume, declaration, view) ??
           recordOwner(volume, service, view) ??
+          recordHostname(volume, service) ??
           []
         );
       }
@@ -98,7 +100,10 @@ function createRow(
   const fields = { id: random.id(), name, labels, labelSource, stack, copyId: random.id() };
   // If no task has used the volume, the nodes are asked.
   const location = toLocation(nodeIds, view) ?? { state: "locating" };
-  return insertRow("volumes", newManagedVolume({ ...fields, ...location }));
+  return insertRow(
+    "volumes",
+    newManagedVolume({ ...fields, ...location, ...addHostname(fields, service) }),
+  );
 }
 
 /**
@@ -176,6 +181,11 @@ function withWriters(labels: Labels, name: string, view: View): Labels {
   if (declared.includes("one")) return { ...labels, [key]: "one" };
   const { [key]: _many, ...rest } = labels;
   return declared.includes("many") ? labels : rest;
+}
+
+function recordHostname(volume: ManagedVolume, service: Service): Action | null {
+  const changes = addHostname(volume, service);
+  return changes && updateRow("volumes", volume, changes);
 }
 
 /** Stores the owner of a row of an earlier release, while its service still shows it. */

@@ -10,6 +10,7 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import type { Node } from "../../../model/node.ts";
 import type { Task, VolumeBinding } from "../../../model/task.ts";
 import { type TaskError, volumeNodeError } from "../../../model/task-reason.ts";
+import { isPerSlot } from "../../../model/task-volumes.ts";
 import {
   hasManagedLabel,
   mountedVolumes,
@@ -154,7 +155,11 @@ function withVolumeLocation(cause: TaskError, volumes: readonly ManagedVolume[])
  */
 function findUnregisteredVolume(task: Task, view: View): string | undefined {
   const current = view.table("services").get(task.serviceId)?.spec.task ?? task.spec;
-  return mountedVolumes(current.container, task).find(({ name, labels }) => {
+  // A one-off task has none of the volumes that each replica has for itself.
+  const mounts = current.container.mounts.filter(
+    ({ source }) => task.oneOff === undefined || !isPerSlot(source ?? ""),
+  );
+  return mountedVolumes({ mounts }, task).find(({ name, labels }) => {
     if (!hasManagedLabel(labels)) return false;
     const volume = findVolume(view, name);
     if (volume?.state !== "unplaced") return volume === undefined;

@@ -108,11 +108,13 @@ function storeHolder(volume: ManagedVolume, report: Report<"holder">): Action | 
     reportedSize !== null &&
     (volume.sizeBytes === null ||
       Math.abs(reportedSize - volume.sizeBytes) > volume.sizeBytes * sizeChangeMin);
-  if (state === volume.state && problem === volume.problem && !isSizeNew) return null;
+  const isEmpty = problem === null ? report.isEmpty === true || undefined : volume.isEmpty;
+  const isSame = state === volume.state && problem === volume.problem && isEmpty === volume.isEmpty;
+  if (isSame && !isSizeNew) return null;
   const sizeBytes = isSizeNew ? reportedSize : volume.sizeBytes;
   const isAdopted = volume.state === "adopting" && isId(report.lineage);
   const lineage = isAdopted ? report.lineage : volume.lineage;
-  return updateRow("volumes", volume, { state, problem, sizeBytes, lineage });
+  return updateRow("volumes", volume, { state, problem, sizeBytes, lineage, isEmpty });
 }
 
 /**

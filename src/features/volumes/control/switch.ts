@@ -67,6 +67,7 @@ export function withNewCopy(
     nodeName: next.nodeId === null ? "" : nodeName(view, next.nodeId),
     generation: generation + 1,
     problem: null,
+    isEmpty: undefined,
     transfer: null,
     failures: [],
     copies: [...spares, ...byId.values()],

@@ -7,6 +7,7 @@ import {
   findWrittenVolumes,
 } from "../../../manager/common/writers.ts";
 import { isExclusive } from "../../../model/exclusive.ts";
+import { isImageVolume } from "../../../model/image-volumes.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
@@ -39,9 +40,11 @@ export function writerWarnings(spec: ServiceSpec, before: View, after: View = be
     const isManaged =
       !volume.isExternal && (!!volume.managed || hasManagedLabel(mount.volume?.labels ?? {}));
     const database = findDatabase(name, after);
+    // Many images declare a `VOLUME` that their program never writes.
+    const isUnused = isImageVolume(mount) && (volume.managed?.isEmpty ?? !volume.managed);
     const count = (own: ServiceSpec | undefined, view: View) => {
       const others = findOtherWriters(name, spec.name, view).map((other) => other.spec);
-      const mayOverlap = isManaged && !volume.hasOneWriter && database === null;
+      const mayOverlap = isManaged && !volume.hasOneWriter && database === null && !isUnused;
       return others.reduce(
         (sum, other) => sum + countWriters(other, name, false),
         own === undefined ? 0 : countWriters(own, mount.source, mayOverlap),

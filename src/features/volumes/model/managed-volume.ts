@@ -171,6 +171,10 @@ export interface ManagedVolume extends Stored {
   readonly problem: string | null;
   /** The disk usage that the node last reported. */
   readonly sizeBytes: number | null;
+  /** True while its node reports that the volume of an image's `VOLUME` has no files. */
+  readonly isEmpty?: true | undefined;
+  /** The generated host names of the services that have written it, by their mount's target. */
+  readonly hostnames?: Readonly<Record<string, string>>;
   readonly transfer: Transfer | null;
   /** It can be outdated: use `activationOf`. */
   readonly activation?: Activation | undefined;

@@ -4,6 +4,7 @@ import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
+import { isImageVolumeName } from "../../../model/image-volumes.ts";
 import { mountedVolumes } from "../../../model/volume-declarations.ts";
 import type { AssignedTask } from "../../../wire/session.ts";
 import type {
@@ -25,6 +26,8 @@ const retryMs = 5_000;
 const progressIntervalMs = 2_000;
 /** The minimum time between two lists of the node's volumes, each of which may be a Raft entry. */
 const announceDelayMs = 250;
+/** @limit Containers: Interval at which a node checks whether the volume of an image's `VOLUME` is still empty, in milliseconds. */
+const emptyCheckIntervalMs = 2_000;
 const probeKeyPrefix = "probe/";
 /** A standby run reports its progress only to show that it does not hang. */
 const standbyProgressIntervalMs = 60_000;
@@ -290,17 +293,31 @@ export class VolumeReconciler {
         (stored) => ({ problem: null, lineage: stored }),
         (error: unknown) => ({ problem: errorMessage(error), lineage: undefined }),
       );
-      report({ ...result, problem, lineage });
+      const isWatched = problem === null && host.isEmpty !== undefined && isImageVolumeName(name);
+      const isEmpty = isWatched && (await host.isEmpty?.(name));
+      const content = isEmpty === true && ({ isEmpty } as const);
+      report({ ...result, ...content, problem, lineage });
       if (problem === null) onReady();
       if (problem === null && state === "ready" && readers.length === 0) {
         const sizeBytes = await this.#measurements
           .run(async () => (signal.aborted ? null : await host.measure(name, signal)))
           .catch(() => null);
-        report({ ...result, sizeBytes });
+        report({ ...result, ...content, sizeBytes });
       }
       const pauseMs = problem === null ? volumeCheckIntervalMs : retryMs;
-      await this.#pause(pauseMs, AbortSignal.any([signal, earlyCheck.signal]));
+      const interruption = AbortSignal.any([signal, earlyCheck.signal]);
+      await (isEmpty
+        ? this.#pauseWhileEmpty(name, interruption)
+        : this.#pause(pauseMs, interruption));
       if (this.#earlyChecks.get(volumeId) === earlyCheck) this.#earlyChecks.delete(volumeId);
+    }
+  }
+
+  /** The managers give up an empty volume with its node, so they must learn of its first file soon. */
+  async #pauseWhileEmpty(name: string, signal: AbortSignal): Promise<void> {
+    for (let waitedMs = 0; waitedMs < volumeCheckIntervalMs; waitedMs += emptyCheckIntervalMs) {
+      await this.#pause(emptyCheckIntervalMs, signal);
+      if (signal.aborted || !(await this.#options.host.isEmpty?.(name))) return;
     }
   }
 

@@ -57,6 +57,8 @@ export interface VolumeHost {
   protect?(holders: readonly HolderAssignment[]): void;
   /** Rejects with the reason unless the volume is this copy and is not sealed. */
   verify(name: string, copyId: string): Promise<void>;
+  /** Returns true if the volume has no files. It never rejects. Absent in a simulated node. */
+  isEmpty?(name: string): Promise<boolean>;
   /** Returns the disk usage in bytes. */
   measure(name: string, signal: AbortSignal): Promise<number>;
   /** Does the target's work for the current phase of a transfer. The result is durable when it resolves. */

@@ -1,8 +1,9 @@
 /** Reads the CPU time of a task's container, and a queue from its network namespace. */
-import { taskContainerId } from "../../../../engine/containers/task-container-id.ts";
+
 import type { Engine } from "../../../../engine/engine.ts";
 import { execute } from "../../../../io/programs/execute.ts";
 import { failure } from "../../../../lib/errors.ts";
+import { taskContainerId } from "../../../../model/task-container-id.ts";
 import { queueTimeoutMs } from "../../model/limits.ts";
 import type { LoadSources } from "../reporter.ts";
 

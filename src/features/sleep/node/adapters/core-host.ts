@@ -1,6 +1,7 @@
 /** Holds and counts connections with the native core. */
-import { taskContainerId } from "../../../../engine/containers/task-container-id.ts";
+
 import type { Engine } from "../../../../engine/engine.ts";
+import { taskContainerId } from "../../../../model/task-container-id.ts";
 import type { NativeCore } from "../../../../wire/native-core.ts";
 import type { SleepHost, SleepProxy } from "../sleep-agent.ts";
 

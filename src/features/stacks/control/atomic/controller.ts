@@ -17,6 +17,7 @@ import { getStack } from "../../../access/model/user.ts";
 import type { StackRevision } from "../../model/revision.ts";
 import { isActivePhase, type RolloutPhase, writingPauseMsMax } from "../../model/rollout.ts";
 import { findStackService } from "../deployment-steps.ts";
+import { findUnfinishedVolumes } from "../kept-state/first-start.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 import { backUpVolumes } from "./backup.ts";
 import { combine, type PhaseResult, type RolloutContext, updateRollout } from "./context.ts";
@@ -109,7 +110,8 @@ function* advance(context: RolloutContext): Steps {
   const result = typeof verdicts === "string" ? yield* runPhase(context, verdicts) : verdicts;
   if (result === "waiting") return;
   if (result !== "done") {
-    builder.add([updateRollout(context, { phase: "failing", failure: result })]);
+    const failure = { ...result, ...findUnfinishedVolumes(context.view, context.revision) };
+    builder.add([updateRollout(context, { phase: "failing", failure })]);
   } else if (rollout.phase !== "update" || removeServices(context, rollout.removals)) {
     builder.add([updateRollout(context, { phase: findNextPhase(context) })]);
   }

@@ -3,6 +3,7 @@
 import type { Steps } from "../../../../lib/steps.ts";
 import { findVolume } from "../../../../manager/common/task-volumes.ts";
 import { hasProjectFiles } from "../../../../model/image-mounts.ts";
+import { isImageVolume } from "../../../../model/image-volumes.ts";
 import type { Service } from "../../../../model/service.ts";
 import type { Mount } from "../../../../model/task.ts";
 import { localVolumes } from "../../../../model/task-volumes.ts";
@@ -114,7 +115,12 @@ function findLeftData(change: StackChange, { before, successors }: ServiceChange
 function adviseMount(service: Service, old: Mount, next: Mount | undefined): string {
   const start = "to keep using that data,";
   if (old.kind === "bind") return `${start} mount ${old.source} at ${old.target}`;
-  if (next?.kind === "volume" && next.source !== null && !hasProjectFiles(next)) {
+  if (
+    next?.kind === "volume" &&
+    next.source !== null &&
+    !hasProjectFiles(next) &&
+    !isImageVolume(next)
+  ) {
     return `${start} mount the earlier volume at ${old.target}, or give the new one "name: ${old.source}"`;
   }
   const subject = hasProjectFiles(old) ? "the earlier folder" : describe(service, old);

@@ -2,7 +2,8 @@
 import { labelText, shoalLabels } from "../../../../model/labels.ts";
 import { isPerSlot } from "../../../../model/task-volumes.ts";
 import { type Dict, YamlNode } from "../../files/yaml-node.ts";
-import { listSome, nameAfterPath, pathBelow } from "./paths.ts";
+import { nameAfterPath } from "../../model/path-names.ts";
+import { listSome, pathBelow } from "./paths.ts";
 import {
   countReplicas,
   getService,

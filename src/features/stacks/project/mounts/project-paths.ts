@@ -4,11 +4,12 @@ import { ShoalError } from "../../../../lib/errors.ts";
 import { noFiles } from "../../../../model/image-mounts.ts";
 import { shoalLabels } from "../../../../model/labels.ts";
 import { YamlNode } from "../../files/yaml-node.ts";
+import { nameAfterPath } from "../../model/path-names.ts";
 import { isDatabaseFile, isDataFile, looksLikeFile } from "./data-files.ts";
 import { type DeclaredMount, getDefinition } from "./declared-mounts.ts";
 import { type Listing, listFolder } from "./listing.ts";
 import { hasLocalData } from "./local-data.ts";
-import { displayPath, listSome, nameAfterPath, pathBelow } from "./paths.ts";
+import { displayPath, listSome, pathBelow } from "./paths.ts";
 import { getService, type TranslatedMount, type Translation } from "./translation.ts";
 
 /** A mounted path of the project, and what all its mounts become. */

@@ -7,8 +7,8 @@ import { projectFilesMax } from "../../../../model/image-mounts.ts";
 import { expandVolume, toMount, writtenSource } from "../../files/mounts.ts";
 import { createStack, type StackFile } from "../../files/stack.ts";
 import { type Dict, YamlNode } from "../../files/yaml-node.ts";
+import { nameAfterPath } from "../../model/path-names.ts";
 import { mountFileSystem } from "./adapters/file-system.ts";
-import { nameAfterPath } from "./paths.ts";
 import { translateMounts } from "./translate.ts";
 
 type Entry = string | Dict;

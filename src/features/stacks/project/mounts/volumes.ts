@@ -3,8 +3,9 @@ import { posix } from "node:path";
 import { isBuiltFolder } from "../../../../model/built-folders.ts";
 import { externalName } from "../../files/stack.ts";
 import type { Dict } from "../../files/yaml-node.ts";
+import { nameAfterPath } from "../../model/path-names.ts";
 import { type DeclaredMount, getBoundDevice, getDefinition, restate } from "./declared-mounts.ts";
-import { nameAfterPath, pathBelow } from "./paths.ts";
+import { pathBelow } from "./paths.ts";
 import {
   countReplicas,
   getService,

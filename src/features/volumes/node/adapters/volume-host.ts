@@ -2,6 +2,7 @@
 
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
+import { createVolumeContent } from "../../../../engine/adapters/containers/volume-content.ts";
 import { createVolumeStore } from "../../../../engine/adapters/containers/volume-store.ts";
 import type { Engine } from "../../../../engine/engine.ts";
 import { canWrite } from "../../../../engine/volumes/freeze.ts";
@@ -142,6 +143,10 @@ export class DiskVolumeHost implements VolumeHost {
   }: Pick<HolderAssignment, "name" | "copyId">): Promise<string> {
     await this.verify(name, copyId);
     return this.#options.engine.volumes.get(name).mountpoint;
+  }
+
+  isEmpty(name: string): Promise<boolean> {
+    return createVolumeContent(this.#options.engine.volumes.getMountpoint).isEmpty(name);
   }
 
   async measure(name: string, signal: AbortSignal): Promise<number> {

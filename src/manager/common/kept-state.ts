@@ -1,0 +1,37 @@
+/** Keeps the image volumes and the host name of a project's service through a rollback. */
+import { usesCanaryLabels } from "../../model/canary.ts";
+import { findMountAt, isImageVolume } from "../../model/image-volumes.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
+import type { ContainerSpec } from "../../model/task.ts";
+import { isGeneratedHostname } from "../../model/task-hostname.ts";
+import type { View } from "../../store/types.ts";
+
+/**
+ * Returns `earlier` with the service's kept state, if it was stored before the service had any. It
+ * is returned as it is while all of its tasks still run, because those have the data themselves.
+ */
+export function withKeptState<S extends ServiceSpec>(view: View, service: Service, earlier: S): S {
+  const { container } = earlier.task;
+  const current = service.spec.task.container;
+  if (hasKeptState(container) || !hasKeptState(current)) return earlier;
+  const { mode } = earlier;
+  if (mode.kind !== "replicated" || usesCanaryLabels(earlier.labels)) return earlier;
+  const running = [...view.table("tasks").by("service", service.id)].filter(
+    ({ desired, status, spec }) =>
+      desired === "running" && status.state === "running" && !hasKeptState(spec.container),
+  );
+  if (running.length >= mode.replicas) return earlier;
+  const kept = current.mounts.filter(
+    (mount) => isImageVolume(mount) && findMountAt(container.mounts, mount.target) === undefined,
+  );
+  const mounts = [...container.mounts, ...kept];
+  const hasData = mounts.some(({ source, readOnly }) => source !== null && !readOnly);
+  if (!hasData) return earlier;
+  const isKept = !container.hostname && isGeneratedHostname(current.hostname);
+  const hostname = isKept ? current.hostname : container.hostname;
+  return { ...earlier, task: { ...earlier.task, container: { ...container, mounts, hostname } } };
+}
+
+function hasKeptState({ hostname, mounts }: ContainerSpec): boolean {
+  return isGeneratedHostname(hostname) || mounts.some(isImageVolume);
+}
