@@ -96,7 +96,10 @@ test("a project's database is renamed with --prune, and shared with no other sta
   expect(await deploy("db", "pro")).toMatchObject({ code: 0 });
   expect(await deploy("pg", "pro")).toMatchObject(refusal("deploy with --prune"));
   expect(await deploy("db", "stage")).toMatchObject(refusal("the task of service pro_db has it"));
-  expect(await deploy("pg", "--prune", "pro")).toMatchObject({ code: 0 });
+  expect(await deploy("pg", "--prune", "pro")).toMatchObject({
+    code: 0,
+    out: expect.stringContaining("Service pro_db is removed before pro_pg gets its data"),
+  });
   expect(await readTurns("proj", 2)).toEqual(["db", "pg"]);
   await services.remove("pro_pg");
 });

@@ -5,7 +5,7 @@ import { stableName } from "./volume-declarations.ts";
 
 /** Files often mount these without `:ro`, but no application keeps its data there. */
 const systemPath =
-  /^\/((dev|proc|sys|etc|run|var\/run|var\/log|usr\/share\/zoneinfo)(\/|$)|(tmp)?$)|\.sock(et)?$/;
+  /^\/(dev|proc|sys|run|var\/run|usr\/share\/zoneinfo)(\/|$)|^\/(tmp|etc\/(localtime|timezone|machine-id))?$|\.sock(et)?$/;
 
 /** Returns the name of a volume, an absolute path, or null if the mount keeps no data. */
 export function findWrittenData(mount: Mount, slot: TemplateTask): string | null {

@@ -380,6 +380,7 @@ export class StackDeployer {
         const ID =
           group.length === 0 || isDeferred ? id : await this.#write(step, deployment, serviceIds);
         const runsAgain = action === "none" && group.length > 0 && isUnscheduledJob(step);
+        const handover = deployment.rollout?.handovers?.find(({ name }) => name === step.name);
         results.push({
           Kind,
           Name: step.name,
@@ -388,6 +389,7 @@ export class StackDeployer {
           ...(runsAgain && { RunsAgain: true }),
           ...(action === "none" && requestsSteps(group) && { RepeatsSteps: true }),
           ...(isDeferred && { IsDeferred: true }),
+          ...(isDeferred && handover && { Successors: handover.successors }),
         });
         if (group.length > 0) writeCount += 1;
       } catch (error) {

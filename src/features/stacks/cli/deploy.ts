@@ -177,8 +177,11 @@ export async function beginPeriod(
 }
 
 export function printDeployment(cli: Cli, { Steps }: DeploymentJson): void {
-  for (const { Kind, Name, ID, Action, RunsAgain, RepeatsSteps, IsDeferred } of Steps) {
-    if (IsDeferred) printLine(cli, `Service ${Name} is removed once the deployment has succeeded`);
+  for (const { Kind, Name, ID, Action, RunsAgain, RepeatsSteps, IsDeferred, Successors } of Steps) {
+    if (Successors)
+      printLine(cli, `Service ${Name} is removed before ${Successors.join(" and ")} gets its data`);
+    else if (IsDeferred)
+      printLine(cli, `Service ${Name} is removed once the deployment has succeeded`);
     else if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
     else if (Action === "remove") printLine(cli, `Removing ${Kind} ${Name}`);
     else if (Kind !== "service") {

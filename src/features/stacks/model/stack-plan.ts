@@ -87,6 +87,8 @@ export interface DeploymentJson {
     readonly RepeatsSteps?: true;
     /** True for a removal that an atomic deployment makes once it has succeeded. */
     readonly IsDeferred?: true;
+    /** The services that take over its data. It is removed before they start instead. */
+    readonly Successors?: readonly string[];
   }[];
   readonly Warnings: readonly string[];
   /** The warnings that are losses. */

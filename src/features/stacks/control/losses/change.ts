@@ -6,6 +6,7 @@ import { formatRoute, readRouting } from "../../../../model/http-routes.ts";
 import type { Service } from "../../../../model/service.ts";
 import type { Mount } from "../../../../model/task.ts";
 import { stableName } from "../../../../model/volume-declarations.ts";
+import { toDataPath } from "../../../../model/written-data.ts";
 import type { View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
 import type { LossJson } from "../../model/loss.ts";
@@ -30,10 +31,6 @@ export interface ServiceChange {
   /** The service itself, or else the new services that look like it under another name. */
   readonly successors: readonly Service[];
 }
-
-/** The paths of a node that have no data of an application. */
-const systemPaths =
-  /^\/(dev|proc|sys|run|var\/run|usr\/share\/zoneinfo)(\/|$)|\.sock(et)?$|^\/etc\/(localtime|timezone|machine-id)$/;
 
 export function* compareServices(
   view: View,
@@ -83,7 +80,7 @@ function listTraits(service: Service): readonly string[] {
 /** Returns true for a writable mount of a named volume or of a node's directory. */
 export function holdsData({ kind, source, readOnly }: Mount): boolean {
   if (readOnly || !source) return false;
-  return kind === "volume" || (kind === "bind" && !systemPaths.test(source));
+  return kind === "volume" || (kind === "bind" && toDataPath(source) !== null);
 }
 
 /** Returns the name of the volume in the first slot, or the path on the node. */
