@@ -26,7 +26,7 @@ export interface MissingSteps {
 
 /** Returns the first volume that lacks the service's own steps, or null. */
 export function findMissingSteps(service: Service, view: View): MissingSteps | null {
-  if (service.passedSteps === undefined || view.table("volumes").size === 0) return null;
+  if (service.passedSteps === undefined) return null;
   for (const user of [service, ...listDependencies(service, view), ...listStack(service, view)]) {
     for (const { name } of serviceVolumes(user, view)) {
       const volume = findVolume(view, name);
@@ -38,6 +38,7 @@ export function findMissingSteps(service: Service, view: View): MissingSteps | n
 
 /** Also considers the jobs that the service waits for. */
 export function findMissingPreparation(service: Service, view: View): MissingSteps | null {
+  if (view.table("volumes").size === 0) return null;
   for (const one of [service, ...listAwaitedJobs(service, view)]) {
     const missing = findMissingSteps(one, view);
     if (missing !== null) return missing;

@@ -21,6 +21,7 @@ import {
 } from "../common/disk-hold.ts";
 import { stackExpires } from "../common/expiring-stacks.ts";
 import { findRemovedFile } from "../common/file-names.ts";
+import { findMissingPreparation } from "../common/missing-steps.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import { findRunningStep } from "../common/update-hold.ts";
 import type { Verdict } from "../hooks.ts";
@@ -48,7 +49,10 @@ interface Judgement extends Verdict {
   readonly awaitsCondition?: true;
 }
 
-const verdicts = new WeakMap<Service, { stamp: object; at: InstantMs; health: ServiceHealth }>();
+const verdicts = new WeakMap<
+  Service,
+  { stamp: object; lacksSteps: boolean; at: InstantMs; health: ServiceHealth }
+>();
 const nextRuns = new WeakMap<Service, { from: InstantMs; at: InstantMs | null }>();
 
 /** Returns the verdicts by service ID. */
@@ -68,7 +72,10 @@ export function* assessServices(
 export function* assessService(service: Service, view: View, now: InstantMs): Steps<ServiceHealth> {
   const stamp = view.table("tasks").stamp("service", service.id);
   const cached = verdicts.get(service);
-  if (cached?.stamp === stamp && Math.abs(now - cached.at) < cacheMs) return cached.health;
+  // A restore changes neither the service nor its tasks, and users ask right after it.
+  const lacksSteps = findMissingPreparation(service, view)?.volume.state === "ready";
+  const isCurrent = cached?.stamp === stamp && cached.lacksSteps === lacksSteps;
+  if (isCurrent && Math.abs(now - cached.at) < cacheMs) return cached.health;
   const survey = yield* surveyTasks(service, view, now);
   const { mode } = service.spec;
   const isScheduleOff = stackExpires(view, getStack(service.spec.labels));
@@ -110,7 +117,7 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
     skippedRuns,
     nextRunAt,
   };
-  verdicts.set(service, { stamp, at: now, health });
+  verdicts.set(service, { stamp, lacksSteps, at: now, health });
   return health;
 }
 

@@ -67,6 +67,15 @@ describe("a snapshot from before a migration", () => {
     },
   );
 
+  test("is explained as soon as the restore has ended, although verdicts are cached", async () => {
+    const { swarm, snapshot } = await migrate();
+    await swarm.restoreSnapshot(snapshot);
+    swarm.setVolume("st_db", { state: "activating" });
+    expect(swarm.health("st_web").state).toBe("healthy");
+    swarm.setVolume("st_db", { state: "ready" });
+    expect(swarm.health("st_web").state).toBe("degraded");
+  });
+
   test("appears in the plan and in the result of the deployment", async () => {
     const { swarm, snapshot, file } = await migrate();
     await swarm.restoreSnapshot(snapshot);
