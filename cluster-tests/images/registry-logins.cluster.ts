@@ -37,7 +37,7 @@ beforeAll(async () => {
   await swarm.make("--engine-opt", `insecure-registry=${host}`);
   await swarm.addresses();
   registry = await startRegistry(swarm, host, "first-password");
-  await docker("import", await busyboxTar(swarm.storage), image);
+  await docker("import", "--change", "VOLUME /data", await busyboxTar(swarm.storage), image);
   await docker("login", "-u", "ci", "-p", "first-password", host);
   await docker("push", image);
   await docker("logout", host);
@@ -93,6 +93,18 @@ test("a node that joins after a password change pulls with the new login, and no
   expect(JSON.stringify(visible)).not.toContain("-password");
   const found = await run("grep", ["-rlaE", "(first|second)-password", path("machines")]);
   expect(found.out).toBe("");
+});
+
+test("a project gets a volume for the VOLUME of a private image, once the swarm can read it", async () => {
+  const file = path("compose.yaml");
+  await writeFile(file, JSON.stringify({ services: { app: { image } } }));
+  const plan = async () => {
+    const { out, err } = await shoal("", "stack", "plan", "--format", "json", "-f", file, "shop");
+    return out + err;
+  };
+  expect(await plan()).toContain(`the configuration of image ${image} could not be read`);
+  await login("first-password");
+  expect(await plan()).toContain("shop_image-volume.app.data-");
 });
 
 test("a refused login of the stack is followed by the swarm's credential helper", async () => {

@@ -181,7 +181,9 @@ test("a running task passes on its anonymous volume and its host name", options,
 function initializing(script: string) {
   const start = `[ -e /db/version ] || { touch /db/version; ${script}; }; touch /up; exec sleep 1d`;
   const healthcheck = { test: ["CMD", "test", "-e", "/up"], interval: "200ms", retries: 2 };
-  const db = { ...base, command: ["sh", "-ec", start], volumes: ["db:/db"], healthcheck };
+  // The advice must also work while the task is still stopping.
+  const keys = { command: ["sh", "-ec", start], stop_grace_period: "2s", healthcheck };
+  const db = { ...base, ...keys, volumes: ["db:/db"] };
   return { "compose.yaml": { services: { db }, volumes: { db: null } } };
 }
 

@@ -1,10 +1,14 @@
 /** Keeps the image volumes and the host name of a project's service through a rollback. */
+
 import { usesCanaryLabels } from "../../model/canary.ts";
+import { readOwnNames } from "../../model/etc-entries.ts";
 import { findMountAt, isImageVolume } from "../../model/image-volumes.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
-import type { ContainerSpec } from "../../model/task.ts";
+import type { ContainerSpec, Mount } from "../../model/task.ts";
 import { isGeneratedHostname } from "../../model/task-hostname.ts";
+import { writtenMounts } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";
+import { findVolume } from "./task-volumes.ts";
 
 /**
  * Returns `earlier` with the service's kept state, if it was stored before the service had any. It
@@ -30,6 +34,23 @@ export function withKeptState<S extends ServiceSpec>(view: View, service: Servic
   const isKept = !container.hostname && isGeneratedHostname(current.hostname);
   const hostname = isKept ? current.hostname : container.hostname;
   return { ...earlier, task: { ...earlier.task, container: { ...container, mounts, hostname } } };
+}
+
+/** Gives a project's service that is created again the host name under which its volume was written. */
+export function withRecordedHostname<S extends ServiceSpec>(view: View, spec: S): S {
+  const { container } = spec.task;
+  const isProject = container.hosts.some((line) => readOwnNames(line) !== null);
+  if (!isProject || container.hostname) return spec;
+  const [hostname] = listRecordedHostnames(view, writtenMounts(container));
+  if (hostname === undefined) return spec;
+  return { ...spec, task: { ...spec.task, container: { ...container, hostname } } };
+}
+
+export function listRecordedHostnames(view: View, mounts: readonly Mount[]): string[] {
+  return mounts.flatMap(({ source, target }) => {
+    const name = (source ?? "").replaceAll("{{.Task.Slot}}", "1");
+    return findVolume(view, name)?.hostnames?.[target] ?? [];
+  });
 }
 
 function hasKeptState({ hostname, mounts }: ContainerSpec): boolean {

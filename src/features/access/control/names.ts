@@ -8,6 +8,7 @@ import { isShortName } from "../../../model/scoped-names.ts";
 import type { Service } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { Mount } from "../../../model/task.ts";
+import { isGeneratedHostname } from "../../../model/task-hostname.ts";
 import type { View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { findListedCopies } from "../../volumes/control/node-lists.ts";
@@ -219,7 +220,10 @@ export function recordScopedNetworks(
 ): Pick<Service, "scopedNetworks"> {
   if (writer === null || !managersHaveLevel(view, featureLevels.teams)) return {};
   const networks = view.table("networks");
-  const isSameHostname = before?.spec.task.container.hostname === task.container.hostname;
+  const [earlier, { hostname }] = [before?.spec.task.container.hostname, task.container];
+  // The host name that the managers add to a project is not the user's change.
+  const isSameHostname =
+    earlier === hostname || (earlier === null && isGeneratedHostname(hostname));
   const added = task.networks.flatMap(({ target, aliases }) => {
     const network = networks.get(target);
     if (network === undefined || ownsLabels(writer, network.spec.labels)) return [];

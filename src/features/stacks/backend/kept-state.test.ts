@@ -3,11 +3,14 @@
 import { describe, expect, test } from "vitest";
 import { mayBeRunning } from "../../../manager/common/exclusive.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
+import { testDescription } from "../../../manager/testing/rows.ts";
+import { currentLevel } from "../../../model/feature-level.ts";
 import { anonymousVolumeName } from "../../../model/image-volumes.ts";
 import type { Task } from "../../../model/task.ts";
 import { taskContainerId } from "../../../model/task-container-id.ts";
 import { taskError } from "../../../model/task-reason.ts";
-import { updateRow } from "../../../store/actions.ts";
+import { removeRow, updateRow } from "../../../store/actions.ts";
+import { planRemoval } from "../../volumes/control/removal.ts";
 import { getHostname, ProjectFixture } from "./testing/project-fixture.ts";
 import { defineStack, noOptions, planOptions } from "./testing/stack-fixture.ts";
 
@@ -181,6 +184,47 @@ describe("a volume of the image", () => {
   );
 });
 
+test("a service with an empty volume leaves a node that cannot start its task", async () => {
+  const stack = new ProjectFixture();
+  await stack.deployProject(file());
+  const [task] = stack.running("st_db") as [Task];
+  const volume = findVolume(stack.cluster.store.view(), "st_image-volume.db.data-1");
+  if (volume) stack.cluster.proposer.commit([updateRow("volumes", volume, { isEmpty: true })]);
+  const conditions = [{ kind: "disk-full", effect: "block", message: "the disk is full" }] as const;
+  const description = testDescription({ hostname: "full", featureLevel: currentLevel, conditions });
+  stack.cluster.setNode(task.nodeId ?? "", { description });
+  await crash(stack, "st_db");
+  expect(stack.running("st_db").map(({ nodeId }) => nodeId === task.nodeId)).toEqual([false]);
+});
+
+test("a rollback that stops a first start names its volume, until that is removed", async () => {
+  const stack = new ProjectFixture();
+  const { cluster, backend } = stack;
+  await stack.deployProject(file("", "web", "app"));
+  cluster.plan = {
+    ...cluster.plan,
+    startMs: ({ serviceName }) => (serviceName === "st_db" ? 3_600_000 : 50),
+  };
+  const next = stack.defineProject(`services: {web: {image: app}, db: {image: "db:1"}}`);
+  await backend.stacks.deploy(next, { ...noOptions, atomic: { wantsBackup: false } });
+  await stack.settle();
+  const task = stack.liveTasks().find(({ serviceName }) => serviceName === "st_db") as Task;
+  const name = "st_image-volume.db.data-1";
+  cluster.proposer.commit([
+    updateRow("tasks", task, { status: { ...task.status, newVolumes: [name] } }),
+  ]);
+  await cluster.clock.advance(15 * 60_000);
+  const readAdvice = async () => (await backend.stacks.history("st"))[1]?.VolumeAdvice;
+  expect(await readAdvice()).toContain(`run "shoal volume rm --force ${name}", and deploy again`);
+  const { volume } = planRemoval(
+    cluster.store.view(),
+    { name, node: null, isForced: true },
+    () => true,
+  );
+  if (volume) cluster.proposer.commit([removeRow("volumes", volume)]);
+  expect(await readAdvice()).toBeUndefined();
+});
+
 describe("a host name", () => {
   test("follows a named volume through a rename and a removal of the service", async () => {
     const stack = new ProjectFixture();
@@ -192,6 +236,15 @@ describe("a host name", () => {
     await stack.backend.services.remove("st_mq");
     await stack.deployProject(file(named, "broker"));
     expect(stack.describe("st_broker")).toEqual(expected);
+  });
+
+  test("returns with a service of an earlier release whose rename has failed", async () => {
+    const stack = new ProjectFixture();
+    const keys = `${named}, extra_hosts: ['db:container-address']`;
+    await stack.deploy(file(keys));
+    const [task] = stack.running("st_db") as [Task];
+    await stack.deployProject(file(`${keys}, environment: {CRASH: x}`, "mq"), { prune: true });
+    expect(stack.describe("st_db")).toEqual([`${taskContainerId(task.id).slice(0, 12)} st_data`]);
   });
 
   test("differs between services that share a volume, and yields to the file's", async () => {
@@ -315,6 +368,14 @@ describe("a service of an earlier release", () => {
     expect(stack.describe("st_db")).toEqual(expected);
     const foreign = `services: {db: {image: app, volumes: ['other:/x']}}\nvolumes: {other: {name: ${"a".repeat(64)}}}`;
     await expect(stack.deployProject(foreign, { backend })).rejects.toThrow("must begin with st_");
+  });
+
+  test("has an export that changes nothing", async () => {
+    const stack = new ProjectFixture();
+    await stack.deploy(file());
+    await stack.deployProject(file(changed));
+    const { File } = await stack.backend.stacks.file("st", true);
+    expect((await stack.plan(File)).HasChanges).toBe(false);
   });
 
   test("is told that a rename as its first change leaves the data", async () => {

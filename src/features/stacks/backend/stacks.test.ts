@@ -188,7 +188,9 @@ describe("a plan", () => {
   ])("reports data that is left behind: %j", async (file, expected) => {
     const swarm = new StackFixture();
     await swarm.deploy(onNode("n1", "data"));
-    expect(warnings(await swarm.plan(file))).toEqual(expected.map(expect.stringContaining));
+    expect(warnings(await swarm.plan(file))).toEqual(
+      expected.map((text) => expect.stringContaining(text)),
+    );
   });
 
   test.each([

@@ -4,7 +4,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findRemovedFile, withCurrentFileNames } from "../../../manager/common/file-names.ts";
-import { withKeptState } from "../../../manager/common/kept-state.ts";
+import { withKeptState, withRecordedHostname } from "../../../manager/common/kept-state.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
@@ -154,7 +154,10 @@ export function readArchivedSpec(
   const file = findRemovedFile(archived, view);
   const [service] = view.table("services").by("name", archived.name.toLowerCase());
   if (file === null) {
-    return withCurrentFileNames(view, service ? withKeptState(view, service, archived) : archived);
+    const kept = service
+      ? withKeptState(view, service, archived)
+      : withRecordedHostname(view, archived);
+    return withCurrentFileNames(view, kept);
   }
   throw failure(
     "failed-precondition",

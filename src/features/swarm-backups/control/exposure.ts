@@ -10,6 +10,7 @@ import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { findSecret } from "../../volumes/control/backups/jobs.ts";
 import { formatSecretOption } from "../../volumes/control/backups/last-backup.ts";
+import { isDispensable } from "../../volumes/control/empty-volumes.ts";
 import { isDirectoryRepository } from "../../volumes/model/backup-repository.ts";
 import { findLastBackup, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { listedExposuresMax } from "../model/limits.ts";
@@ -66,7 +67,7 @@ function* listVolumes(view: View): Steps<readonly ExposureJson[]> {
   const lost = new Set(listVolumesWithLostBackup(view));
   yield* eachInSteps(view.table("volumes").all(), (volume) => {
     if (volume.keptFrom !== undefined || volume.state === "unplaced") return;
-    if (stackExpires(view, volume.stack)) return;
+    if (stackExpires(view, volume.stack) || isDispensable(volume)) return;
     exposures.push(describeVolume(volume, lost.has(volume.name), view));
   });
   const ordinary = new Set<string>();

@@ -1,9 +1,11 @@
 /** Lets a service fail over whose only volumes are those of its image, and are empty. */
+
 import type { Random } from "../../../lib/random.ts";
-import { taskVolumes } from "../../../manager/common/task-volumes.ts";
+import { isOnNode, taskVolumes } from "../../../manager/common/task-volumes.ts";
 import { isImageVolumeName } from "../../../model/image-volumes.ts";
 import { isSticky } from "../../../model/placement-labels.ts";
 import type { Task } from "../../../model/task.ts";
+import { involvesBlockedNode } from "../../../model/task-reason.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
@@ -20,8 +22,11 @@ export function resetEmptyVolume(
   view: View,
   random: Random,
 ): Action | null {
-  if (!isDispensable(volume) || !isLost(volume, view)) return null;
+  if (!isDispensable(volume)) return null;
   const waiting = users.filter(({ status }) => status.state === "pending");
+  const isBlocked =
+    waiting.some(({ status }) => involvesBlockedNode(status)) && !users.some(isOnNode);
+  if (!isLost(volume, view) && !(isBlocked && volume.state === "ready")) return null;
   const canLeave = (task: Task) => {
     const service = view.table("services").get(task.serviceId);
     const isFree = (other: ManagedVolume) => other.nodeId === null || isDispensable(other);
@@ -36,7 +41,8 @@ export function resetEmptyVolume(
   return updateRow("volumes", volume, changes);
 }
 
-function isDispensable({ isEmpty, name, labels, backup }: ManagedVolume): boolean {
+/** Returns true for a volume whose loss keeps no service from starting. */
+export function isDispensable({ isEmpty, name, labels, backup }: ManagedVolume): boolean {
   return isEmpty === true && isImageVolumeName(name) && followsTasks(labels) && !backup?.last;
 }
 

@@ -2,7 +2,7 @@
  * Chooses the host name of a project's service. Programs such as RabbitMQ name their data after it,
  * so it follows the data, and not the name of the service.
  */
-import { findVolume } from "../../../../manager/common/task-volumes.ts";
+import { listRecordedHostnames } from "../../../../manager/common/kept-state.ts";
 import { readLabel, shoalLabels } from "../../../../model/labels.ts";
 import type { Service, ServiceSpec } from "../../../../model/service.ts";
 import { formatSlotTemplate, inheritedSlotsMax } from "../../../../model/slot-template.ts";
@@ -40,16 +40,12 @@ export function chooseHostname(
   isTaken: (hostname: string) => boolean,
 ): string {
   const data = listDataMounts(spec.task);
-  const recorded = data.flatMap(({ source, target }) => {
-    const name = (source ?? "").replaceAll("{{.Task.Slot}}", "1");
-    return findVolume(view, name)?.hostnames?.[target] ?? [];
-  });
   const inherited = new Map(data.length === 0 ? [] : listDefaultNames(view, earlier));
   const format = (name: string, scope: string) =>
     formatSlotTemplate({ base: toHostnameBase(name, scope), inherited });
   const candidates = [
     ...[findStoredHostname(spec, earlier) ?? []].flat(),
-    ...recorded,
+    ...listRecordedHostnames(view, data),
     ...data.flatMap(({ source, target }) =>
       source?.startsWith("{{") ? [] : format((source ?? "").split("{{")[0] ?? "", target),
     ),
