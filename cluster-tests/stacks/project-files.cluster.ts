@@ -171,6 +171,7 @@ test("a running task passes on its anonymous volume and its host name", options,
   await shell("old_mq", "echo mine > /state/$(hostname)");
   await deploy("old", { "compose.yaml": { services: { mq: { ...mq, restart: "always" } } } });
   await crash("old_mq");
+  await swarm.docker((await findTask("old_mq")).machine, "system", "prune", "-f", "--volumes");
   expect(await shell("old_mq", "cat /state/$(hostname)")).toBe("mine");
   await volumes.shoal("node", "drain", "--wait", (await findTask("old_mq")).machine);
   expect(await shell("old_mq", "cat /state/$(hostname)")).toBe("mine");

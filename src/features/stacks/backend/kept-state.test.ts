@@ -9,7 +9,7 @@ import { anonymousVolumeName } from "../../../model/image-volumes.ts";
 import type { Task } from "../../../model/task.ts";
 import { taskContainerId } from "../../../model/task-container-id.ts";
 import { taskError } from "../../../model/task-reason.ts";
-import { removeRow, updateRow } from "../../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import { planRemoval } from "../../volumes/control/removal.ts";
 import { getHostname, ProjectFixture } from "./testing/project-fixture.ts";
 import { defineStack, noOptions, planOptions } from "./testing/stack-fixture.ts";
@@ -223,6 +223,27 @@ test("a rollback that stops a first start names its volume, until that is remove
   );
   if (volume) cluster.proposer.commit([removeRow("volumes", volume)]);
   expect(await readAdvice()).toBeUndefined();
+});
+
+test.each([
+  ["PostgreSQL", "failed"],
+  [undefined, "succeeded"],
+])("beside a starting service, a failed first start on %s has %s", async (database, phase) => {
+  const stack = new ProjectFixture();
+  const { cluster, backend } = stack;
+  const project = stack.defineProject(`services: {web: {image: app}, db: {image: "db:1"}}`);
+  await backend.stacks.deploy(project, { ...noOptions, atomic: { wantsBackup: false } });
+  while (stack.running("st_db").length === 0) await cluster.clock.advance(100);
+  const [task] = stack.running("st_db") as [Task];
+  const name = "st_image-volume.db.data-1";
+  const volumes = [{ name, stack: "st", ...(database && { database }) }];
+  const list = { id: task.nodeId ?? "", volumes, isTruncated: false };
+  const status = { ...task.status, state: "failed", exitCode: 3, newVolumes: [name] } as const;
+  cluster.proposer.commit([insertRow("nodeVolumes", list), updateRow("tasks", task, { status })]);
+  await cluster.clock.advance(5 * 60_000);
+  const [revision] = await backend.stacks.history("st");
+  expect(revision?.Rollout?.Phase).toBe(phase);
+  expect(revision?.VolumeAdvice).toContain(`"shoal service rm st_db" and "shoal volume rm --force`);
 });
 
 describe("a host name", () => {

@@ -19,6 +19,7 @@ import { isTerminal } from "../../../../model/task-state.ts";
 import { findHoldReason, toFailureCause } from "../../../../model/update-reason.ts";
 import { findFailedCopy } from "../../../volumes/control/initial-copies/state.ts";
 import { type RolloutFailure, stableMsMin } from "../../model/rollout.ts";
+import { hasFailedInitialization } from "../kept-state/first-start.ts";
 import { judgeCurrentSpec } from "../service-outcome.ts";
 import type { PhaseResult, RolloutContext } from "./context.ts";
 
@@ -34,7 +35,8 @@ export function judgeService(context: RolloutContext, service: Service): PhaseRe
   const fail = (clause: string, error?: string | null) =>
     describeFailure(context, service, clause, error ?? undefined);
   if (release?.phase === "failed") return fail(release.failure ?? "its release has failed");
-  const isChanged = service.specVersion > (revision.meta.createdVersion ?? 0);
+  const since = revision.meta.createdVersion ?? 0;
+  const isChanged = service.specVersion > since;
   if (status && (status.state === "paused" || (status.state.startsWith("rollback") && isChanged))) {
     return fail(status.message, status.wasHeld ? undefined : status.failure);
   }
@@ -59,6 +61,13 @@ export function judgeService(context: RolloutContext, service: Service): PhaseRe
     // A global job has no tasks until the orchestrator has seen it.
     const hasEnded = tasks.length > 0 && runEndedAt(service, view) !== null;
     return hasFailed || hasEnded ? fail("the job has failed") : "waiting";
+  }
+  if (
+    tasks.some(
+      (task) => (task.meta.createdVersion ?? 0) > since && hasFailedInitialization(view, task),
+    )
+  ) {
+    return fail("the first start of its database has failed");
   }
   const outcome = judgeCurrentSpec(view, service, now);
   const hasExited = (task: Task) => isOwnFailure(task) || task.status.state === "complete";

@@ -1,4 +1,5 @@
 /** Finds the volumes whose initialization a deployment has left unfinished. */
+import { findDatabase } from "../../../../manager/common/databases.ts";
 import { findVolume, servicesUsing } from "../../../../manager/common/task-volumes.ts";
 import { adviseOnFirstStart } from "../../../../model/first-start.ts";
 import type { Task } from "../../../../model/task.ts";
@@ -9,6 +10,12 @@ import type { StackRevision } from "../../model/revision.ts";
 import type { RolloutFailure } from "../../model/rollout.ts";
 
 const namedVolumesMax = 10;
+
+/** The next task of such a database skips the initialization, and looks healthy. */
+export function hasFailedInitialization(view: View, { status }: Task): boolean {
+  const isDatabase = (name: string) => findDatabase(name, view) !== null;
+  return status.state === "failed" && status.newVolumes?.some(isDatabase) === true;
+}
 
 /** Includes the first starts that are still in progress, because the rollback stops them. */
 export function findUnfinishedVolumes(

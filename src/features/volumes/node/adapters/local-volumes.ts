@@ -10,7 +10,7 @@ import type { Clock } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
 import type { Log } from "../../../../lib/log.ts";
 import type { Container } from "../../../../model/container.ts";
-import { isVolumeName, type Volume } from "../../../../model/volume.ts";
+import { anonymousLabel, isVolumeName, type Volume } from "../../../../model/volume.ts";
 import { isManagedLabel } from "../../../../model/volume-declarations.ts";
 import type { HolderAssignment, OldAssignment, VolumeProbe } from "../../../../wire/volumes.ts";
 import { asKeptCopy, keptCopyName } from "../../model/kept-copy.ts";
@@ -286,7 +286,10 @@ export class LocalVolumes {
 function withAssignment(volume: Volume, assignment: HolderAssignment): Volume {
   const { name, copyId, state, history } = assignment;
   const labels = Object.fromEntries([
-    ...Object.entries(volume.labels).filter(([key]) => !isManagedLabel(key)),
+    // A task's anonymous volume that a project keeps has a name like any other from now on.
+    ...Object.entries(volume.labels).filter(
+      ([key]) => !isManagedLabel(key) && key !== anonymousLabel,
+    ),
     ...Object.entries(assignment.labels).filter(([key]) => isManagedLabel(key)),
   ]);
   const stored = state === "adopting" ? volume.history?.lineage : undefined;
