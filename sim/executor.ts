@@ -30,6 +30,7 @@ export const noTaskChaos: TaskChaos = {
 };
 
 interface Container {
+  readonly taskId: string;
   /** True for a job task, which exits on its own. */
   readonly completes: boolean;
   state: "created" | "running" | "exited";
@@ -63,6 +64,7 @@ export class SimMachineExecutor {
   onStart: (taskId: string) => void = () => {};
   /** Called when the process of a job has done its work. It returns the exit code. */
   onComplete: (taskId: string) => number = () => 0;
+  onExit: (taskId: string) => void = () => {};
   onLeaseExpired: () => void = () => {};
   /** The rate of the clock that measures leases, relative to simulated time. */
   clockRate = 1;
@@ -135,6 +137,7 @@ export class SimMachineExecutor {
         step("create", () => {
           if (!this.#containers.has(task.id)) {
             this.#containers.set(task.id, {
+              taskId: task.id,
               completes: task.jobIteration !== undefined,
               state: "created",
               exit: null,
@@ -228,6 +231,7 @@ export class SimMachineExecutor {
   #markExited(container: Container, exitCode: number, isExitCodeKnown: boolean): void {
     const finishedAt: InstantMs = this.#world.now();
     container.state = "exited";
+    this.onExit(container.taskId);
     const exit = { exitCode, known: isExitCodeKnown, oomKilled: false, finishedAt, error: "" };
     container.exit = container.lease?.hasExpired
       ? { ...exit, error: leaseExpiredError, leaseExpired: true }

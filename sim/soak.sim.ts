@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { EpisodeResult } from "../soak/episode.ts";
 import { describeFailure } from "../soak/report.ts";
-import { runSimulatedEpisode, simulatedSteps } from "../soak/simulator/episode.ts";
+import { runSimulatedEpisode, simulatedEdits, simulatedSteps } from "../soak/simulator/episode.ts";
 
 const countMax = 6;
 const runEpisode = (seed: number) =>
@@ -26,4 +26,12 @@ test.each([7, 24])("the operator of seed %i finds no broken promise", async (see
 test("the same seed gives the same transcript twice", async () => {
   const first = await runOnce(24);
   expect(await runEpisode(24)).toEqual(first);
+});
+
+/** The first seed renames the database's service, the second its volume, and the third forgets a file. */
+test.each([24, 9, 13])("the edits of seed %i break no promise", async (seed) => {
+  const result = await runSimulatedEpisode({ seed, focus: "edits", steps: simulatedEdits });
+  expect(describeFailure(result, "script/soak --simulator --focus edits")).toBe("");
+  expect(result.steps).toHaveLength(simulatedEdits.countMax);
+  expect(result.counts.rows).toBeGreaterThan(0);
 });

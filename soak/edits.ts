@@ -24,6 +24,7 @@ export const allThemes = [
   "releases",
   "projects",
   "previews",
+  "edits",
 ] as const;
 export type Theme = (typeof allThemes)[number];
 

@@ -3,15 +3,16 @@
  * the operator takes steps that it draws from a seed, or that it replays from a list.
  */
 import { createRandom, type SimRandom } from "../sim/random.ts";
-import { startClients } from "./clients.ts";
+import { startClients, startEditClients } from "./clients.ts";
 import { allThemes, type Theme } from "./edits.ts";
-import { setUp, tearDown } from "./household.ts";
+import { removeEverything, setUp, tearDown } from "./household.ts";
 import { Operator, StepSkipped } from "./operator.ts";
 import { BrokenPromise, type PromiseName } from "./promises.ts";
 import type { Site } from "./site.ts";
 import type { SwarmState } from "./state.ts";
 import { verbs } from "./verbs/all.ts";
 import { disasterVerbs } from "./verbs/disasters.ts";
+import { checkAllDatabases, deployFirstVersion } from "./verbs/edits.ts";
 import type { Situation, Verb } from "./verbs/verb.ts";
 
 /** A step draws its details from its own seed, so it stays the same when others are left out. */
@@ -25,7 +26,7 @@ export interface EpisodeOptions {
   readonly seed: number;
   /** The steps to replay, or the limits for drawing new ones. */
   readonly steps: readonly Step[] | { readonly countMax: number; readonly durationMs: number };
-  /** A theme that the episode uses whatever its seed is. */
+  /** A theme that the episode uses whatever its seed is. Only this gives it the theme `edits`, and then no other. */
   readonly focus?: Theme | undefined;
   /** If true, a disaster follows the drawn steps. Consecutive seeds get different disasters. */
   readonly hasDisaster?: boolean | undefined;
@@ -79,7 +80,13 @@ export class Episode {
         ? createRandom(options.seed, theme)
         : this.#random
       ).chance(600);
-    const themes = new Set(allThemes.filter((theme) => isDrawn(theme) || theme === options.focus));
+    const themes = new Set<Theme>(
+      options.focus === "edits"
+        ? ["edits"]
+        : allThemes.filter(
+            (theme) => theme !== "edits" && (isDrawn(theme) || theme === options.focus),
+          ),
+    );
     if (site.isSimulated || site.isEarlierBuild) themes.delete("projects");
     if (site.isEarlierBuild) themes.delete("previews");
     // An earlier build may accept the labels of routes without serving them.
@@ -90,12 +97,16 @@ export class Episode {
 
   async run(): Promise<EpisodeResult> {
     const [operator, random, { steps }] = [this.#operator, this.#random, this.#options];
-    const stopClients = startClients(operator);
+    const isEditing = operator.themes.has("edits");
+    const stopClients = (isEditing ? startEditClients : startClients)(operator);
     try {
-      await setUp(operator, random.fork("setup"));
+      await (isEditing ? deployFirstVersion : setUp)(operator, random.fork("setup"));
       if ("countMax" in steps) await this.#improvise(random.fork("steps"), steps);
       else for (const step of steps) await this.#take(step, await operator.look());
-      if (!endsWithDisaster(this.#taken)) await tearDown(operator);
+      if (isEditing) {
+        await checkAllDatabases(operator);
+        await removeEverything(operator);
+      } else if (!endsWithDisaster(this.#taken)) await tearDown(operator);
       return this.conclude(null);
     } catch (error) {
       if (!(error instanceof BrokenPromise)) throw error;
@@ -106,10 +117,10 @@ export class Episode {
   }
 
   conclude(broken: BrokenPromise | null): EpisodeResult {
-    const { commandCount, books, projects, requests, transcript } = this.#operator;
+    const { commandCount, books, projects, edits, requests, transcript } = this.#operator;
     const counts = {
       commands: commandCount,
-      rows: [...books, ...Object.values(projects)].reduce(
+      rows: [...books, ...Object.values(projects), edits].reduce(
         (sum, { ledger }) => sum + ledger.acknowledgedCount,
         0,
       ),
@@ -182,7 +193,10 @@ export class Episode {
         // The swarm was not ready for the disaster, so the episode ends as any other.
         this.#taken.pop();
       }
-      const isHarmless = error instanceof BrokenPromise && !lastingPromises.includes(error.promise);
+      const isHarmless =
+        error instanceof BrokenPromise &&
+        !lastingPromises.includes(error.promise) &&
+        verb.theme !== "edits";
       if (isHarmless && onBroken !== undefined) onBroken(this.conclude(error));
       else if (!(error instanceof StepSkipped)) throw error;
     }
@@ -196,6 +210,6 @@ export class Episode {
 
 function weigh(verb: Verb, situation: Situation): number {
   const { themes, site } = situation.operator;
-  if (verb.theme !== undefined && !themes.has(verb.theme)) return 0;
+  if (verb.theme === undefined ? themes.has("edits") : !themes.has(verb.theme)) return 0;
   return verb.needsRealNodes && site.isSimulated ? 0 : verb.weight(situation);
 }

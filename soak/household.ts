@@ -60,13 +60,21 @@ export async function tearDown(operator: Operator): Promise<void> {
   for (const { user } of deployers) await operator.must("root", `shoal user rm ${user}`);
   if (operator.themes.has("projects"))
     await operator.must("root", `shoal user rm ${projectDeployer.user}`);
+  await removeEverything(operator, () => removeReceivers(operator));
+}
+
+/** Removes the swarm's objects, does the `next` work, and checks that the nodes hold nothing. */
+export async function removeEverything(
+  operator: Operator,
+  next: () => Promise<void> = async () => {},
+): Promise<void> {
   await operator.expect(
     "leftovers",
     "an object cannot be removed",
     () => removeObjects(operator),
     removalMsMax,
   );
-  await removeReceivers(operator);
+  await next();
   const findLeftovers = async (state: SwarmState) => {
     // The former data of a removed volume may be listed as a kept copy only now.
     if (state.volumes.length > 0) await removeObjects(operator);

@@ -4,12 +4,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { runMain } from "../cluster-tests/lib/run-main.ts";
-import { allThemes } from "./edits.ts";
+import { allThemes, type Theme } from "./edits.ts";
 import { type EpisodeOptions, type EpisodeResult, parseSteps, type Step } from "./episode.ts";
 import { NodeSoak } from "./nodes/soak.ts";
 import { describeFailure, Tally } from "./report.ts";
 import { shrink } from "./shrink.ts";
-import { runSimulatedEpisode, simulatedSteps } from "./simulator/episode.ts";
+import { runSimulatedEpisode, simulatedEdits, simulatedSteps } from "./simulator/episode.ts";
 
 const usage = `Usage:  script/soak [--minutes N] [--seed S] [--mesh]
         script/soak --simulator [--seeds N] [--seed S]
@@ -22,7 +22,7 @@ A generated operator works on a swarm under faults, and docs/concepts/guarantees
   --seeds N           The number of simulated episodes (default 100)
   --seed S            The seed of the first episode (default: random)
   --steps LIST        Replay these steps of the episode with that seed
-  --focus THEME       Use this theme in every episode, and its verbs more often
+  --focus THEME       Use this theme in every episode, and its verbs more often; with edits, only its verbs
   --disasters         End every episode with a disaster, after only a few steps
   --build COMMIT      Run the programs of an earlier commit on the nodes
   --keep-going        Continue after a broken promise
@@ -37,6 +37,8 @@ const episodeMsMin = 20_000;
 /** One in this many episodes ends with a disaster. It shares no divisor with the number of disasters. */
 const disasterInterval = 5;
 const stepsBeforeDisaster = 4;
+/** Without a focus, one in this many episodes has the theme `edits`. None of them is due for a disaster. */
+const editsInterval = 10;
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
@@ -74,6 +76,8 @@ function readOptions() {
   const focus = allThemes.find((theme) => theme === values.focus);
   if (focus !== values.focus)
     throw new Error(`--focus must be one of ${allThemes.join(", ")}, not "${values.focus}"`);
+  if (focus === "edits" && values.disasters)
+    throw new Error("--focus edits cannot be used with --disasters");
   if (focus === "projects" && (values.simulator || values.build))
     throw new Error("--focus projects cannot be used with --simulator or --build");
   return {
@@ -123,15 +127,18 @@ class Soak {
     say(`soak: the first seed is ${first}`);
     for (let seed = first; ; seed++) {
       const began = Date.now();
+      const isEditing = this.#findFocus(seed) === "edits";
       const limits = isSimulated
-        ? simulatedSteps
+        ? isEditing
+          ? simulatedEdits
+          : simulatedSteps
         : { countMax: Number.POSITIVE_INFINITY, durationMs: Math.min(episodeMs, remainingMs) };
       const drawn = disasters ? { ...limits, countMax: stepsBeforeDisaster } : limits;
       const steps = listed === undefined ? drawn : parseSteps(listed);
       const { last, failures } = await this.#runEpisode({
         seed,
         steps,
-        hasDisaster: disasters || seed % disasterInterval === 0,
+        hasDisaster: disasters || (seed % disasterInterval === 0 && !isEditing),
         onLine: verbose ? say : undefined,
       });
       remainingMs -= Date.now() - began;
@@ -143,8 +150,14 @@ class Soak {
       const isOver = isSimulated ? seed + 1 >= first + seeds : remainingMs < episodeMsMin;
       if (isOver || listed !== undefined || (failures.length > 0 && !keepsGoing)) break;
     }
-    say(`\n${this.#tally.describe(isSimulated)}`);
+    say(`\n${this.#tally.describe(isSimulated, this.#options.focus === "edits")}`);
     return this.#tally.isClean;
+  }
+
+  #findFocus(seed: number): Theme | undefined {
+    const { focus, disasters, build } = this.#options;
+    const isDue = seed % editsInterval === editsInterval - 1 && !disasters && !build;
+    return focus ?? (isDue ? "edits" : undefined);
   }
 
   async #runEpisode(episode: EpisodeOptions) {
@@ -152,7 +165,7 @@ class Soak {
     const onBroken = this.#options["keep-going"]
       ? (result: EpisodeResult) => void failures.push(result)
       : undefined;
-    const { focus } = this.#options;
+    const focus = this.#findFocus(episode.seed);
     const last = this.#options.simulator
       ? await runSimulatedEpisode({ ...episode, focus, onBroken })
       : await this.#nodes.run(

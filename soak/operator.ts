@@ -3,6 +3,7 @@
  * transcript and applies the judges that hold for all commands.
  */
 import { StackBook } from "./book.ts";
+import { EditBook } from "./compose/book.ts";
 import type { Theme } from "./edits.ts";
 import { AlertJudge } from "./judges/alerts.ts";
 import { HealingJudge } from "./judges/healing.ts";
@@ -25,6 +26,7 @@ export interface RunOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** The reasons for which a healthy swarm may refuse a command that `must` runs. */
   readonly unless?: RegExp | undefined;
+  readonly wantsPreamble?: boolean;
 }
 
 /** Ends a step that the swarm's state or an earlier build does not allow. */
@@ -43,6 +45,7 @@ export class Operator {
     deployer: new ProjectBook(projectDeployer),
     admin: new ProjectBook(projectAdmin),
   };
+  readonly edits: EditBook = new EditBook();
   readonly requests: RequestJudge = new RequestJudge();
   readonly alerts: AlertJudge;
   readonly runs: RunJudge;
@@ -111,7 +114,7 @@ export class Operator {
   async run(user: string, line: string, options: RunOptions = {}): Promise<Outcome> {
     const book = this.books.find(({ team }) => team.user === user && user !== "root");
     const before = book && (await this.#listServices());
-    const { input, directory, env, node = this.manager() } = options;
+    const { input, directory, env, wantsPreamble, node = this.manager() } = options;
     const limitMs = this.isDisturbed ? disturbedCommandMsMax : commandMsMax;
     const words = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
     const document = input === undefined ? "" : ` <<'EOF'\n${input.trimEnd()}\nEOF`;
@@ -122,7 +125,8 @@ export class Operator {
     if (line.startsWith("shoal service abort "))
       this.alerts.noteAbort(words.at(-1) ?? "", this.site.now());
     const timeoutMs = options.timeoutMs ?? limitMs;
-    const outcome = await this.site.run({ user, node, words, input, directory, env, timeoutMs });
+    const call = { user, node, words, input, directory, env, timeoutMs, wantsPreamble };
+    const outcome = await this.site.run(call);
     if (outcome.code !== 0) this.note(`# exit ${outcome.code}: ${lastLine(outcome)}`);
     if (this.site.isEarlierBuild && /unknown (command|flag)/.test(outcome.err)) {
       throw new StepSkipped();
@@ -258,7 +262,7 @@ export function isReading(line: string): boolean {
   return verbs.test(line) || /--dry-run|--status/.test(line) || line.endsWith(" http ca");
 }
 
-function lastLine({ out, err }: Outcome): string {
+export function lastLine({ out, err }: Outcome): string {
   const lines = (err.trim() || out.trim()).split("\n");
   return lines.findLast((line) => /error/i.test(line)) ?? lines.at(-1) ?? "";
 }
@@ -272,6 +276,6 @@ export function commandName(line: string): string {
 export function generalize(message: string): string {
   return message
     .replace(/^.*Error response from daemon: /, "")
-    .replace(/\b(shop|blog|wiki|desk|dana\b|ana\b|ben\b|soak-)[\w.-]*|\b\w*\d\w*\b/g, "_")
+    .replace(/\b(shop|blog|wiki|desk|mart|dana\b|ana\b|ben\b|soak-)[\w.-]*|\b\w*\d\w*\b/g, "_")
     .slice(0, 100);
 }

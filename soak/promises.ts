@@ -2,7 +2,10 @@
 
 export const promises = {
   writes: "An acknowledged write is never lost, except by a command that said so.",
-  "one-writer": "A volume with one writer never has two.",
+  edits:
+    "No edit loses an acknowledged row, and each one that hides data or opens a site was announced before the first write.",
+  refusals: "A refused deployment has changed nothing.",
+  "one-writer": "A database, or another volume with one writer, never has two.",
   backups: "A backup that succeeded restores.",
   copies:
     "A copy starts with the data of its source's backup, and no write to it reaches the source.",

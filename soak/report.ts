@@ -47,9 +47,10 @@ export class Tally {
     return earlier === undefined;
   }
 
-  describe(isSimulated: boolean): string {
+  describe(isSimulated: boolean, hasOnlyEdits: boolean): string {
     const { episodes, commands, rows, requests } = this.#counts;
     const unused = verbs
+      .filter(({ theme }) => !hasOnlyEdits || theme === "edits")
       .filter(
         ({ name, needsRealNodes }) =>
           !this.#usedVerbs.has(name) && !(needsRealNodes && isSimulated),

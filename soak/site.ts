@@ -8,6 +8,8 @@ export interface Outcome {
   readonly code: number;
   readonly out: string;
   readonly err: string;
+  /** The warnings before the command's first write, if the call has asked for them. */
+  readonly preamble?: string;
 }
 
 export interface Call {
@@ -22,6 +24,8 @@ export interface Call {
   /** Variables that replace those of the user. */
   readonly env?: Readonly<Record<string, string>> | undefined;
   readonly timeoutMs: number;
+  /** To learn the order of the lines, real nodes then return the whole output as both `out` and `err`. */
+  readonly wantsPreamble?: boolean | undefined;
 }
 
 /** The exit code of a command that was killed at its time limit. */
@@ -57,6 +61,19 @@ export interface Page {
   readonly body: string;
   /** The serial number of the site's certificate, or null without TLS. */
   readonly serial: string | null;
+}
+
+/** What a PostgreSQL server says about a row that it has committed. The times are its own. */
+export interface Acknowledgement {
+  /** Identifies the data, which keeps it when it moves or gets another server. */
+  readonly database: string;
+  readonly startedAt: number;
+  readonly writtenAt: number;
+}
+
+export interface Table {
+  readonly database: string;
+  readonly rows: readonly string[];
 }
 
 export interface LoginProviders {
@@ -116,6 +133,9 @@ export interface Site {
   provideFolder(name: string, files: Readonly<Record<string, string>>): Promise<string>;
   /** Sends an HTTP request to a published port. Rejects unless it succeeds. */
   request(node: string, port: number, path: string, timeoutMs?: number): Promise<string>;
+  /** Writes to the PostgreSQL server behind a published port. Rejects unless it commits. */
+  insertRow(node: string, port: number, row: string): Promise<Acknowledgement>;
+  readTable(node: string, port: number): Promise<Table>;
   /** Rejects if no response arrives. */
   visit(node: string, visit: Visit): Promise<Page>;
   /** Makes all later visits use new connections. */

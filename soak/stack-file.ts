@@ -23,6 +23,7 @@ export const images = {
   server: "localhost:9/server:1",
   job: "localhost:9/job:1",
   database: "localhost:9/database:1",
+  postgres: "localhost:9/postgres:15",
   missing: "localhost:9/server:typo",
 } as const;
 export const backupSecret = "offsite";

@@ -1,15 +1,18 @@
 /** What the API reports of a swarm, and what the judges conclude from it. */
 import type { PlacedTask } from "./site.ts";
 
+export interface Mount {
+  readonly Type?: string;
+  readonly Source: string;
+  readonly Target?: string;
+  readonly ReadOnly?: boolean;
+  readonly VolumeOptions?: { readonly Labels?: Readonly<Record<string, string>> };
+}
 interface TaskSpec {
   readonly ContainerSpec: {
     readonly Image: string;
     readonly Env?: readonly string[];
-    readonly Mounts?: readonly {
-      readonly Source: string;
-      readonly ReadOnly?: boolean;
-      readonly VolumeOptions?: { readonly Labels?: Readonly<Record<string, string>> };
-    }[];
+    readonly Mounts?: readonly Mount[];
   };
   readonly ForceUpdate?: number;
   readonly Placement?: { readonly Constraints?: readonly string[] };
@@ -32,6 +35,7 @@ export interface Service {
     readonly UpdateConfig?: { readonly Order?: string };
     readonly EndpointSpec?: { readonly Ports?: readonly { readonly PublishedPort?: number }[] };
   };
+  readonly Endpoint?: { readonly Ports?: readonly { readonly PublishedPort?: number }[] };
   readonly UpdateStatus?: { readonly State: string; readonly Message: string };
   readonly JobStatus?: { readonly JobIteration: { readonly Index?: number } };
 }

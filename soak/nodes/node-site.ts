@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { existsSync, writeFileSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { get } from "node:http";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkout, must, programs, run, until } from "../../cluster-tests/lib/command.ts";
@@ -19,9 +19,12 @@ import { startGitHubTokens } from "../../src/features/login/testing/github-token
 import { defaultSocketPath } from "../../src/io/ssh/ssh-destination.ts";
 import { present } from "../../src/lib/assert.ts";
 import { shellQuote } from "../../src/lib/shell-quote.ts";
+import { writeFolder } from "../folder.ts";
 import { Inbox } from "../inbox.ts";
 import { type JournalEntry, journalPath, toJournalEntry } from "../journal.ts";
+import { writePattern } from "../judges/edits.ts";
 import type {
+  Acknowledgement,
   Call,
   DataFile,
   Fault,
@@ -32,12 +35,14 @@ import type {
   PlacedTask,
   Role,
   Site,
+  Table,
   Visit,
 } from "../site.ts";
 import { images } from "../stack-file.ts";
 import { Browser } from "./browser.ts";
 import { listHoldings } from "./holdings.ts";
 import { readHostIds } from "./host-ids.ts";
+import { buildPostgresImage, insertRow, readTable } from "./postgres.ts";
 
 const requestMsMax = 5_000;
 const userPort = 2378;
@@ -228,7 +233,7 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
   now = (): number => Date.now();
   sleep = (durationMs: number): Promise<void> => sleep(durationMs);
 
-  run({
+  async run({
     user,
     node,
     words: [program, ...args],
@@ -236,6 +241,7 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
     directory,
     env: variables,
     timeoutMs,
+    wantsPreamble,
   }: Call): Promise<Outcome> {
     const asUser = {
       DOCKER_HOST: `tcp://${this.#addresses.get(node)}:${userPort}`,
@@ -249,7 +255,10 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
       ...variables,
     };
     const options = { env, timeoutMs, cwd: directory, ...(input !== undefined && { input }) };
-    return run(program === "shoal" ? this.#shoal : "docker", args, options);
+    const path = program === "shoal" ? this.#shoal : "docker";
+    if (!wantsPreamble) return await run(path, args, options);
+    const { code, out } = await run("sh", ["-c", 'exec "$@" 2>&1', "sh", path, ...args], options);
+    return { code, out, err: out, preamble: out.slice(0, writePattern.exec(out)?.index) };
   }
 
   #runAsRoot(node: string, ...words: string[]): Promise<Outcome> {
@@ -273,13 +282,11 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
       else {
         const tar = join(swarm.storage, "busybox.tar");
         const changes = [`LABEL name=${image}`, `ENV JOURNAL=${new URL(this.receiverUrl).host}`];
-        await swarm.docker(
-          node,
-          "import",
-          ...changes.flatMap((line) => ["--change", line]),
-          tar,
-          image,
-        );
+        const words =
+          image === images.postgres
+            ? await buildPostgresImage(swarm.storage)
+            : ["import", ...changes.flatMap((line) => ["--change", line]), tar, image];
+        await swarm.docker(node, ...words);
         await swarm.docker(node, "save", "--output", archive, image);
       }
     }
@@ -321,13 +328,7 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
   };
 
   async provideFolder(name: string, files: Readonly<Record<string, string>>): Promise<string> {
-    const folder = join(this.swarm.storage, "projects", name);
-    await rm(folder, { recursive: true, force: true });
-    for (const [path, content] of Object.entries(files)) {
-      await mkdir(dirname(join(folder, path)), { recursive: true });
-      await writeFile(join(folder, path), content);
-    }
-    return folder;
+    return writeFolder(join(this.swarm.storage, "projects", name), files);
   }
 
   request(
@@ -347,8 +348,20 @@ PATH=/usr/local/sbin:$PATH NO_COLOR=1 ${line}`;
     });
   }
 
+  #addressOf(node: string): string {
+    return present(this.#addresses.get(node), `the address of ${node}`);
+  }
+
+  insertRow(node: string, port: number, row: string): Promise<Acknowledgement> {
+    return insertRow(this.#addressOf(node), port, row);
+  }
+
+  readTable(node: string, port: number): Promise<Table> {
+    return readTable(this.#addressOf(node), port);
+  }
+
   visit(node: string, visit: Visit): Promise<Page> {
-    return this.#browser.visit(present(this.#addresses.get(node), `the address of ${node}`), visit);
+    return this.#browser.visit(this.#addressOf(node), visit);
   }
 
   forgetConnections(): void {

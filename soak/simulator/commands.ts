@@ -14,6 +14,17 @@ const host = "unix:///simulated";
 export const createClient = (agent: Agent): EngineClient =>
   new EngineClient({ kind: "unix", host, path: "/simulated" }, agent);
 
+/** Returns the function that leaves the folder. The command finds no Git, which would run in real time. */
+function enterProject(directory: string): () => void {
+  const [previous, path] = [process.cwd(), process.env["PATH"]];
+  process.chdir(directory);
+  process.env["PATH"] = directory;
+  return () => {
+    process.chdir(previous);
+    process.env["PATH"] = path;
+  };
+}
+
 /** Runs one command at a time. Simulated time may pass only while it waits for a timer or a response. */
 export class CommandRunner {
   readonly #world: World;
@@ -27,7 +38,12 @@ export class CommandRunner {
     return this.#current?.waitCount === 0;
   }
 
-  async run(call: Call, connect: (onWait: (change: number) => void) => Agent): Promise<Outcome> {
+  /** `hasWritten` returns true once the command has changed the swarm. */
+  async run(
+    call: Call,
+    connect: (onWait: (change: number) => void) => Agent,
+    hasWritten: () => boolean,
+  ): Promise<Outcome> {
     const world = this.#world;
     const current = { waitCount: 0 };
     const agent = connect((change) => {
@@ -39,12 +55,14 @@ export class CommandRunner {
       agent.destroy();
     });
     const restoreTimers = this.#simulateTimers(current);
+    const leave = call.directory === undefined ? () => {} : enterProject(call.directory);
     this.#current = current;
     try {
-      const outcome = await this.#execute(call, agent, abort.signal);
+      const outcome = await this.#execute(call, agent, abort.signal, hasWritten);
       return abort.signal.aborted ? { ...outcome, code: timedOutCode } : outcome;
     } finally {
       this.#current = null;
+      leave();
       restoreTimers();
       cancelLimit();
       agent.destroy();
@@ -52,9 +70,10 @@ export class CommandRunner {
   }
 
   async #execute(
-    { words: [, ...args], input = "" }: Call,
+    { words: [, ...args], input = "", wantsPreamble }: Call,
     agent: Agent,
     signal: AbortSignal,
+    hasWritten: () => boolean,
   ): Promise<Outcome> {
     const [kind = "", verb, ...names] = args;
     if ((kind === "secret" && verb !== "update") || kind === "config") {
@@ -71,10 +90,12 @@ export class CommandRunner {
       }
     }
     const texts = { out: "", err: "" };
+    let preamble = "";
     const collect = (name: keyof typeof texts) =>
       new Writable({
         write(chunk, _encoding, done) {
           texts[name] += String(chunk);
+          if (wantsPreamble && name === "err" && !hasWritten()) preamble += String(chunk);
           done();
         },
       });
@@ -87,7 +108,7 @@ export class CommandRunner {
       agent,
     };
     const code = await runShoal(args, terminal, signal);
-    return { code, ...texts };
+    return { code, ...texts, ...(wantsPreamble && { preamble }) };
   }
 
   /** Replaces the timers that the command sets. A timer that is set during a request is the server's. */

@@ -1,5 +1,6 @@
 /** The production API server and backend of a simulated manager, reached without sockets. */
 
+import { createHash } from "node:crypto";
 import { Agent, type ClientRequest, createServer, type Server } from "node:http";
 import type { Socket } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
@@ -24,6 +25,7 @@ import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { uncoveredServiceWarnings } from "../../src/manager/user-namespace-warnings.ts";
 import type { SwarmNode } from "../../src/membership/swarm-node.ts";
+import { listImageVolumes } from "./containers.ts";
 import { createMembership } from "./membership.ts";
 import type { SimNode } from "./node.ts";
 import type { SimRepository } from "./repository.ts";
@@ -48,6 +50,18 @@ const nothing = {
   list: async () => [],
   get: (reference: string) => Promise.reject(failure("not-found", `No such object: ${reference}`)),
 };
+
+const toDigest = (text: string) => `sha256:${createHash("sha256").update(text).digest("hex")}`;
+
+/** Every simulated node has every image, also those with the files of a project. */
+const findLocal: Backend["registry"]["findLocal"] = async (name) => ({
+  descriptor: { mediaType: "", digest: toDigest(name), size: 0 },
+  platforms: [],
+});
+const findVolumes = async (image: string) =>
+  listImageVolumes(image).map((path) => ({ path, content: "none" }));
+const findSources: Backend["sourceImages"]["find"] = async (_stack, queries) =>
+  queries.map(({ digest }) => ({ key: digest, imageId: toDigest(digest), architecture: null }));
 
 export function createSimSwarmNode(cluster: Cluster, { machine }: SimNode): SwarmNode {
   const managerOrNull = () => machine.manager?.manager ?? null;
@@ -119,7 +133,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
       }),
       nodeDisks: partly(),
       images: partly(nothing),
-      registry: partly(),
+      registry: partly({ findLocal, findVolumes }),
       builds: partly(),
       containers: partly(nothing),
       volumes: partly({ get: nothing.get }),
@@ -129,6 +143,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
       audit: partly({ write: () => {} }),
       listRetainedImages: async () => new Set(),
       ...rows,
+      sourceImages: partly({ find: findSources }),
       swarm: {
         ...rows.swarm,
         // The daemon would open real connections to the other managers.
@@ -163,6 +178,8 @@ export class DaemonApi {
       clock,
     });
     this.#server = createServer((request, response) => {
+      // Simulated tasks have no logs, and a command would wait for them in real time.
+      if (/\/(tasks|services)\/[^/]+\/logs\?/.test(request.url ?? "")) return void response.end();
       api.handle(request, response, this.#callers.get(request.socket) ?? { kind: "unix-socket" });
     });
     this.close = () => api.close();

@@ -10,6 +10,7 @@ import type { Site } from "../site.ts";
 import { SimulatedSite } from "./simulated-site.ts";
 
 export const simulatedSteps = { countMax: 30, durationMs: 600_000 } as const;
+export const simulatedEdits = { countMax: 6, durationMs: 600_000 } as const;
 
 export async function runSimulatedEpisode(options: EpisodeOptions): Promise<EpisodeResult> {
   const started: Episode[] = [];

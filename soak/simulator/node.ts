@@ -5,21 +5,21 @@ import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
 import { getStack } from "../../src/features/access/model/user.ts";
 import { Rebooter } from "../../src/features/maintenance/node/rebooter.ts";
-import {
-  findLifetimeConflict,
-  findOwnerConflict,
-} from "../../src/features/volumes/model/volume-owner.ts";
 import { findHolder } from "../../src/features/volumes/node/agent-part.ts";
 import { present } from "../../src/lib/assert.ts";
-import { failure } from "../../src/lib/errors.ts";
+import { errorMessage, failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
+import { dataDirectory } from "../compose/project.ts";
 import type { Inbox } from "../inbox.ts";
 import { type JournalEntry, toJournalEntry } from "../journal.ts";
+import type { Outcome } from "../site.ts";
 import { images } from "../stack-file.ts";
 import { SimAlerts } from "./alerts.ts";
+import { SimContainers } from "./containers.ts";
+import { SimDatabase } from "./database.ts";
 import { SimHost } from "./host.ts";
 import { SimProxy } from "./proxy.ts";
 import type { Files, SimRepository } from "./repository.ts";
@@ -31,6 +31,7 @@ interface App {
   readonly task: AssignedTask;
   /** The directory that the task has mounted writable. It stays the same if it is renamed. */
   files: Files | null;
+  database?: SimDatabase;
 }
 
 /** How long the application takes to listen, or to crash. */
@@ -52,6 +53,7 @@ export class SimNode {
   readonly host: SimHost = new SimHost();
   readonly #cluster: Cluster;
   readonly #apps = new Map<string, App>();
+  readonly #containers: SimContainers;
 
   constructor(
     cluster: Cluster,
@@ -67,6 +69,8 @@ export class SimNode {
       () => cluster.world.now(),
       (name) => this.listUsers(name).length > 0,
     );
+    this.#containers = new SimContainers(this.volumes, () => cluster.world.now());
+    machine.executor.onExit = (taskId) => this.#containers.noteExit(taskId);
     this.alerts = new SimAlerts(cluster, machine, inbox, (id) => {
       const other = findNode(id);
       return other?.machine.isUp === true && this.reaches(other) && other.reaches(this)
@@ -94,6 +98,7 @@ export class SimNode {
       },
       volumeHost: openVolumeHost({
         volumes: this.volumes,
+        admission: this.#containers.admission,
         repository,
         random,
         clock: cluster.world.clock(process),
@@ -158,8 +163,24 @@ export class SimNode {
     ];
   }
 
+  findDatabase(taskId: string): SimDatabase {
+    const database = this.#apps.get(taskId)?.database;
+    if (database !== undefined && this.machine.executor.isRunning(taskId)) return database;
+    throw new Error(`task ${taskId} refuses the connection`);
+  }
+
+  /** Stands in for `docker run`. */
+  runContainer(words: readonly string[]): Promise<Outcome> {
+    return this.#containers.run(words).then(
+      () => ({ code: 0, out: "", err: "" }),
+      (error: unknown) => ({ code: 125, out: "", err: errorMessage(error) }),
+    );
+  }
+
   #wrapExecutor(executor: Executor, process: Process): Executor {
     const { world } = this.#cluster;
+    const containers = this.#containers;
+    containers.restartDaemon();
     const later = (work: () => void, owner: Process | null) =>
       world.schedule(world.after(startMs), `${this.name}:app`, work, owner);
     return {
@@ -170,17 +191,19 @@ export class SimNode {
         await executor.prepare(task, signal);
       },
       create: async (task, networking, files) => {
-        for (const mount of task.spec.container.mounts) {
-          const record = this.volumes.volumes.get(mount.source ?? "")?.record;
-          const lifetimeId = mount.readOnly ? undefined : task.lifetimeId;
-          const conflict =
-            record &&
-            (findOwnerConflict(mount.volume?.labels ?? {}, record) ??
-              findLifetimeConflict(lifetimeId, record));
-          if (conflict) throw failure("forbidden", conflict);
-        }
+        await containers.create(task);
         if (!this.#apps.has(task.id)) this.#apps.set(task.id, { task, files: null });
         return await executor.create(task, networking, files);
+      },
+      // The engine discards a container that has never started when its task is shut down.
+      shutdown: async (taskId, ...rest) => {
+        const exit = await executor.shutdown(taskId, ...rest);
+        if (exit === null) containers.remove(taskId);
+        return exit;
+      },
+      remove: async (taskId, ...rest) => {
+        await executor.remove(taskId, ...rest);
+        containers.remove(taskId);
       },
       watchReadiness: async (taskId, _probe, onChange, signal) => {
         const { task } = this.#apps.get(taskId) ?? {};
@@ -199,11 +222,24 @@ export class SimNode {
     return 0;
   }
 
+  /** Without a volume at its data directory, the server has a database that ends with its task. */
+  #startDatabase({ id, spec }: AssignedTask): SimDatabase {
+    const { world } = this.#cluster;
+    const name = spec.container.mounts.find(({ target }) => target === dataDirectory)?.source;
+    const files = name == null ? undefined : this.volumes.volumes.get(name)?.files;
+    if (name != null && !files) world.fail(`task ${id} starts on ${this.name} without its volume`);
+    const others = this.machine.executor
+      .running()
+      .flatMap((other) => this.#apps.get(other)?.database ?? []);
+    return new SimDatabase(files ?? { rows: [], writers: [] }, id, world.now(), others);
+  }
+
   /** Starts the application of a task whose process is starting. */
   start(taskId: string, journal: JournalEntry[]): void {
     const { world } = this.#cluster;
     const app = this.#apps.get(taskId);
     if (app === undefined) return;
+    this.#containers.noteStart(taskId);
     if (readVariable(app.task, "FLAW") === "crash") {
       world.schedule(world.after(startMs), `${this.name}:app`, () =>
         this.machine.executor.exit(taskId, 1),
@@ -211,6 +247,7 @@ export class SimNode {
       return;
     }
     const { args, env, mounts } = app.task.spec.container;
+    if (args[0] === "postgres") app.database = this.#startDatabase(app.task);
     if (args.includes("once")) journal.push(toJournalEntry("begin", taskId, env));
     else if (readVariable(app.task, "SCHEMA") ?? readVariable(app.task, "STEPS"))
       journal.push(toJournalEntry("serve", taskId, env));

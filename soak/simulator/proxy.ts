@@ -1,4 +1,4 @@
-/** Stands in for the HTTP proxy of a simulated node. It has the node's routes, but no TLS or passwords. */
+/** Stands in for the HTTP proxy of a simulated node. It has the node's routes, but no TLS, and accepts no password. */
 import { noTraffic } from "../../src/features/http/model/traffic.ts";
 import type { AgentProxy } from "../../src/features/http/node/agent-part.ts";
 import { RouteStore } from "../../src/features/http/node/route-store.ts";
@@ -51,7 +51,8 @@ export class SimProxy implements AgentProxy {
     if (route.target.kind === "redirect")
       return toPage(308, "", { location: `https://${route.target.host}${path}` });
     const { serviceId } = route.target;
-    const { canaryShare = null, canaryHeader } = table.services.get(serviceId) ?? {};
+    const { canaryShare = null, canaryHeader, passwords } = table.services.get(serviceId) ?? {};
+    if (passwords != null) return toPage(401);
     const onNetwork = peers.filter(({ networkId }) => networkId === proxyAttachment.networkId);
     const all = backendsByService(onNetwork).get(serviceId) ?? [];
     const turn = this.#turns.get(serviceId) ?? 0;

@@ -3,7 +3,7 @@
  * agents are the production code. Containers, disks, the network and time are simulated.
  */
 import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
@@ -26,9 +26,11 @@ import {
 } from "../../src/overlay-net/plan/backends.ts";
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
+import { writeFolder } from "../folder.ts";
 import { Inbox } from "../inbox.ts";
 import type { JournalEntry } from "../journal.ts";
 import type {
+  Acknowledgement,
   Call,
   DataFile,
   Fault,
@@ -37,6 +39,7 @@ import type {
   PlacedTask,
   Role,
   Site,
+  Table,
   Visit,
 } from "../site.ts";
 import { CommandRunner, createClient } from "./commands.ts";
@@ -73,6 +76,7 @@ export class SimulatedSite implements Site {
   readonly #lists = new Map<string, { readonly view: View; readonly rows: unknown }>();
   #openRequestCount = 0;
   #turn = 0;
+  #projectsDirectory: string | null = null;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -92,6 +96,7 @@ export class SimulatedSite implements Site {
   }
 
   async close(): Promise<void> {
+    if (this.#projectsDirectory !== null) rmSync(this.#projectsDirectory, { recursive: true });
     await Promise.all([...this.#apis.values()].map((api) => api.close()));
   }
 
@@ -154,9 +159,23 @@ export class SimulatedSite implements Site {
     const [program, kind, verb, ...rest] = call.words;
     if (program === "docker" && kind === "volume" && verb === "rm")
       return this.#removeVolume(call.node, rest.at(-1) ?? "");
-    if (kind === "service" && verb === "logs") return { code: 0, out: "", err: "" };
+    if (program === "docker" && kind === "run")
+      return this.#node(call.node).runContainer(call.words);
+    if ((program === "docker" && kind === "rm") || (kind === "service" && verb === "logs"))
+      return { code: 0, out: "", err: "" };
     const caller = this.#callers.get(call.user) ?? { kind: "unix-socket" };
-    return await this.#commands.run(call, (onWait) => this.#connect(call.node, caller, onWait));
+    const revisions = call.wantsPreamble && this.#listRevisions();
+    return await this.#commands.run(
+      call,
+      (onWait) => this.#connect(call.node, caller, onWait),
+      () => this.#listRevisions() !== revisions,
+    );
+  }
+
+  /** A deployment, a rollback and an abort first write a revision. */
+  #listRevisions(): string {
+    const rows = this.#cluster.leader()?.store.view().table("stackRevisions").all() ?? [];
+    return [...rows].map(({ id }) => id).join();
   }
 
   #removeVolume(node: string, name: string): Outcome {
@@ -212,8 +231,9 @@ export class SimulatedSite implements Site {
     return true;
   }
 
-  provideFolder(): Promise<string> {
-    return Promise.reject(new Error("simulated nodes cannot build a project"));
+  async provideFolder(name: string, files: Readonly<Record<string, string>>): Promise<string> {
+    this.#projectsDirectory ??= mkdtempSync(join(tmpdir(), "shoal-soak-projects-"));
+    return writeFolder(join(this.#projectsDirectory, name), files);
   }
 
   provideFile = (content: string): string => {
@@ -227,8 +247,23 @@ export class SimulatedSite implements Site {
     return path;
   };
 
-  /** Balances a request with the routes that the node has been given. */
   async request(name: string, port: number, path: string): Promise<string> {
+    const { target, taskId } = this.#balance(name, port);
+    return target.serve(taskId, path);
+  }
+
+  async insertRow(name: string, port: number, row: string): Promise<Acknowledgement> {
+    const { target, taskId } = this.#balance(name, port);
+    return target.findDatabase(taskId).insert(row, this.now());
+  }
+
+  async readTable(name: string, port: number): Promise<Table> {
+    const { target, taskId } = this.#balance(name, port);
+    return target.findDatabase(taskId).read();
+  }
+
+  /** Balances a connection with the routes that the node has been given. */
+  #balance(name: string, port: number) {
     const entry = this.#node(name);
     const { endpoints = [], peers = [], networks = [] } = entry.routes ?? {};
     const endpoint = endpoints.find(({ ingressPorts }) =>
@@ -242,7 +277,7 @@ export class SimulatedSite implements Site {
     const target = peer && this.#findById(peer.nodeId);
     if (peer === undefined || target === undefined) throw new Error("the port has no backend");
     if (!entry.reaches(target)) throw new Error(`${target.name} does not respond`);
-    return target.serve(peer.taskId, path);
+    return { target, taskId: peer.taskId };
   }
 
   async visit(name: string, visit: Visit): Promise<Page> {

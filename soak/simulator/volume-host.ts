@@ -1,19 +1,23 @@
 /** Gives a simulated node's agent its volumes. Every operation takes time, and copies need the network. */
 
 import type { SimRandom } from "../../sim/random.ts";
+import type { VolumeAdmission } from "../../src/engine/volumes/admission.ts";
 import type { BackupHost } from "../../src/features/volumes/backup/backup-jobs.ts";
 import { readStoredOrder } from "../../src/features/volumes/model/spare-copies.ts";
 import { describeVolumes } from "../../src/features/volumes/node/adapters/inventory.ts";
+import { VolumeSurvey } from "../../src/features/volumes/node/adapters/volume-survey.ts";
 import type { VolumeHost } from "../../src/features/volumes/node/volume-host.ts";
 import { present } from "../../src/lib/assert.ts";
 import { after, type Clock } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
+import type { Volume } from "../../src/model/volume.ts";
 import type { StandbyAssignment, TargetAssignment } from "../../src/wire/volumes.ts";
 import { copyFiles, type Files, measureFiles, type SimRepository } from "./repository.ts";
 import type { SimVolumes } from "./volumes.ts";
 
 export interface VolumeHostOptions {
   readonly volumes: SimVolumes;
+  readonly admission: VolumeAdmission;
   readonly repository: SimRepository;
   readonly clock: Clock;
   readonly random: SimRandom;
@@ -104,16 +108,35 @@ export function openVolumeHost(options: VolumeHostOptions): VolumeHost {
       maintain: (_, signal) => step(() => null, passMsMax, signal),
     },
   };
+  const list = () => [...volumes.volumes.values()].map(({ record }) => record);
+  let forgetSurvey = (_name: string) => {};
+  const survey = new VolumeSurvey(
+    {
+      admission: options.admission,
+      list,
+      find: (name) => volumes.volumes.get(name)?.record,
+      onChange(listener) {
+        // The survey reads only the name, which is all that a removed volume has.
+        forgetSurvey = (name) => listener("change", { name } as Volume);
+        return () => {};
+      },
+    },
+    clock,
+  );
   return {
     backups,
     async inventory() {
-      const records = [...volumes.volumes.values()].map(({ record }) => record);
+      const uses = await survey.describeAll();
+      const records = list();
       const hasCopies = records.some(({ copyId }) => copyId != null) || volumes.spares.size > 0;
-      return { hasCopies, ...describeVolumes(records) };
+      return { hasCopies, ...describeVolumes(records, uses) };
     },
     onChange(listener) {
-      volumes.onChange = listener;
-      return () => {};
+      volumes.onChange = (action, name) => {
+        forgetSurvey(name);
+        listener(action, name);
+      };
+      return survey.watch((name) => listener("change", name));
     },
     probe: (name) => step(() => volumes.probe(name)),
     hold: (assignment) => step(() => volumes.hold(assignment)),

@@ -197,7 +197,7 @@ export class SimVolumes {
   }
 
   #put(name: string, volume: SimVolume): SimVolume {
-    volume.record = { ...volume.record, name };
+    volume.record = { ...volume.record, name, mountpoint: name };
     this.volumes.set(name, volume);
     this.onChange("change", name);
     return volume;

@@ -7,6 +7,7 @@ import { choreVerbs } from "./chores.ts";
 import { consoleVerbs } from "./console.ts";
 import { deploymentVerbs } from "./deployments.ts";
 import { disasterVerbs } from "./disasters.ts";
+import { editVerbs } from "./edits.ts";
 import { faultVerbs } from "./faults.ts";
 import { historyVerbs } from "./history.ts";
 import { imageVerbs } from "./images.ts";
@@ -67,6 +68,7 @@ export const verbs: readonly Verb[] = [
   ...meshVerbs,
   ...projectVerbs,
   ...previewVerbs,
+  ...editVerbs,
   ...faultVerbs,
   ...disasterVerbs,
 ];
