@@ -1,5 +1,8 @@
 /** Which edits are losses, with the real controllers. */
 import { expect, test } from "vitest";
+import { present } from "../../../lib/assert.ts";
+import { findVolume } from "../../../manager/common/task-volumes.ts";
+import { storeVolumeList } from "../../volumes/control/node-lists.ts";
 import { describeLoss } from "../model/loss.ts";
 import { DataFixture } from "./testing/data-fixture.ts";
 import { defineStack, noOptions } from "./testing/stack-fixture.ts";
@@ -186,6 +189,23 @@ test.each<[string, string, string, string]>([
     ...Losses.map(describeLoss),
   ]);
   expect((await stack.deploy(file(after), true)).Losses).toBeUndefined();
+});
+
+test("a pruned writer of a database is a loss, although a backup tool keeps the volume", async () => {
+  const tool = db("tool", "data:/b");
+  const { stack } = await review(`${db("db", "data:/d")}, ${tool}`, tool);
+  const view = stack.cluster.store.view();
+  const nodeId = present(findVolume(view, "st_data")?.nodeId, "the volume's node");
+  const volumes = [{ name: "st_data", stack: "st", database: "PostgreSQL" }];
+  const list = storeVolumeList({ volumes, isTruncated: false }, nodeId, view);
+  stack.cluster.proposer.commit([present(list, "the list")]);
+
+  const change = { kind: "deploy", stack: defineStack(file(tool), true), isDraft: false } as const;
+  const { Losses } = await stack.backend.stacks.review(change, noOptions);
+
+  expect(Losses.map(describeLoss)).toEqual([
+    expect.stringContaining("may be the server of the database in volume st_data"),
+  ]);
 });
 
 test.each<[string, string, string]>([

@@ -1,6 +1,7 @@
 /** Finds the data that a service would no longer see, or would never get. */
 
 import type { Steps } from "../../../../lib/steps.ts";
+import { findDatabase } from "../../../../manager/common/databases.ts";
 import { findVolume } from "../../../../manager/common/task-volumes.ts";
 import { hasProjectFiles } from "../../../../model/image-mounts.ts";
 import { isImageVolume } from "../../../../model/image-volumes.ts";
@@ -96,13 +97,17 @@ function findLeftData(change: StackChange, { before, successors }: ServiceChange
     successors.find((one) => findSame(one).length > 0);
   const isRemoved = change.written.table("services").get(before.id) === undefined;
   const isShared = change.remaining.some((one) => findSame(one).some(holdsData));
-  if (heir === undefined && isShared) return [];
+  // A spec does not tell the server of a database from a backup tool that mounts its files.
+  const isDatabase = findDatabase(getSource(before, old), change.view) !== null;
+  if (heir === undefined && isShared && !isDatabase) return [];
   const successor = heir ?? successors[0];
   const next = successor && findMount(successor, path);
   const found = successor && next ? describe(successor, next, change.view) : "no volume";
   const message =
     successor === undefined
-      ? `it is removed, and no other service gets the data of ${data}, which is kept`
+      ? isShared
+        ? `it is removed, and may be the server of the database in ${data}, which is kept`
+        : `it is removed, and no other service gets the data of ${data}, which is kept`
       : `it is ${isRemoved ? "removed" : "no longer defined"}, and at ${path}, the new service ${successor.spec.name} gets ${found} instead of the data of ${data}, which is kept`;
   const advice =
     successor === undefined
