@@ -96,6 +96,11 @@ const server = running(task("shop_db.1.a"));
 const rule = "volume db holds a database (PostgreSQL), which allows one writer";
 
 describe("beside a database server", () => {
+  test("a second server is told of the first one, and not of its backup tool", async () => {
+    const tool = running(task("shop_backup.1.a", { imageId: "restic", command: "backup" }));
+    expect(await admit([tool, server], container("stray"))).toContain("container shop_db.1.a");
+  });
+
   const waiting: readonly [string, Writer, string][] = [
     ["a renamed service", task("shop_pg.1.b"), "waiting for the task of service shop_db to stop"],
     [

@@ -25,6 +25,7 @@ import {
   findDatabaseConflict,
   findPredecessorConflict,
   isCompanion,
+  runSameProgram,
   type Sharing,
   type Writer,
 } from "./second-writer.ts";
@@ -77,6 +78,9 @@ export class VolumeAdmission {
         contents.set(this.#getPath(unread.mount), await this.#inspect(unread));
         continue;
       }
+      // The error names the server, and not a backup tool beside it.
+      const rank = ({ holder }: Sharing) => (runSameProgram(container, holder) ? 0 : 1);
+      doubtful.sort((a, b) => rank(a) - rank(b));
       const conflicts = doubtful.flatMap((one) => {
         const content = contents.get(this.#getPath(one.mount)) as DataContent;
         return findDatabaseConflict(one, content, this.#options.now()) ?? [];

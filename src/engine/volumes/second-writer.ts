@@ -161,7 +161,7 @@ function findFirstStartWait(sharing: Sharing, now: InstantMs): ShoalError | null
 }
 
 /** Options do not make another program, but the script of a shell does. */
-function runSameProgram(a: Writer, b: Writer): boolean {
+export function runSameProgram(a: Writer, b: Writer): boolean {
   if (!isDeepEqual(a.entrypoint, b.entrypoint)) return false;
   const [own, other] = [getCommand(a), getCommand(b)];
   if (a.imageId !== b.imageId) return own.length > 0 && isDeepEqual(own, other);
