@@ -180,8 +180,6 @@ async function observe(operator: Operator): Promise<Observation> {
   for (const service of services.filter(isDatabase)) {
     const volume = dataVolumeOf(service);
     const database = await operator.edits.ledger.verify(() => readTable(operator, service));
-    // A simulated image declares no volume, so nothing keeps this database.
-    if (volume === undefined && operator.site.isSimulated) continue;
     served.push({ database, service: service.Spec.Name, volume });
   }
   const status = await awaitSite(operator, services);

@@ -58,7 +58,7 @@ const findLocal: Backend["registry"]["findLocal"] = async (name) => ({
   descriptor: { mediaType: "", digest: toDigest(name), size: 0 },
   platforms: [],
 });
-const findVolumes = async (image: string) =>
+const findVolumes: Backend["registry"]["findVolumes"] = async (image) =>
   listImageVolumes(image).map((path) => ({ path, content: "none" }));
 const findSources: Backend["sourceImages"]["find"] = async (_stack, queries) =>
   queries.map(({ digest }) => ({ key: digest, imageId: toDigest(digest), architecture: null }));
