@@ -1,5 +1,5 @@
 /** Verifies plans, exports and rollbacks with both CLIs and real containers on one node. */
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { PlanJson } from "../../src/features/stacks/model/stack-plan.ts";
@@ -110,6 +110,36 @@ test("the plan after the Docker CLI is empty, although that has ignored depends_
   });
   await shoal("stack", "deploy", never, "-c", write(""), "order");
   expect(await planOf(write("depends_on: [b]"))).toMatchObject({ code: 2 });
+});
+
+test("a project's losses are refused or declined before its build, and deployed once accepted", async () => {
+  const folder = join(node.folder, "losses");
+  mkdirSync(join(folder, "pgdata"), { recursive: true });
+  writeFileSync(join(folder, "pgdata/PG_VERSION"), "15");
+  writeFileSync(join(folder, "Dockerfile"), "FROM busybox");
+  const path = join(folder, "compose.yaml");
+  const write = (key: string) => {
+    const service = `build: ., command: [busybox, sleep, 1d], stop_grace_period: 0s, volumes: ["./pgdata:/pg", "${key}:/data"]`;
+    writeFileSync(path, `services: {db: {${service}}}\nvolumes: {${key}: }`);
+  };
+  const deploy = () => shoal("stack", "deploy", "--fail-on-loss", "-f", path);
+  const answer = (text: string) => {
+    const command = `bin/shoal -H unix://${node.socket} stack deploy --detach -f ${path}`;
+    return run("sh", ["-c", `echo ${text} | env -u CI script -qec '${command}' /dev/null`]);
+  };
+  write("db");
+  const { code, out, err } = await deploy();
+  expect([code, (out + err).includes("Building")], err).toEqual([1, false]);
+  await node.docker(...(/run "docker (.*?)"/.exec(err)?.[1] ?? "").split(" "));
+  expect(await deploy()).toMatchObject({ code: 0, err: expect.not.stringContaining("WARNING") });
+
+  write("other");
+  const question = /instead of the data of volume losses_db.*Continue\? \[y\/N\]/s;
+  expect(await answer("n")).toMatchObject({ code: 1, out: expect.stringMatching(question) });
+  const accepted = await answer("y");
+  expect([accepted.code, accepted.out.split("Continue?").length], accepted.out).toEqual([0, 2]);
+  expect(accepted.out).toContain("Updating service losses_db");
+  await shoal("stack", "rm", "losses");
 });
 
 test("a plan reports a moved tag, and pruning keeps the image for a rollback", async () => {
