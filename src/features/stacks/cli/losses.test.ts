@@ -123,7 +123,20 @@ test("a daemon without reviews deploys, but refuses --fail-on-loss", async () =>
   const rows = swarm.rows();
   const { code, err } = await swarm.deploy(database("db"), "--fail-on-loss");
   expect([code, err, swarm.rows()]).toEqual([1, expect.stringContaining("does not support"), rows]);
-  expect(await swarm.deploy(renamed)).toMatchObject({ code: 0, err: /instead of the data/ });
+  const deployed = await swarm.deploy(renamed);
+  expect([deployed.code, deployed.err]).toEqual([0, expect.stringContaining(lostVolume)]);
+});
+
+test("a daemon that knows no origin still gives a plan", async () => {
+  const swarm = await openWith(database("db"));
+  const { stacks } = swarm.stack.backend;
+  const { plan } = stacks;
+  stacks.plan = (stack, options) =>
+    stack.origin
+      ? Promise.reject(failure("invalid", 'unknown field "Origin"'))
+      : plan(stack, options);
+  const path = join(swarm.directory, "compose.yaml");
+  expect((await swarm.run("stack", "plan", "-f", path)).out).toContain("No changes.");
 });
 
 test("--yes contradicts --fail-on-loss", async () => {
