@@ -5,6 +5,7 @@ import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { storeVolumeList } from "../../volumes/control/node-lists.ts";
 import { describeLoss } from "../model/loss.ts";
 import { DataFixture } from "./testing/data-fixture.ts";
+import { ProjectFixture } from "./testing/project-fixture.ts";
 import { defineStack, noOptions } from "./testing/stack-fixture.ts";
 
 const volumes = `
@@ -273,4 +274,19 @@ test("a deployment that is too large for a prediction goes on with a warning", a
       Losses: [],
     },
   );
+});
+
+test.each([
+  ["db:1", "db:1", 0],
+  ["db:1", "db:2", 0],
+  ["app", "db:1", 1],
+])("the VOLUME inside a mount, from %s to %s, has %i losses", async (before, after, count) => {
+  const stack = new ProjectFixture();
+  stack.volumesOf["db"] = [{ path: "/d/inner", content: "none" }];
+  const project = (image: string, keys = "") =>
+    file(`db: {image: "${image}", volumes: ["data:/d"], ${keys}}`);
+  await stack.deploy(project(before));
+  const next = stack.defineProject(project(after, "environment: {A: b}"));
+  const change = { kind: "deploy", stack: next, isDraft: false } as const;
+  expect((await stack.backend.stacks.review(change, noOptions)).Losses).toHaveLength(count);
 });

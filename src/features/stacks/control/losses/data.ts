@@ -4,7 +4,7 @@ import type { Steps } from "../../../../lib/steps.ts";
 import { findDatabase } from "../../../../manager/common/databases.ts";
 import { findVolume } from "../../../../manager/common/task-volumes.ts";
 import { hasProjectFiles } from "../../../../model/image-mounts.ts";
-import { isImageVolume } from "../../../../model/image-volumes.ts";
+import { isAnonymousName, isImageVolume } from "../../../../model/image-volumes.ts";
 import type { Service } from "../../../../model/service.ts";
 import type { Mount } from "../../../../model/task.ts";
 import { localVolumes } from "../../../../model/task-volumes.ts";
@@ -77,11 +77,15 @@ function findTakenData(change: StackChange, before: Service, after: Service, old
 /** Returns the new mounts that cover a directory inside `outer`. */
 function listCoveringMounts(before: Service, after: Service, outer: Mount): readonly Mount[] {
   const contains = (mount: Mount, path: string) => path.startsWith(`${getTarget(mount)}/`);
+  const isSameImage = before.spec.task.container.image === after.spec.task.container.image;
   const isInnermost = (path: string) =>
     !listMounts(before).some((one) => contains(one, path) && contains(outer, getTarget(one)));
   return listMounts(after).filter((mount) => {
     const path = getTarget(mount);
     if (!contains(outer, path) || findMount(before, path) !== undefined) return false;
+    // The tasks had an anonymous volume there, unless their image did not declare it.
+    const isInherited = isSameImage || isAnonymousName(getSource(after, mount));
+    if (isImageVolume(mount) && isInherited) return false;
     return (holdsData(mount) || hasProjectFiles(mount)) && isInnermost(path);
   });
 }
