@@ -97,14 +97,16 @@ test("a node that joins after a password change pulls with the new login, and no
 
 test("a project gets a volume for the VOLUME of a private image, once the swarm can read it", async () => {
   const file = path("compose.yaml");
-  await writeFile(file, JSON.stringify({ services: { app: { image } } }));
-  const plan = async () => {
-    const { out, err } = await shoal("", "stack", "plan", "--format", "json", "-f", file, "shop");
-    return out + err;
-  };
-  expect(await plan()).toContain(`the configuration of image ${image} could not be read`);
+  await writeFile(
+    file,
+    JSON.stringify({ services: { app: { image, command: "true", scale: 0 } } }),
+  );
+  const { out, err } = await shoal("", "stack", "plan", "-f", file, "shop");
+  expect(out + err).toContain(`the configuration of image ${image} could not be read`);
   await login("first-password");
-  expect(await plan()).toContain("shop_image-volume.app.data-");
+  expect(await shoal("", "stack", "deploy", "-d", "-f", file, "shop")).toMatchObject({ code: 0 });
+  expect(await docker("service", "inspect", "shop_app")).toContain("shop_image-volume.app.data-");
+  expect(await shoal("", "stack", "rm", "shop")).toMatchObject({ code: 0 });
 });
 
 test("a refused login of the stack is followed by the swarm's credential helper", async () => {
