@@ -3,6 +3,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { hasPostgres } from "../cluster-tests/lib/postgres-image.ts";
 import { runMain } from "../cluster-tests/lib/run-main.ts";
 import { allThemes, type Theme } from "./edits.ts";
 import { type EpisodeOptions, type EpisodeResult, parseSteps, type Step } from "./episode.ts";
@@ -155,9 +156,9 @@ class Soak {
   }
 
   #findFocus(seed: number): Theme | undefined {
-    const { focus, disasters, build } = this.#options;
+    const { focus, disasters, build, simulator } = this.#options;
     const isDue = seed % editsInterval === editsInterval - 1 && !disasters && !build;
-    return focus ?? (isDue ? "edits" : undefined);
+    return focus ?? (isDue && (simulator || hasPostgres) ? "edits" : undefined);
   }
 
   async #runEpisode(episode: EpisodeOptions) {
