@@ -127,6 +127,8 @@ export const writePattern: RegExp =
 /** A command that fails without reporting a write claims that it has changed nothing. */
 export const isRefusal = ({ code, out }: Outcome): boolean => code !== 0 && !writePattern.test(out);
 
+export const hasReturned = ({ err }: Outcome): boolean => /the stack has returned/.test(err);
+
 /** Fails unless one of the commands has named each loss before its first write, and was free to go on. */
 export function checkAnnounced(losses: readonly Loss[], commands: readonly Command[]): void {
   const accepted = commands.filter(({ outcome }) => !isRefusal(outcome));
@@ -138,7 +140,10 @@ export function checkAnnounced(losses: readonly Loss[], commands: readonly Comma
     );
     if (announcers.length === 0)
       throw new BrokenPromise("edits", `an edit ${kind} without a warning before it`, details);
-    if (announcers.every(({ line }) => line.includes("--fail-on-loss")))
+    // The flag does not refuse a deployment for what only its failure would cause.
+    const isForbidden = ({ line, outcome }: Command) =>
+      line.includes("--fail-on-loss") && !hasReturned(outcome);
+    if (announcers.every(isForbidden))
       throw new BrokenPromise("edits", `an edit ${kind} in spite of --fail-on-loss`, details);
   }
 }

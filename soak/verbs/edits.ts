@@ -14,7 +14,7 @@ import {
 } from "../compose/project.ts";
 import { confirm } from "../judges/commands.ts";
 import { dataVolumeOf, EditSession, isDatabase } from "../judges/edit-session.ts";
-import { isRefusal, toText } from "../judges/edits.ts";
+import { hasReturned, isRefusal, toText } from "../judges/edits.ts";
 import { reviveNodes } from "../judges/settle.ts";
 import { generalize, lastLine, type Operator, StepSkipped } from "../operator.ts";
 import { BrokenPromise, recoveryMs } from "../promises.ts";
@@ -120,7 +120,7 @@ async function restore(session: EditSession, project: Project): Promise<string |
 /** Ends a session whose deployment has failed after its first write. */
 async function recover(session: EditSession, outcome: Outcome, random: SimRandom): Promise<void> {
   const { operator } = session;
-  if (/the stack has returned/.test(outcome.err)) return void (await session.end());
+  if (hasReturned(outcome)) return void (await session.end());
   operator.edits.isCurrent = false;
   const flags = [patient, ...drawAnswer(operator, random)].join(" ");
   const isAborted =

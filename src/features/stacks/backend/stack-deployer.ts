@@ -57,6 +57,7 @@ import { stackFileBytesMax } from "../model/revision.ts";
 import { isActivePhase, type Rollout } from "../model/rollout.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 import { findDeploymentWarnings, type PredictionScope } from "./deployment-warnings.ts";
+import { warnAboutFallback } from "./fallback-warnings.ts";
 import { computeToken, tokenLength } from "./plan-token.ts";
 
 /** Each rehearsal holds a copy of the store, so all requests of the daemon share this limit. */
@@ -340,7 +341,8 @@ export class StackDeployer {
     const recordsRevision =
       managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && isNew;
     const written = scratch.view();
-    const earlier = [...(planned?.warnings ?? []), ...(selection.warnings ?? [])];
+    const fallback = planned === null ? [] : yield* warnAboutFallback(view, stack, context);
+    const earlier = [...(planned?.warnings ?? []), ...fallback, ...(selection.warnings ?? [])];
     const { warnings, losses } = yield* findDeploymentWarnings(
       { view, written, steps: rehearsed, earlier, origin, localData },
       context,
