@@ -12,7 +12,6 @@ export class EditBook {
   readonly homes: Map<string, Project> = new Map();
   /** The volumes and folders that a database has had at another path than its data directory. */
   readonly misplaced: Set<string> = new Set();
-  killedAt: number = Number.NEGATIVE_INFINITY;
   /** When the last request began that the site served without a password. */
   openAt: number = Number.NEGATIVE_INFINITY;
   /** The files as the transcript has last shown them. */

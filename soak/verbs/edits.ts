@@ -57,16 +57,13 @@ function failed(outcome: Outcome): BrokenPromise {
   return new BrokenPromise("valid-commands", summary, toText(outcome));
 }
 
-/** For this long after a young task was killed, a deployment can take its service for a crash loop. */
-const suspectMs = 70_000;
-
-function mayFail({ edits, site }: Operator, project: Project): boolean {
+function mayFail({ edits }: Operator, project: Project): boolean {
   const mounts = findService(project, "database")?.mounts ?? [];
   // PostgreSQL refuses to create a database in a directory that has other files.
   const isMisplaced = mounts.some(
     ({ source, target }) => target === dataDirectory && edits.misplaced.has(source),
   );
-  return isMisplaced || hasMistake(project) || site.now() < edits.killedAt + suspectMs;
+  return isMisplaced || hasMistake(project);
 }
 
 /** Returns the flags that a refusal advises, or null if it advises none. */
@@ -244,7 +241,6 @@ async function replaceServer(operator: Operator, drains: boolean): Promise<void>
   else {
     operator.note(`# The container of ${server.service.Spec.Name} is killed.`);
     await operator.site.killTask(server);
-    operator.edits.killedAt = operator.site.now();
   }
   const findOldTask = (state: SwarmState) => {
     const running = state.runningTasks(server.service);

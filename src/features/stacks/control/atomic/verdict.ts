@@ -11,7 +11,7 @@ import { isDirty } from "../../../../manager/common/dirty.ts";
 import { progressDeadlineMs, unplaceableMsMax } from "../../../../manager/common/limits.ts";
 import { isLive } from "../../../../manager/common/slots.ts";
 import { runEndedAt } from "../../../../manager/orchestrator/jobs.ts";
-import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
+import { endedAt, isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { isAsleep } from "../../../../model/sleep.ts";
 import { compareAge, type Task } from "../../../../model/task.ts";
@@ -74,7 +74,13 @@ export function judgeService(context: RolloutContext, service: Service): PhaseRe
   if (outcome === "failed" && tasks.some(hasExited)) {
     const isRestarted = status === null && tasks.some(isLive);
     if (isRestarted && hasStartingNeighbor(context, service)) return "waiting";
-    return fail("its tasks do not keep running");
+    // A task that has failed before the deployment decides nothing while its replacement runs.
+    const isEarlier = (task: Task) => endedAt(task) < revision.meta.createdAt;
+    const isReplaced = tasks.some((task) => isLive(task) && task.status.state === "running");
+    if (!isReplaced || !tasks.filter(hasExited).every(isEarlier))
+      return fail("its tasks do not keep running");
+    context.builder.requeueAt(after(now, stableMsMin));
+    return "waiting";
   }
   const dependency = outcome === "updating" ? dependencyWaitReason(service, view) : null;
   if (dependency !== null && status !== null && findHoldReason(status) === null) {
