@@ -27,7 +27,7 @@ test("a period has at least a minute", () => {
     "never",
   ]);
   for (const text of ["59s", "0", "-1h", "", "7", "soon", "9999w"]) {
-    expect(() => parseExpiry(text), text).toThrow("expected a duration from 1m");
+    expect(() => parseExpiry(text), text).toThrow("expected a duration from 1 minute");
   }
 });
 

@@ -41,6 +41,25 @@ function describeDefaults({ id }: Task): string {
 }
 
 describe("a volume of the image", () => {
+  test("is left behind by a rename without --prune, whose loss advises that flag", async () => {
+    const stack = new ProjectFixture();
+    await stack.deployProject(file());
+    const renamed = file("", "pg");
+    const change = { kind: "deploy", stack: stack.defineProject(renamed), isDraft: false } as const;
+    const { Losses } = await stack.backend.stacks.review(change, noOptions);
+    expect(Losses.map(({ Remedy }) => Remedy)).toEqual([expect.stringContaining("with --prune")]);
+    expect(await stack.deployProject(renamed, { prune: true })).not.toContain("loss");
+    expect(stack.describe("st_pg")).toEqual([expect.stringContaining("image-volume.db.data-1")]);
+  });
+
+  test("causes a warning while a manager has an earlier release", async () => {
+    const stack = new ProjectFixture();
+    const description = testDescription({ hostname: "n1", featureLevel: currentLevel - 1 });
+    stack.cluster.setNode("n1", { manager: { raftId: "1", address: "" }, description });
+    expect(await stack.deployProject(file())).toContain("VOLUME /data is new for each task until");
+    expect(stack.service("st_db").spec.task.container.mounts).toEqual([]);
+  });
+
   test("and the host name outlive every kind of change, for each replica", async () => {
     const stack = new ProjectFixture();
     const replicas = "deploy: {replicas: 2}";

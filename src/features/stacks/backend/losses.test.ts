@@ -51,7 +51,7 @@ test.each<[string, string, string, string]>([
     "a moved mount",
     db("db", "data:/d/data"),
     db("db", "data:/d"),
-    "have at /d the data of volume st_data",
+    "the data of volume st_data, which moves to /d",
   ],
   [
     "a removed mount",

@@ -32,11 +32,10 @@ export function mayBeProject({ labels, task }: ServiceSpec): boolean {
   return projectLabel in labels || task.container.hosts.some((line) => readOwnNames(line) !== null);
 }
 
-/** For `specs` of which one may be a project's. Managers of an earlier release would not keep the state. */
+/** For `specs` of which one may be a project's. */
 export function isProject(view: View, stack: string, specs: readonly ServiceSpec[]): boolean {
   const stored = [...view.table("services").by("stack", stack)].map(({ spec }) => spec);
-  const hasLabel = [...specs, ...stored].some(({ labels }) => labels[projectLabel] === stack);
-  return hasLabel && managersHaveLevel(view, featureLevels.safeEdits);
+  return [...specs, ...stored].some(({ labels }) => labels[projectLabel] === stack);
 }
 
 export function keepProjectState(
@@ -45,6 +44,9 @@ export function keepProjectState(
   context: StepContext,
 ): readonly DeploymentStep[] {
   const { view, stack } = state;
+  if (!managersHaveLevel(view, featureLevels.safeEdits)) {
+    return steps.map((step) => (step.kind === "service" ? withUpgradeWarnings(state, step) : step));
+  }
   const requested = steps.filter((step) => step.kind === "service");
   const services = [...view.table("services").by("stack", stack)];
   const pruned = new Set(
@@ -97,6 +99,15 @@ export function keepProjectState(
       : unchanged;
   };
   return steps.map((step) => (step.kind === "service" ? complete(step) : step));
+}
+
+/** A manager of an earlier release would not keep the state. */
+function withUpgradeWarnings(state: ProjectState, step: ServiceStep): ServiceStep {
+  const warnings = (listUncoveredVolumes(state, step.spec) ?? []).map(
+    ({ path }) =>
+      `the image's VOLUME ${path} is new for each task until all managers are upgraded; to keep its data, mount a named volume there`,
+  );
+  return { ...step, findings: { warnings, losses: [] } };
 }
 
 /** Returns the spec with only that kept state which the stored service already has. */

@@ -48,7 +48,7 @@ function findTakenData(change: StackChange, before: Service, after: Service, old
       "data",
       before.spec.name,
       `${identify(before, old)}:${target}`,
-      `at ${target}, ${message}, which is kept`,
+      `at ${target}, ${message}`,
       advise(change, before, advice),
     );
   const next = findMount(after, path);
@@ -56,7 +56,7 @@ function findTakenData(change: StackChange, before: Service, after: Service, old
     return listCoveringMounts(before, after, old).map((inner) =>
       report(
         getTarget(inner),
-        `${describe(after, inner, view)} hides what the tasks have written there in ${data}`,
+        `${describe(after, inner, view)} hides what the tasks have written there in ${data}, which is kept`,
         "to keep using that data, remove the new mount, or copy the data into it first",
       ),
     );
@@ -69,9 +69,10 @@ function findTakenData(change: StackChange, before: Service, after: Service, old
     next !== undefined
       ? `the new tasks get ${describe(after, next, view)} instead of the data of ${data}`
       : moved !== undefined
-        ? `the new tasks get no volume, and have at ${moved.target} the data of ${data}`
+        ? `the new tasks get no volume instead of the data of ${data}, which moves to ${moved.target}`
         : `the new tasks get no volume instead of the data of ${data}`;
-  return [report(path, message, adviseMount(before, old, next))];
+  const outcome = next === undefined && moved !== undefined ? message : `${message}, which is kept`;
+  return [report(path, outcome, adviseMount(before, old, next))];
 }
 
 /** Returns the new mounts that cover a directory inside `outer`. */
@@ -106,7 +107,8 @@ function findLeftData(change: StackChange, { before, successors }: ServiceChange
   if (heir === undefined && isShared && !isDatabase) return [];
   const successor = heir ?? successors[0];
   const next = successor && findMount(successor, path);
-  const found = successor && next ? describe(successor, next, change.view) : "no volume";
+  const none = isImageVolume(old) ? "an empty directory" : "no volume";
+  const found = successor && next ? describe(successor, next, change.view) : none;
   const message =
     successor === undefined
       ? isShared
@@ -116,7 +118,9 @@ function findLeftData(change: StackChange, { before, successors }: ServiceChange
   const advice =
     successor === undefined
       ? `to keep using that data, define the service again, or mount ${data} in its successor`
-      : adviseMount(before, old, next);
+      : isImageVolume(old) && !isRemoved
+        ? `if the service was renamed, deploy with --prune, which gives that data to ${successor.spec.name}`
+        : adviseMount(before, old, next);
   const subject = `${identify(before, old)}:${path}`;
   return [createLoss("data", before.spec.name, subject, message, advise(change, before, advice))];
 }
@@ -131,6 +135,10 @@ function adviseMount(service: Service, old: Mount, next: Mount | undefined): str
     !isImageVolume(next)
   ) {
     return `${start} mount the earlier volume at ${old.target}, or give the new one "name: ${old.source}"`;
+  }
+  // No file declares the volume of an image.
+  if (isImageVolume(old)) {
+    return `${start} declare a volume with "name: ${getSource(service, old)}", and mount it at ${old.target}`;
   }
   const subject = hasProjectFiles(old) ? "the earlier folder" : describe(service, old);
   return `${start} mount ${subject} at ${old.target}`;
