@@ -87,14 +87,47 @@ test.each([
   await run(many);
 });
 
-test("a tool of the same file and replicas on other data get a warning", async () => {
-  const tool = "backup: {image: 'tool:1', volumes: ['data:/source']}";
-  const warnings = async (stack: Stack, text: string) => JSON.stringify(await stack.plan(text));
-  expect(await warnings(await deployed(), file("", "db:1", "", tool))).toContain(
-    "such as a backup",
-  );
-  expect(await warnings(await deployed("", {}), file("replicas: 2"))).toContain(
-    "gains a second writer",
+const tool = "backup: {image: 'tool:1', volumes: ['data:/source']}";
+
+test("a tool beside a database gets no warning, and other shared data gets one", async () => {
+  const warnings = async (use: VolumeUse, text: string) =>
+    (await (await deployed("", use)).deploy(text)).Warnings;
+  const withTool = file("", "db:1", "", tool);
+  expect(await warnings({ database: "PostgreSQL" }, withTool)).toEqual([]);
+  expect(await warnings({}, withTool)).toEqual([
+    expect.stringContaining("read-only in all services but one"),
+  ]);
+  expect(await warnings({}, file("replicas: 2"))).toEqual([expect.stringContaining("writers=one")]);
+});
+
+test("the label for one writer is refused while two services write, and its advice helps", async () => {
+  const stack = await deployed();
+  await stack.deploy(file("", "db:1", "", tool));
+  const limited = file("", "db:1", "shoal.volume.writers: one", tool);
+  await expect(stack.deploy(limited)).rejects.toThrow("by service st_backup and by service st_db");
+  await stack.deploy(limited.replace("/source", "/source:ro"));
+  await stack.kill("st_db");
+  expect(stack.images("st_db")).toEqual(["db:1"]);
+});
+
+test.each([
+  ["PostgreSQL", "", "environment: {PGDATA: /data/pgdata}", "PGDATA"],
+  ["PostgreSQL", "environment: {PGDATA: /data/a}", "environment: {PGDATA: /elsewhere}", "PGDATA"],
+  ["MySQL", "command: [--datadir=/data/a]", "", "--datadir"],
+  ["MongoDB", "", "command: [mongod, --dbpath, /data/a]", "--dbpath"],
+  ["RabbitMQ", "hostname: mq", "hostname: rabbit", "hostname"],
+  ["RabbitMQ", "", "environment: {RABBITMQ_NODENAME: a@b}", "RABBITMQ_NODENAME"],
+  ["PostgreSQL", "", "environment: {PGDATA: /data/, HOME: /data/home}", null],
+  ["PostgreSQL", "hostname: a", "hostname: b", null],
+])("for %s, a change from %j to %j is the loss %s", async (database, before, after, setting) => {
+  const withKeys = (keys: string) => file().replace("image:", `${keys}${keys && ", "}image:`);
+  const stack = new Stack();
+  await stack.deploy(withKeys(before));
+  stack.report({ database });
+  const change = { kind: "deploy", stack: defineStack(withKeys(after)), isDraft: false } as const;
+  const { Losses } = await stack.backend.stacks.review(change, noOptions);
+  expect(Losses.map(({ Message }) => Message.split(" ")[0])).toEqual(
+    setting === null ? [] : [setting],
   );
 });
 

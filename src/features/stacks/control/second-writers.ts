@@ -4,12 +4,13 @@ import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { findForeignWriter, listVolumeUses } from "../../../manager/common/databases.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findSpecVolumes, type WrittenVolume } from "../../../manager/common/writers.ts";
-import { ofService } from "../../../model/mentions.ts";
-import type { ServiceSpec } from "../../../model/service.ts";
+import { byObject, ofService } from "../../../model/mentions.ts";
+import { isJob, type ServiceSpec } from "../../../model/service.ts";
 import { hasManagedLabel } from "../../../model/volume-declarations.ts";
 import {
   describeDatabase,
   manyWritersAdvice,
+  readOnlyAdvice,
   sharingAdvice,
   writtenMounts,
 } from "../../../model/volume-writers.ts";
@@ -29,8 +30,29 @@ export function checkSecondWriters(
     for (const volume of findSpecVolumes(step.spec, written)) {
       const refusal = volume.allowsMany ? null : findRefusal(volume, step.spec, before, view);
       if (refusal !== null) throw refusal;
+      if (volume.hasOneWriter && before) refuseLateRule(volume.name, before, view, written);
     }
   }
+}
+
+/** Two services would keep running, until the first that restarts waits for the other for ever. */
+function refuseLateRule(name: string, before: ServiceSpec, view: View, written: View): void {
+  const shared = findSpecVolumes(before, view).find(
+    (one) => one.name === name && !one.hasOneWriter,
+  );
+  const keepsRunning = (spec: ServiceSpec | undefined) =>
+    spec !== undefined && !isJob(spec) && countWriters(spec, name) > 0;
+  const [first, second] = [...written.table("services").by("writes-volume", name)]
+    .filter(
+      ({ id, spec }) => keepsRunning(spec) && keepsRunning(view.table("services").get(id)?.spec),
+    )
+    .map(({ spec }) => spec.name)
+    .sort();
+  if (shared?.managed === undefined || first === undefined || second === undefined) return;
+  throw failure(
+    "failed-precondition",
+    `cannot limit volume ${name} to one writer: it is written ${byObject("service", first)} and ${byObject("service", second)}, and the next one to restart would wait for the other; nothing was deployed; ${readOnlyAdvice} in one of them, or keep it without that limit, which a database does not need`,
+  );
 }
 
 function findRefusal(

@@ -20,6 +20,7 @@ import type { PlanWarningJson, ServicePlanJson } from "../model/stack-plan.ts";
 import type { StepContext } from "./deployment-steps.ts";
 import { compareServices } from "./losses/change.ts";
 import { findLostData, findUnsentData } from "./losses/data.ts";
+import { findMovedDatabases } from "./losses/database-settings.ts";
 import { findEarlyExpiry, findOriginChanges } from "./losses/identity.ts";
 import { findLostProtections } from "./losses/protections.ts";
 import {
@@ -76,15 +77,22 @@ export function* findWarnings(
   ];
   const byService = new Map<string, readonly PlanWarningJson[]>();
   const unschedulable = new Map<string, ServicePlanJson["Unschedulable"]>();
+  const dataWarnings = new Set<string>();
   for (const service of deployment.services) {
     const tasks = prediction.tasks.get(service.name) ?? noTaskChanges;
     unschedulable.set(
       service.name,
       tasks.Unschedulable.map((item) => ({ ...item, Reason: redact(item.Reason) })),
     );
-    const warnings = [...warnAboutService(deployment, service, context), ...tasks.Warnings].map(
-      (warning) => ({ ...warning, Message: redact(warning.Message) }),
+    // Every service that mounts a volume has the same warning about it.
+    const own = warnAboutService(deployment, service, context).filter(
+      ({ Kind, Message }) => Kind !== "data" || !dataWarnings.has(Message),
     );
+    for (const { Message } of own) dataWarnings.add(Message);
+    const warnings = [...own, ...tasks.Warnings].map((warning) => ({
+      ...warning,
+      Message: redact(warning.Message),
+    }));
     byService.set(service.name, [...new Map(warnings.map((one) => [one.Message, one])).values()]);
     yield;
   }
@@ -100,6 +108,7 @@ function* findLosses(
     ...(stack !== null && origin ? findOriginChanges(view, stack, origin) : []),
     ...(stack !== null && lifetime ? findEarlyExpiry(view, stack, lifetime, now) : []),
     ...(yield* findLostData(change)),
+    ...(yield* findMovedDatabases(change)),
     ...steps.flatMap(({ step }) => (step.kind === "service" && step.findings?.losses) || []),
     ...(yield* findUnsentData(change, localData)),
     ...[...prediction.tasks.values()].flatMap((tasks) => tasks.losses),

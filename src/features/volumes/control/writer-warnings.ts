@@ -3,6 +3,7 @@
 import { findDatabase } from "../../../manager/common/databases.ts";
 import {
   findOtherWriters,
+  findSpecVolumes,
   findTaskVolumes,
   findWrittenVolumes,
 } from "../../../manager/common/writers.ts";
@@ -19,9 +20,12 @@ import {
   writtenVolumeNames,
 } from "../../../model/volume-writers.ts";
 import type { View } from "../../../store/types.ts";
+import { getStack } from "../../access/model/user.ts";
 
 const declareAdvice =
   "which corrupts data that is not made for it; give the volume the label shoal.volume.writers=one, or shoal.volume.writers=many if that is intended";
+/** The label `many` would also admit a second server, and `one` would shut out the first at its next start. */
+const toolAdvice = `which is safe for the backup tool of a database, and for programs that lock their files; otherwise, ${readOnlyAdvice} in all services but one`;
 
 /**
  * Returns a warning for each volume that gains its second writer through `spec`. `after` has the
@@ -51,19 +55,34 @@ export function writerWarnings(spec: ServiceSpec, before: View, after: View = be
       );
     };
     const [was, now] = [count(previous?.spec, before), count(spec, after)];
-    if (now < 2 || now <= was || countWriters(spec, mount.source, false) === 0) return [];
+    const isNewRule =
+      volume.hasOneWriter &&
+      previous !== undefined &&
+      findSpecVolumes(previous.spec, before).some((one) => one.name === name && !one.hasOneWriter);
+    const own = countWriters(spec, mount.source, false);
+    if (now < 2 || (now <= was && !isNewRule) || own === 0) return [];
+    const others = findOtherWriters(name, spec.name, after);
     const where = isManaged || volume.isExternal ? "" : " on the same node";
     if (volume.hasOneWriter) {
       return `volume ${name} allows one writer${where}, but ${now} tasks mount it writable; the others wait`;
     }
     if (database !== null) {
+      if (own === 1 && others.every((other) => isTool(spec, other.spec))) return [];
       return `volume ${name} gains a second writer, but holds a database (${database}); a task${where} waits until the first writer has stopped, unless it is a tool of the same stack, such as a backup`;
     }
     // A new service with replicas on an ordinary volume is everyday use of Docker.
     if (was >= 2 || (was === 0 && !isManaged)) return [];
-    return `volume ${name} gains a second writer${where && ` if two tasks run${where}`}, ${declareAdvice}`;
+    return `volume ${name} gains a second writer${where && ` if two tasks run${where}`}, ${others.length > 0 ? toolAdvice : declareAdvice}`;
   });
   return [...new Set(warnings)];
+}
+
+/** Predicts whether the node lets one service write beside the other's database. */
+function isTool(a: ServiceSpec, b: ServiceSpec): boolean {
+  const describe = ({ task: { container } }: ServiceSpec) =>
+    JSON.stringify([container.image, container.command, container.args]);
+  const stack = getStack(a.labels);
+  return stack !== undefined && stack === getStack(b.labels) && describe(a) !== describe(b);
 }
 
 /** Returns a notice for each volume to which another running task writes as well. */
@@ -77,10 +96,13 @@ export function sharedWriterNotices(task: Task, view: View): string[] {
     for (const other of others) {
       if (other.id === task.id || !isWriting(other)) continue;
       if (!writtenVolumeNames(other).includes(name)) continue;
+      const isSameService = other.serviceId === task.serviceId;
+      // The node has admitted it as a tool.
+      if (!hasOneWriter && !isSameService && findDatabase(name, view) !== null) continue;
       const shared = `warning: another task also writes to volume ${name}`;
       return hasOneWriter
         ? `${shared}, which allows one writer, so the next task of one of them will wait; ${readOnlyAdvice} in the other, or give it the label shoal.volume.writers=many`
-        : `${shared}, ${declareAdvice}`;
+        : `${shared}, ${isSameService ? declareAdvice : toolAdvice}`;
     }
     return [];
   });

@@ -128,6 +128,10 @@ function findLeftData(change: StackChange, { before, successors }: ServiceChange
 function adviseMount(service: Service, old: Mount, next: Mount | undefined): string {
   const start = "to keep using that data,";
   if (old.kind === "bind") return `${start} mount ${old.source} at ${old.target}`;
+  if (next?.source === old.source && !hasProjectFiles(old)) {
+    const subpath = old.volume?.subpath;
+    return `${start} ${subpath ? `set the mount's subpath to ${subpath}` : "remove the mount's subpath"}`;
+  }
   if (
     next?.kind === "volume" &&
     next.source !== null &&
