@@ -290,3 +290,29 @@ test.each([
   const change = { kind: "deploy", stack: next, isDraft: false } as const;
   expect((await stack.backend.stacks.review(change, noOptions)).Losses).toHaveLength(count);
 });
+
+test("a mistyped backup secret is a loss, and --backup says how to correct it", async () => {
+  const stack = new DataFixture();
+  const data = btoa("RESTIC_REPOSITORY=/backups\nRESTIC_PASSWORD=b");
+  const secret = defineStack("services: {}\nsecrets: {s: {file: f}}").secrets[0];
+  await stack.backend.secrets.create({
+    ...present(secret, "secret"),
+    name: "offsite",
+    labels: {},
+    data,
+  });
+  const good = file(db("db", "saved:/d"));
+  const mistyped = good.replaceAll("offsite", "ofsite");
+  await stack.deploy(good);
+  const change = { kind: "deploy", stack: defineStack(mistyped), isDraft: false } as const;
+  const { Losses } = await stack.backend.stacks.review(change, noOptions);
+  expect(Losses.map(describeLoss)).toEqual([
+    expect.stringContaining("set the label to offsite again"),
+  ]);
+  await stack.deploy(mistyped);
+  const withBackup = () =>
+    stack.backend.stacks.deploy(defineStack(good), { ...noOptions, atomic: { wantsBackup: true } });
+  await expect(withBackup()).rejects.toThrow("deploy a corrected label once without --backup");
+  await stack.deploy(good);
+  await withBackup();
+});

@@ -15,6 +15,7 @@ import { featureLevels } from "../../../../model/feature-level.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { checkRow } from "../../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../../store/types.ts";
+import { findSecret } from "../../../volumes/control/backups/jobs.ts";
 import { requestBackup } from "../../../volumes/control/backups/requests.ts";
 import { findBackupObstacle } from "../../../volumes/control/backups/status.ts";
 import { requireVolume } from "../../../volumes/control/lookup.ts";
@@ -124,7 +125,16 @@ function selectVolumes(view: View, written: View, stack: string, context: StepCo
     return volume?.nodeId != null && readBackupPolicy(volume.labels) !== null;
   });
   for (const name of names) {
-    const obstacle = findBackupObstacle(requireVolume(view, name), view);
+    const volume = requireVolume(view, name);
+    // The file may be about to correct the label, but the backup comes first.
+    const secretName = readBackupPolicy(volume.labels)?.secretName ?? "";
+    if (findSecret(view, secretName) === undefined) {
+      throw failure(
+        "failed-precondition",
+        `cannot back up volume ${name} before the deployment: its current label names the secret ${secretName}, which does not exist; nothing has changed, so create it, or deploy a corrected label once without --backup`,
+      );
+    }
+    const obstacle = findBackupObstacle(volume, view);
     if (obstacle !== null) {
       throw failure(
         "failed-precondition",

@@ -13,6 +13,7 @@ import type { Service } from "../../../../model/service.ts";
 import type { Labels } from "../../../../model/stored.ts";
 import type { HttpRoute } from "../../../http/model/label-parsers.ts";
 import { restrictingLabels } from "../../../http/model/site-rules.ts";
+import { findSecret } from "../../../volumes/control/backups/jobs.ts";
 import { findDeclaringServices } from "../../../volumes/control/declare.ts";
 import type { LossJson } from "../../model/loss.ts";
 import { advise, createLoss, getSource, type StackChange } from "./change.ts";
@@ -55,6 +56,7 @@ export function* findLostProtections(change: StackChange): Steps<readonly LossJs
       losses.push(...findLostRestrictions(change, before, after, successors.includes(after)));
     }
     losses.push(...(yield* findLostBackups(change, before)));
+    for (const after of successors) losses.push(...findMistypedBackups(change, before, after));
     yield;
   }
   return losses;
@@ -165,6 +167,24 @@ function* findLostBackups(change: StackChange, before: Service): Steps<readonly 
     losses.push(createLoss("backup", null, volume, message, advise(change, before, advice)));
   }
   return losses;
+}
+
+/** A label that changes to a secret which does not exist ends the backups too. */
+function findMistypedBackups(change: StackChange, before: Service, after: Service): LossJson[] {
+  const listSecrets = (service: Service) =>
+    service.spec.task.container.mounts.flatMap((mount) => {
+      const policy = readBackupPolicy(mount.volume?.labels ?? {});
+      return policy === null ? [] : [[getSource(service, mount), policy.secretName] as const];
+    });
+  const earlier = new Map(listSecrets(before));
+  return listSecrets(after).flatMap(([volume, name]) => {
+    const old = earlier.get(volume);
+    if (old === undefined || !findSecret(change.view, old) || findSecret(change.written, name))
+      return [];
+    const message = `volume ${volume} gets the label shoal.backup=${name}, which ends its backups, because that secret does not exist`;
+    const advice = `to keep them, set the label to ${old} again, or create the secret first`;
+    return createLoss("backup", null, volume, message, advise(change, before, advice));
+  });
 }
 
 function listSome(names: readonly string[]): string {
