@@ -131,6 +131,18 @@ test.each<[string, string, string, string]>([
     db("db", "manual:/d"),
     "ends its scheduled backups",
   ],
+  [
+    "a path that another service takes without the restriction",
+    site("a.test:80", allow),
+    `${site("a.test:80", allow)}, ${site("a.test/api:80", {}, "api")}`,
+    "it takes a.test/api from service st_web without the label shoal.http.allow",
+  ],
+  [
+    "a published port of a restricted site",
+    site("a.test:80", allow),
+    site("a.test:80", allow).replace("image:", "ports: ['8080:80'], image:"),
+    "it publishes its port 80",
+  ],
   ["a removed route", site("a.test:80"), web("web", {}), "a.test is no longer served"],
   [
     "a removed route with a restriction",
@@ -220,6 +232,11 @@ test.each<[string, string, string]>([
   ["a pruned backup tool", `${db("db", "data:/d")}, ${db("tool", "data:/b")}`, db("db", "data:/d")],
   ["a pruned service without data", `${db("db")}, ${idle}`, idle],
   ["a renamed site", site("a.test:80", allow), site("a.test:80", allow, "api")],
+  [
+    "a path that another service takes with the restriction",
+    site("a.test:80", allow),
+    `${site("a.test:80", allow)}, ${site("a.test/api:80", allow, "api")}`,
+  ],
   ["a wider route", site("a.test/api:80"), site("a.test:81")],
   [
     "a name that becomes a redirect",

@@ -18,6 +18,7 @@ import { type LossJson, withService } from "../model/loss.ts";
 import type { LocalData, Origin } from "../model/origin.ts";
 import type { PlanWarningJson, ServicePlanJson } from "../model/stack-plan.ts";
 import type { StepContext } from "./deployment-steps.ts";
+import { findBypasses } from "./losses/bypasses.ts";
 import { compareServices } from "./losses/change.ts";
 import { findLostData, findUnsentData } from "./losses/data.ts";
 import { findMovedDatabases } from "./losses/database-settings.ts";
@@ -113,6 +114,7 @@ function* findLosses(
     ...(yield* findUnsentData(change, localData)),
     ...[...prediction.tasks.values()].flatMap((tasks) => tasks.losses),
     ...(yield* findLostProtections(change)),
+    ...(yield* findBypasses(change)),
   ];
   return [...new Map(losses.map((loss) => [loss.ID, loss])).values()];
 }

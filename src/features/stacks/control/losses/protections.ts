@@ -68,7 +68,7 @@ export function listAddresses(labels: Labels): readonly Address[] {
   return [...routes, ...redirects.map((host) => ({ host, path: "" }))];
 }
 
-function covers({ host, path }: Address): (route: Address) => boolean {
+export function covers({ host, path }: Address): (route: Address) => boolean {
   const hosts = [host, host.replace(/^[^.]+/, "*")];
   return (route) => hosts.includes(route.host) && `${path}/`.startsWith(`${route.path}/`);
 }
