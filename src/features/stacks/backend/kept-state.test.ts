@@ -235,6 +235,8 @@ test("a rollback that stops a first start names its volume, until that is remove
   await cluster.clock.advance(15 * 60_000);
   const readAdvice = async () => (await backend.stacks.history("st"))[1]?.VolumeAdvice;
   expect(await readAdvice()).toContain(`run "shoal volume rm --force ${name}", and deploy again`);
+  const warn = async () => (await backend.stacks.plan(next, planOptions)).Warnings.join();
+  expect(await warn()).toContain(`revision 2 has failed at a first start; the new volume ${name}`);
   const { volume } = planRemoval(
     cluster.store.view(),
     { name, node: null, isForced: true },
@@ -242,6 +244,7 @@ test("a rollback that stops a first start names its volume, until that is remove
   );
   if (volume) cluster.proposer.commit([removeRow("volumes", volume)]);
   expect(await readAdvice()).toBeUndefined();
+  expect(await warn()).not.toContain("first start");
 });
 
 test.each([

@@ -206,6 +206,9 @@ test.each([
   expect((await swarm.deploy(base, "--fail-on-loss")).code).toBe(0);
   await swarm.run("stack", "rollback", "shop");
   expect((await swarm.deploy(base, ...both)).code).toBe(0);
+  // The return of the forgotten file is no loss.
+  await swarm.deploy(base);
+  expect((await swarm.deploy(base, ...both)).code).toBe(0);
 });
 
 test.runIf(hasGit).each([

@@ -124,7 +124,7 @@ async function followFailure(
   // The commands depend on the services that the rollback has left.
   const history = await fetchHistory(cli, stack).catch(() => []);
   const volumeAdvice = history.find(({ Revision }) => Revision === number)?.VolumeAdvice ?? [];
-  const clauses = [message, outcome, volumeAdvice].flat();
+  const clauses = [message, volumeAdvice, outcome].flat();
   return failure("failed-precondition", escapeLine(`stack ${stack} failed: ${clauses.join("; ")}`));
 }
 

@@ -18,6 +18,7 @@ import { type LossJson, withService } from "../model/loss.ts";
 import type { LocalData, Origin } from "../model/origin.ts";
 import type { PlanWarningJson, ServicePlanJson } from "../model/stack-plan.ts";
 import type { StepContext } from "./deployment-steps.ts";
+import { warnAboutFailedStart } from "./kept-state/first-start.ts";
 import { findBypasses } from "./losses/bypasses.ts";
 import { compareServices } from "./losses/change.ts";
 import { findLostData, findUnsentData } from "./losses/data.ts";
@@ -73,6 +74,7 @@ export function* findWarnings(
   const general = [
     ...(lifetime?.warnings ?? []),
     ...deployment.earlier,
+    ...(context.stack === null ? [] : warnAboutFailedStart(view, context.stack)),
     ...(yield* collectWarnings(view, written, steps, now)),
     ...prediction.sideEffects,
   ];

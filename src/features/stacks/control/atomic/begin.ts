@@ -155,7 +155,7 @@ function selectVolumes(view: View, written: View, stack: string, context: StepCo
     );
   }
   const warnings = all
-    .filter((name) => !names.includes(name))
+    .filter((name) => !names.includes(name) && findVolume(view, name)?.isEmpty !== true)
     .map(
       (name) =>
         `volume ${name} is not backed up before the deployment, because it ${isNew(name) ? "is new" : "has no backups yet (label shoal.backup)"}`,

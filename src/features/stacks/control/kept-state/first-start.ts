@@ -1,4 +1,5 @@
 /** Finds the volumes whose initialization a deployment has left unfinished. */
+
 import { findDatabase } from "../../../../manager/common/databases.ts";
 import { findVolume, servicesUsing } from "../../../../manager/common/task-volumes.ts";
 import { adviseOnFirstStart } from "../../../../model/first-start.ts";
@@ -8,6 +9,7 @@ import type { View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
 import type { StackRevision } from "../../model/revision.ts";
 import type { RolloutFailure } from "../../model/rollout.ts";
+import { listStackRevisions } from "../stack-revisions.ts";
 
 const namedVolumesMax = 10;
 
@@ -45,6 +47,16 @@ export function adviseOnVolumes(
     .flatMap((name) => servicesUsing(name, view))
     .filter(({ spec }) => getStack(spec.labels) === stack);
   return adviseOnFirstStart(volumes, [...new Set(services.map(({ spec }) => spec.name))].sort());
+}
+
+/** A corrected file would otherwise converge on the data that the failed deployment has left. */
+export function warnAboutFailedStart(view: View, stack: string): readonly string[] {
+  const [latest, previous] = listStackRevisions(view, stack).toReversed();
+  const failed = latest?.isAbort ? previous : latest;
+  const advice = failed === undefined ? null : adviseOnVolumes(view, failed, false);
+  return advice === null
+    ? []
+    : [`revision ${failed?.number} has failed at a first start; ${advice}`];
 }
 
 function listTasksSince(view: View, { stack, meta }: StackRevision): Task[] {

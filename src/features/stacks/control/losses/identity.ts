@@ -30,7 +30,12 @@ export function findOriginChanges(view: View, stack: string, origin: Origin): re
       `if this is another project, it would replace that one and take its data, so give it a name of its own with "shoal stack deploy NAME"`,
     );
   }
-  if (isDeepEqual(files, origin.files)) return [];
+  // The deployment that brings a forgotten file back must not be held up.
+  const isRepair =
+    files.length < origin.files.length &&
+    files.every((file) => origin.files.includes(file)) &&
+    listStackRevisions(view, stack).some((one) => isDeepEqual(one.origin?.files, origin.files));
+  if (isRepair || isDeepEqual(files, origin.files)) return [];
   const flag = origin.repository === undefined && repository === undefined ? "" : "--file ";
   const list = files.map((file) => `${flag}${file}`).join(" ");
   return report(
