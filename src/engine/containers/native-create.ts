@@ -284,7 +284,12 @@ async function prepareMounts(
   { layers, user }: { readonly layers: readonly string[]; readonly user: ContainerUser },
   waitFor: WaitFor,
 ): Promise<readonly MountPoint[]> {
-  await volumes.admission.admit(container);
+  await volumes.admission.admit(container, (mount, read) =>
+    waitFor(
+      mount.kind === "volume" ? volumes.describeWait(mount) : describePathWait(mount.source),
+      read,
+    ),
+  );
   const preparedMounts: MountPoint[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {

@@ -37,6 +37,7 @@ export interface AdmissionOptions {
   readonly now: () => InstantMs;
 }
 
+type WaitForMount = (mount: MountPoint, read: () => Promise<DataContent>) => Promise<DataContent>;
 type WriterListener = (volumeName: string, releasedId: string | null) => void;
 type LabeledSharing = Sharing & {
   readonly labelSets: readonly Labels[];
@@ -66,16 +67,17 @@ export class VolumeAdmission {
   /**
    * Throws unless the container may mount all of its volumes. A task gets "unavailable" for another
    * writer, so that it waits. The last check and the admission are one synchronous step, so that of
-   * two concurrent starts only one passes.
+   * two concurrent starts only one passes. `waitFor` reports a file system that is slow to respond.
    */
-  async admit(container: Writer): Promise<void> {
+  async admit(container: Writer, waitFor: WaitForMount = (_mount, read) => read()): Promise<void> {
     this.#checkOwners(container);
     const contents = new Map<string, DataContent>();
     for (;;) {
       const doubtful = this.#listSharings(container).filter((one) => this.#needsInspection(one));
       const unread = doubtful.find((one) => !contents.has(this.#getPath(one.mount)));
       if (unread !== undefined) {
-        contents.set(this.#getPath(unread.mount), await this.#inspect(unread));
+        const content = await waitFor(unread.mount, () => this.#inspect(unread));
+        contents.set(this.#getPath(unread.mount), content);
         continue;
       }
       // The error names the server, and not a backup tool beside it.

@@ -41,6 +41,37 @@ function describeDefaults({ id }: Task): string {
 }
 
 describe("a volume of the image", () => {
+  test("follows its task although the service has other kinds of mounts", async () => {
+    const stack = new ProjectFixture();
+    await stack.deployProject(file("volumes: ['/etc/localtime:/etc/localtime:ro']"));
+    const volume = findVolume(stack.cluster.store.view(), "st_image-volume.db.data-1");
+    expect(volume?.labels["shoal.volume"]).toBe("follow");
+  });
+
+  test("that a removed service has left is a loss for a new one, and the advice helps", async () => {
+    const stack = new ProjectFixture();
+    const name = "st_image-volume.db.data-1";
+    const redeploy = async (text: string) => {
+      for (const { id } of [...stack.cluster.store.view().table("services").all()]) {
+        await stack.backend.services.remove(id);
+      }
+      await stack.settle();
+      const change = { kind: "deploy", stack: stack.defineProject(text), isDraft: false } as const;
+      return (await stack.backend.stacks.review(change, noOptions)).Losses.map(
+        ({ Remedy }) => Remedy,
+      );
+    };
+    await stack.deployProject(file());
+    expect(await redeploy(file())).toEqual([]);
+    expect(await redeploy(file("", "pg"))).toEqual([expect.stringContaining(`"name: ${name}"`)]);
+    const advised = file(named, "pg").replace("data: {", `data: {name: ${name}, `);
+    expect(await redeploy(advised)).toEqual([]);
+    for (const text of [advised, advised.replace("image:", `${changed}, image:`)]) {
+      await stack.deployProject(text);
+      expect(stack.describe("st_pg")).toEqual([expect.stringContaining(` ${name}`)]);
+    }
+  });
+
   test("is left behind by a rename without --prune, whose loss advises that flag", async () => {
     const stack = new ProjectFixture();
     await stack.deployProject(file());

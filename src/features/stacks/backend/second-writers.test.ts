@@ -100,6 +100,15 @@ test("a tool beside a database gets no warning, and other shared data gets one",
   expect(await warnings({}, file("replicas: 2"))).toEqual([expect.stringContaining("writers=one")]);
 });
 
+test("another stack on other data is told that the volume is in use", async () => {
+  const stack = await deployed("", {});
+  const { Warnings } = await stack.backend.stacks.deploy(
+    defineStack(file(), false, "stage"),
+    noOptions,
+  );
+  expect(Warnings).toEqual([expect.stringContaining("beside a service outside stack stage")]);
+});
+
 test("the label for one writer is refused while two services write, and its advice helps", async () => {
   const stack = await deployed();
   await stack.deploy(file("", "db:1", "", tool));

@@ -483,7 +483,7 @@ function* rehearseAtomically(
   } catch (error) {
     const pruned = removals.find(({ name }) => String(error).includes(name));
     if (!(error instanceof ShoalError) || pruned === undefined) throw error;
-    const remark = `an atomic deployment removes service ${pruned.name} only after the others work, so remove it first, or deploy with --atomic=false`;
+    const remark = `an atomic deployment removes service ${pruned.name} only after it has created the others, so deploy with --prune --atomic=false`;
     throw failure(error.code, `${error.message}; ${remark}`);
   }
 }

@@ -46,7 +46,7 @@ test("without a terminal, the change is made with a warning", async () => {
   expect(swarm.stack.cluster.node("n1").spec.labels).toEqual({});
 });
 
-test("the advised command removes the loss", async () => {
+test("a change of the constraints removes the loss", async () => {
   const swarm = await openWith(placed(onDisk));
   await swarm.run("service", "update", "--detach", "--constraint-rm", onDisk, "st_web");
   expect(await swarm.run("node", ...removeLabel, "--fail-on-loss")).toMatchObject({

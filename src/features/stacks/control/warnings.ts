@@ -25,6 +25,7 @@ import { findLostData, findUnsentData } from "./losses/data.ts";
 import { findMovedDatabases } from "./losses/database-settings.ts";
 import { findEarlyExpiry, findOriginChanges } from "./losses/identity.ts";
 import { findLostProtections } from "./losses/protections.ts";
+import { findUnusedVolumes } from "./losses/unused-volumes.ts";
 import {
   describeJobRun,
   describeReleaseSteps,
@@ -112,6 +113,7 @@ function* findLosses(
     ...(stack !== null && lifetime ? findEarlyExpiry(view, stack, lifetime, now) : []),
     ...(yield* findLostData(change)),
     ...(yield* findMovedDatabases(change)),
+    ...(stack !== null && change.isEdit ? yield* findUnusedVolumes(change, stack) : []),
     ...steps.flatMap(({ step }) => (step.kind === "service" && step.findings?.losses) || []),
     ...(yield* findUnsentData(change, localData)),
     ...[...prediction.tasks.values()].flatMap((tasks) => tasks.losses),

@@ -16,6 +16,7 @@ import { isPerSlot } from "../../../model/task-volumes.ts";
 import { hasManagedLabel } from "../../../model/volume-declarations.ts";
 import {
   readOnlyAdvice,
+  sharingAdvice,
   writtenMounts,
   writtenVolumeNames,
 } from "../../../model/volume-writers.ts";
@@ -69,6 +70,11 @@ export function writerWarnings(spec: ServiceSpec, before: View, after: View = be
     if (database !== null) {
       if (own === 1 && others.every((other) => isTool(spec, other.spec))) return [];
       return `volume ${name} gains a second writer, but holds a database (${database}); a task${where} waits until the first writer has stopped, unless it is a tool of the same stack, such as a backup`;
+    }
+    const stack = getStack(spec.labels);
+    const isForeign = others.some((other) => getStack(other.spec.labels) !== stack);
+    if (isForeign && stack !== undefined && isManaged && previous === undefined) {
+      return `volume ${name} gains a second writer beside a service outside stack ${stack}; for data of its own, give the volume another name in the file; to share it, ${sharingAdvice}`;
     }
     // A new service with replicas on an ordinary volume is everyday use of Docker.
     if (was >= 2 || (was === 0 && !isManaged)) return [];

@@ -126,19 +126,19 @@ function selectVolumes(view: View, written: View, stack: string, context: StepCo
   });
   for (const name of names) {
     const volume = requireVolume(view, name);
+    const obstacle = findBackupObstacle(volume, view);
+    if (obstacle !== null) {
+      throw failure(
+        "failed-precondition",
+        `cannot back up volume ${name} before the deployment: ${obstacle}; nothing has changed, so deploy again later, or without --backup`,
+      );
+    }
     // The file may be about to correct the label, but the backup comes first.
     const secretName = readBackupPolicy(volume.labels)?.secretName ?? "";
     if (findSecret(view, secretName) === undefined) {
       throw failure(
         "failed-precondition",
         `cannot back up volume ${name} before the deployment: its current label names the secret ${secretName}, which does not exist; nothing has changed, so create it, or deploy a corrected label once without --backup`,
-      );
-    }
-    const obstacle = findBackupObstacle(volume, view);
-    if (obstacle !== null) {
-      throw failure(
-        "failed-precondition",
-        `cannot back up volume ${name} before the deployment: ${obstacle}; nothing has changed, so deploy again later, or without --backup`,
       );
     }
     const { group } = requestBackup(view, name, context.now, context.random);

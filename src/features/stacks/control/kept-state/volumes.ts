@@ -14,7 +14,7 @@ import {
   isScratchPath,
   parseImageVolume,
 } from "../../../../model/image-volumes.ts";
-import { readLabel, shoalLabels } from "../../../../model/labels.ts";
+import { labelText, readLabel, shoalLabels } from "../../../../model/labels.ts";
 import { isSticky } from "../../../../model/placement-labels.ts";
 import { readScalePolicy } from "../../../../model/scale-policy.ts";
 import type { Service, ServiceSpec } from "../../../../model/service.ts";
@@ -178,7 +178,7 @@ function countReplicas(spec: ServiceSpec): number {
 
 function toMount(stack: string, spec: ServiceSpec, target: string, source: string): Mount {
   const isPinned = ({ volume }: Mount) =>
-    readLabel(shoalLabels.volume, volume?.labels ?? {}) === "pinned";
+    labelText(shoalLabels.volume, volume?.labels ?? {}) === "pinned";
   const mode = isSticky(spec) || spec.task.container.mounts.some(isPinned) ? "pinned" : "follow";
   const labels = { [stackLabel]: stack, [shoalLabels.volume.key]: mode };
   return {

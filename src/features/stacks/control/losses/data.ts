@@ -196,7 +196,7 @@ function exists(view: View, service: Service, mount: Mount): boolean {
   return findVolume(view, name) !== undefined || findListedCopies(view, name).length > 0;
 }
 
-function isNewVolume(view: View, service: Service, mount: Mount): boolean {
+export function isNewVolume(view: View, service: Service, mount: Mount): boolean {
   return (
     localVolumes({ mounts: [mount] }).length > 0 &&
     !getSource(service, mount).includes("{{") &&

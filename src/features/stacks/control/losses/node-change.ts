@@ -32,7 +32,8 @@ export function* findUnmetConstraints(view: View, changes: NodeChanges): Steps<L
     if (!changed.some(meets) || nodes.some(meets) || !needsPlace(service)) return;
     const constraints = task.placement?.constraints.join(", ");
     const message = `no node would meet its constraints (${constraints}), so it could not run`;
-    const remedy = `first give another node that role or label, or remove the constraint with "shoal service update --constraint-rm CONSTRAINT ${name}"`;
+    const remedy =
+      "first give another node that role or label, or change the service's constraints";
     losses.push(createLoss("placement", name, "", message, remedy));
   });
   return losses;
