@@ -164,6 +164,11 @@ describe("beside a database server", () => {
   });
 });
 
+test("only a tool is told how to share the database", async () => {
+  expect(await admit([server], container("copy", { command: "sh" }))).toContain("writers=many");
+  expect(await admit([server], container("second"))).toMatch(/give this one data of its own$/);
+});
+
 test("a server restarts beside a tool that has already run beside it", async () => {
   const tool = (ageMs: number) => running(container("files", { command: "serve" }), ageMs);
   const ended: Writer = { ...server, state: "exited", finishedAt: ago(5_000) };

@@ -109,7 +109,9 @@ export function findDatabaseConflict(
   const database = content.database ?? (isNewRedis ? "Redis" : null);
   if (database === null) return content.isEmpty ? findFirstStartWait(sharing, now) : null;
   const rule = describeDatabase(mount.source ?? "", database);
-  const advice = mount.kind === "volume" ? sharingAdvice : readOnlyAdvice;
+  // A second server cannot use the files read-only, and must not be invited to share them.
+  const sharingWays = mount.kind === "volume" ? sharingAdvice : readOnlyAdvice;
+  const advice = runSameProgram(newcomer, holder) ? "give this one data of its own" : sharingWays;
   if (newcomer.host !== undefined) {
     const text = `${rule}, and container ${holder.name} writes to it; stop it first, or ${advice}`;
     return failure("conflict", text);
