@@ -299,7 +299,7 @@ async function changeRoles(cli: Cli, references: readonly string[], flags: Flags
   const changes = [];
   for (const reference of references) {
     const node = await fetchNode(cli, reference).catch((error: unknown) => {
-      // The change itself reports a node that does not exist, and goes on with the others.
+      // The change itself reports a node that does not exist, and continues with the others.
       if (error instanceof DaemonError && error.status < 500) return null;
       throw error;
     });

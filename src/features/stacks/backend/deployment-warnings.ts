@@ -1,4 +1,4 @@
-/** Finds the warnings of a deployment, which goes on even if its prediction is too large. */
+/** Finds the warnings of a deployment, which continues even if its prediction is too large. */
 
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Steps } from "../../../lib/steps.ts";
@@ -10,7 +10,7 @@ import type { LossJson } from "../model/loss.ts";
 
 /**
  * @limit Stacks and revisions: Time in which a deployment predicts its tasks, in milliseconds. It
- * then goes on with a warning.
+ * then continues with a warning.
  */
 export const deploymentPredictionMsMax = 10_000;
 

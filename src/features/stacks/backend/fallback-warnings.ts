@@ -11,7 +11,7 @@ import { findDeploymentWarnings } from "./deployment-warnings.ts";
 
 /**
  * The leader returns to the last revision that has succeeded. If a later one is running, that also
- * takes back its volumes and restrictions, at a time when nobody can be asked.
+ * takes back its volumes and restrictions, at a time when no user can be asked.
  */
 export function* warnAboutFallback(
   view: View,

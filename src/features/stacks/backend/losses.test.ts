@@ -282,7 +282,7 @@ test("a volume that a service gets between the rehearsal and the writes is not t
   expect(await stack.outcomes()).toHaveLength(1);
 });
 
-test("a deployment that is too large for a prediction goes on with a warning", async () => {
+test("a deployment that is too large for a prediction continues with a warning", async () => {
   const { backend } = new DataFixture();
   const stack = defineStack("services: {web: {image: a, deploy: {replicas: 60000}}}");
   expect(await backend.stacks.review({ kind: "deploy", stack, isDraft: false }, noOptions)).toEqual(

@@ -13,7 +13,7 @@ import type { ManagedVolume } from "../model/managed-volume.ts";
 import { withNewCopy } from "./switch.ts";
 
 /**
- * Returns the action that makes the next task create the volume anew, or null. If a task has written
+ * Returns the action that makes the next task create the volume again, or null. If a task has written
  * since the node's last report, the node keeps that data as a kept copy when it returns.
  */
 export function resetEmptyVolume(

@@ -44,7 +44,7 @@ function chooseSuffix(task: Task, view: View): string {
   return [previous, ...hostnameSuffixes].find(isFree) ?? `-${task.id.slice(0, 1)}`;
 }
 
-/** An image's volume that is created anew has nothing that could be named after a host. */
+/** An image's volume that is created again has nothing that could be named after a host. */
 function hasStoredData(task: Task, view: View): boolean {
   const isNew = (mount: Mount) =>
     findVolume(view, stableName(mount.source ?? "", task) ?? "")?.state === "unplaced";

@@ -33,7 +33,7 @@ import { MaintenancePlan } from "./maintenance.ts";
 import { findBackupObstacle, findSecretProblem, findVerificationObstacle } from "./status.ts";
 
 const controllerKey = "backups";
-/** No label has this value, so the schedule begins anew when the label `shoal.backup` returns. */
+/** No label has this value, so the schedule begins again when the label `shoal.backup` returns. */
 const noSchedule = "";
 
 export const backupController: Controller = {
