@@ -6,6 +6,7 @@ import { createRandom, type SimRandom } from "../sim/random.ts";
 import { startClients, startEditClients } from "./clients.ts";
 import { allThemes, type Theme } from "./edits.ts";
 import { removeEverything, setUp, tearDown } from "./household.ts";
+import { noteAuditLog } from "./judges/writers.ts";
 import { Operator, StepSkipped } from "./operator.ts";
 import { BrokenPromise, type PromiseName } from "./promises.ts";
 import type { Site } from "./site.ts";
@@ -69,6 +70,7 @@ export class Episode {
   readonly #random: SimRandom;
   readonly #operator: Operator;
   readonly #taken: Step[] = [];
+  #stepBeganAt: number;
 
   constructor(site: Site, options: EpisodeOptions) {
     this.#options = options;
@@ -91,6 +93,7 @@ export class Episode {
     if (site.isEarlierBuild) themes.delete("previews");
     // An earlier build may accept the labels of routes without serving them.
     if (site.isEarlierBuild && options.focus !== "routes") themes.delete("routes");
+    this.#stepBeganAt = site.now();
     this.#operator = new Operator(site, themes);
     this.#operator.onLine = options.onLine ?? this.#operator.onLine;
   }
@@ -110,6 +113,7 @@ export class Episode {
       return this.conclude(null);
     } catch (error) {
       if (!(error instanceof BrokenPromise)) throw error;
+      await noteAuditLog(operator, this.#stepBeganAt);
       return this.conclude(error);
     } finally {
       await stopClients();
@@ -182,6 +186,7 @@ export class Episode {
     const situation = { operator, book, state };
     if (weigh(verb, situation) === 0) return;
     this.#taken.push(step);
+    this.#stepBeganAt = operator.site.now();
     const random = createRandom(step.seed, step.verb);
     const user = random.chance(200) ? "root" : book.team.user;
     try {
@@ -197,8 +202,10 @@ export class Episode {
         error instanceof BrokenPromise &&
         !lastingPromises.includes(error.promise) &&
         verb.theme !== "edits";
-      if (isHarmless && onBroken !== undefined) onBroken(this.conclude(error));
-      else if (!(error instanceof StepSkipped)) throw error;
+      if (isHarmless && onBroken !== undefined) {
+        await noteAuditLog(operator, this.#stepBeganAt);
+        onBroken(this.conclude(error));
+      } else if (!(error instanceof StepSkipped)) throw error;
     }
     // A recovered swarm may have forgotten which messages it has sent.
     if (verb.isFinal) return;

@@ -6,10 +6,12 @@ import { StackBook } from "./book.ts";
 import { EditBook } from "./compose/book.ts";
 import type { Theme } from "./edits.ts";
 import { AlertJudge } from "./judges/alerts.ts";
+import { listChanges, type TracedChange } from "./judges/changes.ts";
 import { HealingJudge } from "./judges/healing.ts";
 import { RequestJudge } from "./judges/requests.ts";
 import { RunJudge } from "./judges/runs.ts";
 import { checkOtherStacks, checkOutput, checkQuota } from "./judges/teams.ts";
+import { listDeploying, traceChange } from "./judges/writers.ts";
 import { ProjectBook, projectAdmin, projectDeployer } from "./project.ts";
 import { BrokenPromise, type PromiseName, recoveryMs } from "./promises.ts";
 import type { Fault, Outcome, Site } from "./site.ts";
@@ -113,6 +115,10 @@ export class Operator {
   /** Runs a command whose refusal is acceptable. Single quotes group words. */
   async run(user: string, line: string, options: RunOptions = {}): Promise<Outcome> {
     const book = this.books.find(({ team }) => team.user === user && user !== "root");
+    // On a sick swarm, an earlier command that seemed to fail may take effect only now.
+    const isJudged = book !== undefined && !this.isDisturbed;
+    const beganAt = this.site.now();
+    const deploying = isJudged ? await listDeploying(this) : [];
     const before = book && (await this.#listServices());
     const { input, directory, env, wantsPreamble, node = this.manager() } = options;
     const limitMs = this.isDisturbed ? disturbedCommandMsMax : commandMsMax;
@@ -134,10 +140,16 @@ export class Operator {
     if (book === undefined || before === undefined) return outcome;
     checkOutput(book.team, line + (input ?? ""), outcome);
     const after = await this.#listServices();
-    // On a sick swarm, an earlier command that seemed to fail may take effect only now.
-    if (this.isDisturbed) return outcome;
-    checkOtherStacks(book.team, before, after);
-    checkQuota(book.team, book.tasksMax, before, after);
+    if (!isJudged || this.isDisturbed) return outcome;
+    const hasWritten = outcome.code === 0 && !isReading(line);
+    const suspect = { user, words: hasWritten ? words : [], beganAt, deploying };
+    const changes: TracedChange[] = [];
+    for (const change of listChanges(before, after)) {
+      const canBreak = change.stack !== book.team.stack || book.tasksMax !== null;
+      if (canBreak) changes.push(await traceChange(this, change, suspect));
+    }
+    checkOtherStacks(book.team, changes);
+    checkQuota(book.team, book.tasksMax, after, changes);
     return outcome;
   }
 
@@ -167,9 +179,14 @@ export class Operator {
     throw new BrokenPromise("disasters", summary, outcome.out + outcome.err);
   }
 
+  /** Asks one healthy manager once. Returns null if it does not answer. */
+  read<T>(path: string): Promise<T | null> {
+    return this.site.get<T>(this.manager(), path).catch(() => null);
+  }
+
   /** Reads the swarm's state from a healthy manager, and waits for one to have it. */
   async look(): Promise<SwarmState> {
-    return await this.#read(async (node) => {
+    return await this.#readPatiently(async (node) => {
       const [services, tasks, nodes, volumes] = await Promise.all([
         this.site.get<Service[]>(node, "/services"),
         this.site.get<Task[]>(node, "/tasks"),
@@ -239,10 +256,10 @@ export class Operator {
   }
 
   #listServices(): Promise<readonly Service[]> {
-    return this.#read((node) => this.site.get<Service[]>(node, "/services"));
+    return this.#readPatiently((node) => this.site.get<Service[]>(node, "/services"));
   }
 
-  async #read<T>(read: (node: string) => Promise<T>): Promise<T> {
+  async #readPatiently<T>(read: (node: string) => Promise<T>): Promise<T> {
     const deadline = this.site.now() + recoveryMs;
     for (;;) {
       try {

@@ -8,8 +8,7 @@ export function readHistory(
   operator: Operator,
   stack: string,
 ): Promise<readonly RevisionJson[] | null> {
-  const path = `/shoal/v1/stacks/${stack}/history`;
-  return operator.site.get<RevisionJson[]>(operator.manager(), path).catch(() => null);
+  return operator.read<RevisionJson[]>(`/shoal/v1/stacks/${stack}/history`);
 }
 
 export const isInProgress = ({ Rollout }: RevisionJson): boolean =>

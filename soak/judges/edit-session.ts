@@ -14,6 +14,7 @@ import type { Outcome, Table, Visit } from "../site.ts";
 import { images } from "../stack-file.ts";
 import { hasEnded, replicasOf, type Service, type SwarmState } from "../state.ts";
 import { isInProgress, readHistory } from "./atomic.ts";
+import { listFields } from "./changes.ts";
 import {
   type Command,
   checkAnnounced,
@@ -138,7 +139,11 @@ async function listObjects(operator: Operator): Promise<readonly string[]> {
     );
   };
   return [
-    ...services.map(({ ID, Spec }) => `service ${ID} ${JSON.stringify(Spec)}`),
+    ...services.flatMap(({ ID, Spec }) =>
+      [...listFields(Spec, "Spec")].map(
+        (field) => `service ${Spec.Name} ${ID} ${field.join(": ")}`,
+      ),
+    ),
     ...tasks.flatMap((task) => (hasEnded(task) ? [] : `task ${task.ID} ${task.DesiredState}`)),
     ...volumes.flatMap(({ Name, Services }) => (Services.length > 0 ? `volume ${Name}` : [])),
     ...(await names("network")),

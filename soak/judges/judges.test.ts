@@ -3,10 +3,12 @@ import { describe, expect, test } from "vitest";
 import type { PlanJson, PlannedTaskJson } from "../../src/features/stacks/model/stack-plan.ts";
 import type { PromiseName } from "../promises.ts";
 import { type Service, SwarmState } from "../state.ts";
+import { listChanges } from "./changes.ts";
 import { comparePlan } from "./plans.ts";
 import { RequestJudge } from "./requests.ts";
 import { checkWriters, RowLedger } from "./rows.ts";
 import { checkOtherStacks, checkOutput, checkQuota } from "./teams.ts";
+import { findWriters, type Suspect } from "./writers.ts";
 
 const broken = (promise: PromiseName) => expect.objectContaining({ promise });
 
@@ -153,17 +155,89 @@ describe("teams", () => {
     expect(() => checkOutput(team, "shoal volume ls", outcome)).toThrow(broken("isolation"));
   });
 
+  const beganAt = Date.parse("2026-01-01T00:00:10Z");
+  const aRevision = (User: string, Message = "", CreatedAt = "2026-01-01T00:00:11Z") => ({
+    Revision: 3,
+    CreatedAt,
+    User,
+    Message,
+  });
+  const undoing = aRevision("ana", "automatic, after revision 2 has failed");
+  type Evidence = Partial<Suspect> & { revisions?: ReturnType<typeof aRevision>[] };
+  function trace(before: Service[], after: Service[], { revisions = [], ...known }: Evidence) {
+    const suspect = { user: "ana", words: [], beganAt, deploying: [], ...known };
+    return listChanges(before, after).map((change) => ({
+      ...change,
+      writers: findWriters(change, suspect, revisions),
+    }));
+  }
+  const release =
+    (stack: string, evidence: Evidence = {}) =>
+    () =>
+      checkOtherStacks(
+        team,
+        trace([aService({ stack })], [aService({ stack, release: 2 })], evidence),
+      );
+  const remove = (evidence: Evidence) => () =>
+    checkOtherStacks(team, trace([aService({ stack: "blog" })], [], evidence));
+
   test("a deployer changes only the services of its stack", () => {
-    const change = (stack: string) => () =>
-      checkOtherStacks(team, [aService({ stack })], [aService({ stack, release: 2 })]);
-    expect(change("shop")).not.toThrow();
-    expect(change("blog")).toThrow(broken("isolation"));
+    expect(release("shop")).not.toThrow();
+    expect(release("blog")).toThrow(broken("isolation"));
+    expect(remove({})).toThrow("blog_web:\n  It was removed.\n  No revision names a writer");
   });
 
+  test("the report has the field, both values and the writer", () => {
+    expect(release("blog", { revisions: [aRevision("ana", "typo")] })).toThrow(
+      `blog_web:
+  Spec.TaskTemplate.ContainerSpec.Env: ["RELEASE=1"] -> ["RELEASE=2"]
+  Written by ana: revision 3 of the service at 2026-01-01T00:00:11Z, "typo"`,
+    );
+  });
+
+  test("a deployer is not blamed for a write of the leader or of another user", () => {
+    expect(release("blog", { revisions: [undoing] })).not.toThrow();
+    expect(release("blog", { revisions: [aRevision("root")] })).not.toThrow();
+    expect(remove({ deploying: ["blog"] })).not.toThrow();
+  });
+
+  test("neither an earlier revision nor the deployment of a third stack explains a change", () => {
+    const revisions = [aRevision("root", "", "2026-01-01T00:00:09Z")];
+    expect(release("blog", { revisions, deploying: ["shop_ops"] })).toThrow(broken("isolation"));
+  });
+
+  test("the leader's work does not hide a deployer's write", () => {
+    const deploying = ["blog"];
+    const words = ["docker", "service", "rm", "blog_web"];
+    expect(release("blog", { deploying, revisions: [aRevision("ana")] })).toThrow("by ana");
+    expect(remove({ deploying, words })).toThrow('by ana: "docker service rm blog_web"');
+  });
+
+  const grow =
+    (replicas: number, evidence: Evidence = {}) =>
+    () => {
+      const after = [aService({ replicas })];
+      checkQuota(team, 2, after, trace([aService()], after, evidence));
+    };
+
   test("a stack grows only within its quota", () => {
-    const grow = (replicas: number) => () =>
-      checkQuota(team, 2, [aService()], [aService({ replicas })]);
     expect(grow(2)).not.toThrow();
     expect(grow(3)).toThrow(broken("quotas"));
+    expect(grow(3)).toThrow("Spec.Mode.Replicated.Replicas: 1 -> 3");
+  });
+
+  test("the leader may return a stack to a size above its quota, and a deployer may not", () => {
+    const words = ["docker", "service", "scale", "shop_web=3"];
+    expect(grow(3, { revisions: [undoing] })).not.toThrow();
+    expect(grow(3, { deploying: ["shop"], words })).toThrow(broken("quotas"));
+  });
+
+  test("a deployer is not blamed for a service that wakes", () => {
+    const { Spec, ...service } = aService({ replicas: 3 });
+    const Labels = { ...Spec.Labels, "shoal.scale": "0-3" };
+    const awake = { ...service, Spec: { ...Spec, Labels } };
+    const changes = trace([{ ...awake, SleepStatus: { State: "asleep" } }], [awake], {});
+    expect(changes).toHaveLength(1);
+    expect(() => checkQuota(team, 2, [awake], changes)).not.toThrow();
   });
 });

@@ -2,6 +2,7 @@
 import { projectShmKilobytes, projectToken, type Version } from "../project.ts";
 import { BrokenPromise } from "../promises.ts";
 import { isJob, type Service, type SwarmState } from "../state.ts";
+import { describeChange, listChanges } from "./changes.ts";
 import type { RowLedger } from "./rows.ts";
 
 /** The script that prints what a task of each server has, and what it must print for a version. */
@@ -70,10 +71,8 @@ export function checkFailedBuild(stack: string, before: StackSnapshot, after: St
   if (before.revision !== after.revision)
     throw broken("added a revision", `${before.revision} became ${after.revision}`);
   const [old, current] = [before.state.servicesOf(stack), after.state.servicesOf(stack)];
-  const [oldSpecs, specs] = [old, current].map((list) =>
-    JSON.stringify(list.map(({ Spec }) => Spec)),
-  );
-  if (oldSpecs !== specs) throw broken("changed a service", `${oldSpecs}\n${specs}`);
+  const changes = listChanges(old, current).map(describeChange);
+  if (changes.length > 0) throw broken("changed a service", changes.join("\n"));
   const known = listTasks(before.state, old);
   const added = listTasks(after.state, current).filter((id) => !known.includes(id));
   if (added.length > 0) throw broken("started a task", added.join(" "));

@@ -2,7 +2,8 @@
 import { BrokenPromise } from "../promises.ts";
 import type { Outcome } from "../site.ts";
 import { type Team, teams } from "../stack-file.ts";
-import { hasOpenUpdate, replicasOf, type Service, stackOf } from "../state.ts";
+import { replicasOf, type Service, stackOf } from "../state.ts";
+import { describeChange, isBlamedOn, type TracedChange } from "./changes.ts";
 
 /** Checks that the output names no object of another stack that the user has not named itself. */
 export function checkOutput(team: Team, typed: string, { out, err }: Outcome): void {
@@ -18,34 +19,36 @@ export function checkOutput(team: Team, typed: string, { out, err }: Outcome): v
   }
 }
 
-/** The managers themselves change the spec of a service whose update is rolled back. */
-export function checkOtherStacks(
-  team: Team,
-  before: readonly Service[],
-  after: readonly Service[],
-): void {
-  const others = before.filter((one) => stackOf(one) !== team.stack && !hasOpenUpdate(one));
-  for (const { ID, Spec } of others) {
-    const current = after.find((service) => service.ID === ID);
-    if (current?.UpdateStatus?.State.startsWith("rollback")) continue;
-    if (JSON.stringify(current?.Spec) === JSON.stringify(Spec)) continue;
-    const details = `${team.user} changed ${Spec.Name}`;
-    throw new BrokenPromise("isolation", "a deployer changed another stack", details);
-  }
+/** `changes` are those between the readings before and after the command. */
+export function checkOtherStacks(team: Team, changes: readonly TracedChange[]): void {
+  const blamed = changes.filter(
+    (change) => change.before && change.stack !== team.stack && isBlamedOn(team.user, change),
+  );
+  if (blamed.length === 0) return;
+  const details = [`During a command of ${team.user}:`, ...blamed.map(describeChange)].join("\n");
+  throw new BrokenPromise("isolation", "a deployer changed another stack", details);
 }
 
-/** Lowering a quota stops no task, so only an increase can break it. */
+/**
+ * Lowering a quota stops no task, so only an increase by the user can break it. `services` is the
+ * reading after the command.
+ */
 export function checkQuota(
-  { stack }: Team,
+  { stack, user }: Team,
   tasksMax: number | null,
-  before: readonly Service[],
-  after: readonly Service[],
+  services: readonly Service[],
+  changes: readonly TracedChange[],
 ): void {
-  const count = (services: readonly Service[]) =>
-    services
-      .filter((service) => stackOf(service) === stack)
-      .reduce((sum, service) => sum + replicasOf(service), 0);
-  if (tasksMax === null || count(after) <= Math.max(tasksMax, count(before))) return;
-  const details = `${stack} grew from ${count(before)} to ${count(after)} tasks, and its quota is ${tasksMax}`;
+  const count = (list: readonly (Service | undefined)[]) =>
+    list.reduce((sum, one) => sum + (one && stackOf(one) === stack ? replicasOf(one) : 0), 0);
+  const countGrowth = (list: readonly TracedChange[]) =>
+    count(list.map(({ after }) => after)) - count(list.map(({ before }) => before));
+  const own = changes.filter((change) => change.stack === stack);
+  const blamed = own.filter((change) => isBlamedOn(user, change));
+  const total = count(services);
+  if (tasksMax === null || total <= tasksMax) return;
+  if (countGrowth(own) <= 0 || countGrowth(blamed) <= 0) return;
+  const growth = `${stack} grew from ${total - countGrowth(own)} to ${total} tasks, and its quota is ${tasksMax}`;
+  const details = [growth, ...own.map(describeChange)].join("\n");
   throw new BrokenPromise("quotas", "a deployer exceeded its quota", details);
 }
