@@ -8,6 +8,13 @@ import { formatMarkdown, formatText, RaftReport } from "./raft/report.ts";
 import { runRaftSeed } from "./raft/simulation.ts";
 import { findScenario, scenarios } from "./scenarios/all.ts";
 import type { Scenario } from "./scenarios/scenario.ts";
+import {
+  AbsentFault,
+  formatSimCommand,
+  type Reduction,
+  reduceRaftMix,
+  reduceScenario,
+} from "./search/reduction.ts";
 import { type RunResult, runSeed } from "./simulation.ts";
 
 const usage = `Usage: script/sim [--seeds N] [--from S] [--minutes M] [--scenario NAME] [--stop-at-first] [--trace]
@@ -17,6 +24,8 @@ Runs seeded simulations. The same seed produces the same run. Exit code: 0 clean
   --from S         the first seed (default 1)
   --minutes M      run seeds for M minutes; overrides --seeds
   --scenario NAME  one of the scenarios below (default raft)
+  --faults LIST    keep only these of the kinds of faults that the seed draws
+  --fault-ms N     inject faults for N simulated milliseconds
   --stop-at-first  stop at the first failing seed
   --trace          print every event; intended for a single seed
   --markdown       print the summary table as Markdown (raft only)
@@ -30,7 +39,7 @@ ${scenarios.map(({ name, about }) => `  ${name.padEnd(20)} ${about}`).join("\n")
 /** The interval between progress lines, in ms. */
 const progressMs = 10_000;
 
-interface Options {
+interface Options extends Reduction {
   readonly seeds: number;
   readonly from: number;
   readonly untilMs: number | null;
@@ -54,6 +63,8 @@ function parseOptions(args: readonly string[]): Options {
       from: { type: "string", default: "1" },
       minutes: { type: "string" },
       scenario: { type: "string", default: "raft" },
+      faults: { type: "string" },
+      "fault-ms": { type: "string" },
       "stop-at-first": { type: "boolean", default: false },
       trace: { type: "boolean", default: false },
       markdown: { type: "boolean", default: false },
@@ -67,7 +78,7 @@ function parseOptions(args: readonly string[]): Options {
   }
   const scenario = values.scenario === "raft" ? null : findScenario(values.scenario);
   if (scenario === undefined) throw new Error(`unknown scenario: ${values.scenario}`);
-  const { minutes, seeds = scenario === null ? "1000" : "200" } = values;
+  const { minutes, "fault-ms": faultMs, seeds = scenario === null ? "1000" : "200" } = values;
   return {
     seeds: minutes === undefined ? parseInteger("--seeds", seeds) : Number.MAX_SAFE_INTEGER,
     from: parseInteger("--from", values.from),
@@ -76,6 +87,8 @@ function parseOptions(args: readonly string[]): Options {
         ? null
         : performance.now() + parsePositiveNumber("--minutes", minutes) * 60_000,
     scenario,
+    faults: values.faults?.split(","),
+    faultMs: faultMs === undefined ? undefined : parseInteger("--fault-ms", faultMs),
     stopAtFirst: values["stop-at-first"],
     trace: values.trace,
     markdown: values.markdown,
@@ -113,9 +126,11 @@ async function runSeeds(
   let lastProgressAt = startedAt;
   let completedCount = 0;
   let currentSeed = options.from;
+  const printCommand = () =>
+    printLine(`  reproduce: ${formatSimCommand(name, currentSeed, options)}`);
   process.on("unhandledRejection", (error) => {
     printLine(`seed ${currentSeed}: VIOLATION: unhandled promise rejection: ${String(error)}`);
-    printLine(`  reproduce: script/sim --scenario ${name} --from ${currentSeed} --seeds 1`);
+    printCommand();
     process.exit(1);
   });
   const trace = options.trace
@@ -130,7 +145,7 @@ async function runSeeds(
       printLine(
         `seed ${seed}: VIOLATION after ${(result.simulatedMs / 1_000).toFixed(3)} s: ${result.violation}`,
       );
-      printLine(`  reproduce: script/sim --scenario ${name} --from ${seed} --seeds 1`);
+      printCommand();
       if (options.stopAtFirst) break;
     } else if (options.seeds === 1) {
       printLine(`seed ${seed}: clean, trace ${result.traceHash}`);
@@ -149,7 +164,7 @@ async function main(options: Options): Promise<number> {
   if (scenario === null) {
     const report = new RaftReport();
     await runSeeds(options, "raft", async (seed, trace) => {
-      const result = await runRaftSeed(seed, trace);
+      const result = await runRaftSeed(seed, trace, (mix) => reduceRaftMix(mix, options));
       report.add(result);
       return result;
     });
@@ -162,7 +177,7 @@ async function main(options: Options): Promise<number> {
   }
   const results: RunResult[] = [];
   await runSeeds(options, scenario.name, async (seed, trace) => {
-    const result = await runSeed(seed, scenario, trace);
+    const result = await runSeed(seed, reduceScenario(scenario, options), trace);
     results.push(result);
     return result;
   });
@@ -225,4 +240,8 @@ try {
   process.stderr.write(`sim: ${error instanceof Error ? error.message : error}\n\n${usage}`);
   process.exit(2);
 }
-process.exitCode = await main(options);
+process.exitCode = await main(options).catch((error: unknown) => {
+  if (!(error instanceof AbsentFault)) throw error;
+  process.stderr.write(`sim: ${error.message}\n`);
+  return 2;
+});

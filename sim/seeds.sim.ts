@@ -10,7 +10,10 @@ const seeds = Array.from({ length: count }, (_, at) => from + at);
 
 test.each(seeds)("seed %i passes", async (seed) => {
   const result = await runSeed(seed, fullChaos);
-  expect(result.violation, `reproduce: script/sim --from ${seed} --seeds 1`).toBeNull();
+  expect(
+    result.violation,
+    `reproduce: script/sim --scenario full-chaos --from ${seed} --seeds 1`,
+  ).toBeNull();
   expect(result.entries).toBeGreaterThan(0);
   expect(result.reads).toBeGreaterThan(0);
 });

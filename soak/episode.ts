@@ -57,6 +57,7 @@ export const endsWithDisaster = (steps: readonly Step[]): boolean =>
   disasterVerbs.some(({ name }) => name === steps.at(-1)?.verb);
 
 export function parseSteps(text: string): readonly Step[] {
+  if (text === "") return [];
   return text.split(",").map((entry) => {
     const [verb = "", stack = "", seed = ""] = entry.split(":");
     if (verbs.some(({ name }) => name === verb) && /^\d+$/.test(seed))

@@ -5,8 +5,9 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { hasPostgres } from "../cluster-tests/lib/postgres-image.ts";
 import { runMain } from "../cluster-tests/lib/run-main.ts";
-import { allThemes, type Theme } from "./edits.ts";
+import { allThemes } from "./edits.ts";
 import { type EpisodeOptions, type EpisodeResult, parseSteps, type Step } from "./episode.ts";
+import { planEpisode, simulatedThemes } from "./episode-plan.ts";
 import { NodeSoak } from "./nodes/soak.ts";
 import { describeFailure, Tally } from "./report.ts";
 import { shrink } from "./shrink.ts";
@@ -34,12 +35,6 @@ A generated operator works on a swarm under faults, and docs/concepts/guarantees
 const episodeMs = 180_000;
 /** A shorter episode would consist mostly of its beginning and its end. */
 const episodeMsMin = 20_000;
-
-/** One in this many episodes ends with a disaster. It shares no divisor with the number of disasters. */
-const disasterInterval = 5;
-const stepsBeforeDisaster = 4;
-/** Without a focus, one in this many episodes has the theme `edits`. None of them is due for a disaster. */
-const editsInterval = 10;
 
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
@@ -79,8 +74,10 @@ function readOptions() {
     throw new Error(`--focus must be one of ${allThemes.join(", ")}, not "${values.focus}"`);
   if (focus === "edits" && values.disasters)
     throw new Error("--focus edits cannot be used with --disasters");
-  if (focus === "projects" && (values.simulator || values.build))
-    throw new Error("--focus projects cannot be used with --simulator or --build");
+  if (focus !== undefined && values.simulator && !simulatedThemes.includes(focus))
+    throw new Error(`--focus ${focus} cannot be used with --simulator`);
+  if (focus === "projects" && values.build)
+    throw new Error("--focus projects cannot be used with --build");
   return {
     ...values,
     focus,
@@ -121,25 +118,16 @@ class Soak {
       seeds,
       steps: listed,
       verbose,
-      disasters,
     } = this.#options;
     const keepsGoing = this.#options["keep-going"] === true;
     let remainingMs = this.#options.durationMs;
     say(`soak: the first seed is ${first}`);
     for (let seed = first; ; seed++) {
       const began = Date.now();
-      const isEditing = this.#findFocus(seed) === "edits";
-      const limits = isSimulated
-        ? isEditing
-          ? simulatedEdits
-          : simulatedSteps
-        : { countMax: Number.POSITIVE_INFINITY, durationMs: Math.min(episodeMs, remainingMs) };
-      const drawn = disasters ? { ...limits, countMax: stepsBeforeDisaster } : limits;
-      const steps = listed === undefined ? drawn : parseSteps(listed);
+      const plan = this.#plan(seed, Math.min(episodeMs, remainingMs));
       const { last, failures } = await this.#runEpisode({
-        seed,
-        steps,
-        hasDisaster: disasters || (seed % disasterInterval === 0 && !isEditing),
+        ...plan,
+        steps: listed === undefined ? plan.steps : parseSteps(listed),
         onLine: verbose ? say : undefined,
       });
       remainingMs -= Date.now() - began;
@@ -155,10 +143,17 @@ class Soak {
     return this.#tally.isClean;
   }
 
-  #findFocus(seed: number): Theme | undefined {
-    const { focus, disasters, build, simulator } = this.#options;
-    const isDue = seed % editsInterval === editsInterval - 1 && !disasters && !build;
-    return focus ?? (isDue && (simulator || hasPostgres) ? "edits" : undefined);
+  /** `durationMs` is the time for the steps on real nodes. */
+  #plan(seed: number, durationMs: number): EpisodeOptions {
+    const { focus, disasters, build, simulator = false } = this.#options;
+    const onNodes = { countMax: Number.POSITIVE_INFINITY, durationMs };
+    return planEpisode(
+      seed,
+      { focus, disasters, canEdit: !build && (simulator || hasPostgres) },
+      simulator
+        ? { edits: simulatedEdits, others: simulatedSteps }
+        : { edits: onNodes, others: onNodes },
+    );
   }
 
   async #runEpisode(episode: EpisodeOptions) {
@@ -166,11 +161,10 @@ class Soak {
     const onBroken = this.#options["keep-going"]
       ? (result: EpisodeResult) => void failures.push(result)
       : undefined;
-    const focus = this.#findFocus(episode.seed);
     const last = this.#options.simulator
-      ? await runSimulatedEpisode({ ...episode, focus, onBroken })
+      ? await runSimulatedEpisode({ ...episode, onBroken })
       : await this.#nodes.run(
-          { ...episode, focus, onBroken },
+          { ...episode, onBroken },
           join(this.#directory, `${episode.seed}-nodes.log`),
         );
     return { last, failures: last.broken === null ? failures : [...failures, last] };
@@ -182,7 +176,7 @@ class Soak {
     say(`seed ${seed}: BROKEN: ${broken?.summary}`);
     const end = Date.now() + shrinkMs;
     const replay = async (steps: readonly Step[]) => {
-      const { failures } = await this.#runEpisode({ seed, steps });
+      const { failures } = await this.#runEpisode({ ...this.#plan(seed, episodeMs), steps });
       return failures.find((other) => other.broken?.summary === broken?.summary) ?? null;
     };
     const shortest = await shrink(failure, replay, () => listed === undefined && Date.now() < end);
@@ -191,6 +185,7 @@ class Soak {
       this.#options.mesh && "--mesh",
       build && `--build ${build}`,
       focus && `--focus ${focus}`,
+      this.#options.disasters && "--disasters",
       this.#options["keep-going"] && "--keep-going",
     ];
     const report = describeFailure(shortest, ["script/soak", ...flags.filter(Boolean)].join(" "));

@@ -14,7 +14,7 @@ export function describeFailure(
     broken.message,
     "",
     `Replay its ${steps.length} steps with:`,
-    `  ${command} --seed ${seed} --steps ${formatSteps(steps)}`,
+    `  ${command} --seed ${seed} --steps ${formatSteps(steps) || "''"}`,
     "",
     '# The script. "as USER NODE COMMAND" sends a command to that node as that user.',
     ...transcript,

@@ -1,16 +1,16 @@
 /** Shortens the steps of a failed episode to a list that still breaks the promise in the same way. */
-import type { EpisodeResult, Step } from "./episode.ts";
+import type { Step } from "./episode.ts";
 
 /**
  * Leaves out halves, then quarters and so on, down to single steps. `replay` returns the same
  * failure, or null if it did not occur.
  * The search ends early when `mayContinue` returns false.
  */
-export async function shrink(
-  failed: EpisodeResult,
-  replay: (steps: readonly Step[]) => Promise<EpisodeResult | null>,
+export async function shrink<Failure extends { readonly steps: readonly Step[] }>(
+  failed: Failure,
+  replay: (steps: readonly Step[]) => Promise<Failure | null>,
   mayContinue: () => boolean,
-): Promise<EpisodeResult> {
+): Promise<Failure> {
   let shortest = failed;
   const tryWithout = async (isLeftOut: (step: Step, index: number) => boolean) => {
     const steps = shortest.steps.filter((step, index) => !isLeftOut(step, index));

@@ -20,6 +20,8 @@ const seeds =
  * "When timing decides" in docs/reference/predictions.md).
  */
 const racesShareMax = range === null ? 0 : 0.02;
+/** Fewer selected swarms need not contain every feature, and their share of races means nothing. */
+const sampleSizeMin = 50;
 
 test(`the predictions for ${seeds.length} swarms come true`, {
   timeout: 60_000 * seeds.length,
@@ -42,6 +44,7 @@ test(`the predictions for ${seeds.length} swarms come true`, {
     }
   }
   if (range !== null) process.stdout.write(`${JSON.stringify(Object.fromEntries(counts))}\n`);
+  if (range !== null && seeds.length < sampleSizeMin) return;
   expect(
     [...kinds, ...features].filter((key) => counts.get(key) === 0),
     "what decided no case",

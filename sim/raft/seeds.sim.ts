@@ -1,7 +1,6 @@
 // Verifies that no seed violates an invariant. Runs RAFT_SEEDS seeds starting at RAFT_FROM (by
-// default 200 from 1), plus all regression seeds.
+// default 200 from 1).
 import { expect, test } from "vitest";
-import { corpus } from "./corpus.ts";
 import { addCounts, createCounts } from "./counts.ts";
 import { runRaftSeed } from "./simulation.ts";
 
@@ -26,10 +25,6 @@ test.runIf(count >= 200)("the seeds cover every kind of fault", () => {
   const absent = Object.entries(total).filter(([name, n]) => n === 0 && !rare.includes(name));
   expect(absent).toEqual([]);
   expect(total["clusters healed"]).toBeGreaterThan(count * 0.8);
-});
-
-test.each(corpus)("regression seed $seed: $description", async ({ seed }) => {
-  expect((await runRaftSeed(seed)).violation, reproduceHint(seed)).toBeNull();
 });
 
 function reproduceHint(seed: number): string {

@@ -1,0 +1,68 @@
+/**
+ * The seeds that have found a fault, in the product or in a check. A seed gives the same run only
+ * while its simulator draws the same numbers, so each fault also needs a test next to its code.
+ */
+import type { Case } from "./cases.ts";
+
+export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
+  {
+    simulator: "raft",
+    seed: 20409,
+    fault: "the checker missed a leader that lost its term before its first Ready",
+  },
+  {
+    simulator: "raft",
+    seed: 30136,
+    fault: "the checker ignored the membership of a leader that was still saving its demotion",
+  },
+  {
+    simulator: "full-chaos",
+    seed: 672521216,
+    fault: "the checker counted a pending global task on a paused node",
+  },
+  { simulator: "volumes", seed: 137, fault: "a task that died in a power cut was resumed" },
+  {
+    simulator: "predictions",
+    seed: 402,
+    fault: "no timing of the nodes had the predicted outcome",
+  },
+  { simulator: "predictions", seed: 443, fault: "a prediction differed in one node" },
+  {
+    simulator: "soak",
+    seed: 641045,
+    fault: "promote and restore did not wait for the lease of a removed node's task",
+  },
+  {
+    simulator: "soak",
+    seed: 642664,
+    fault: "a plan listed the proxy's tasks under a removed service",
+  },
+  {
+    simulator: "soak",
+    seed: 642730,
+    fault: "a restore chose the newest snapshot by the nodes' clocks",
+  },
+  {
+    simulator: "soak",
+    seed: 642775,
+    fault: "a restore chose the newest snapshot by the nodes' clocks",
+  },
+  { simulator: "soak", seed: 642883, fault: "the judge ignored a user's pause" },
+  {
+    simulator: "soak",
+    seed: 670640,
+    fault: "the judge refused the alert of a job that a failed atomic deployment held",
+  },
+  {
+    simulator: "soak",
+    seed: 670665,
+    fault: "the operator did not follow the advice from a waiting service to its job",
+  },
+  {
+    simulator: "soak",
+    seed: 737510649,
+    steps:
+      "deploy:shop_ops:891903,deploy:blog:268355,start-atomic-release:shop_ops:962742,roll-back-stack:blog:576402,roll-back-stack:blog:123680",
+    fault: "the judge blamed a deployer for a job that the leader restored",
+  },
+];
