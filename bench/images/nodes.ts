@@ -54,7 +54,7 @@ export async function nodes(bench: Bench): Promise<void> {
         "sleep",
         "1d",
       );
-      await ours.converged(name, count, commandMsMax);
+      await ours.converged(name, count, { timeoutMs: commandMsMax });
     });
   try {
     await ours.stop();

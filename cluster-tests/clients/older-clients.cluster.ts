@@ -3,7 +3,8 @@
  * raw requests to one node.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type ApiAnswer, LoneNode } from "../lib/lone-node.ts";
+import type { ApiAnswer } from "../lib/api-request.ts";
+import { LoneNode } from "../lib/lone-node.ts";
 
 let node: LoneNode;
 

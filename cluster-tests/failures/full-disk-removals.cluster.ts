@@ -75,7 +75,7 @@ for (const shortage of ["bytes", "inodes"] as const) {
         await exhaust(worker, shortage);
         return await worker.docker(...words(command));
       };
-      const restart = async (signal: string): Promise<void> => {
+      const restart = async (signal: "TERM" | "KILL"): Promise<void> => {
         await worker.stop(signal);
         await exhaust(worker, shortage);
         await worker.start();

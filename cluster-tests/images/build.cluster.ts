@@ -501,7 +501,7 @@ test("an image built on a manager runs on every node without a registry", async 
     expect(code, err).toBe(0);
     const service = ["--name", "built", "--mode", "global", "--detach"];
     await node.docker("service", "create", ...service, "built");
-    await node.converged("built", 2, 60_000);
+    await node.converged("built", 2, { timeoutMs: 60_000 });
     await until("both nodes to tell what they run", async () => {
       const log = await node.docker("service", "logs", "--raw", "built");
       return (log.match(/copied\nmade/g) ?? []).length === 2;

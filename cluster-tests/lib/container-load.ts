@@ -6,7 +6,8 @@
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { SimRandom } from "../../sim/random.ts";
-import type { ApiAnswer, LoneNode } from "./lone-node.ts";
+import type { ApiAnswer } from "./api-request.ts";
+import type { LoneNode } from "./lone-node.ts";
 
 /** The timeout for one client step, including any kills during it, in milliseconds. */
 const stepMsMax = 60_000;

@@ -6,37 +6,21 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, rmdirSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
-import { type IncomingMessage, request } from "node:http";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { must, type Outcome, programs, run, until } from "./command.ts";
 import { busyboxTar } from "./swarm.ts";
+import { startMsMax, TestNode } from "./test-node.ts";
 
-/** The time limit for a daemon to start serving its API or report an error, in milliseconds. */
-const startMsMax = 60_000;
+const requestMsMax = 40_000;
 /** The nodes of a test share a network, whose bridge is on the first node. */
 const bridge = "lone0";
 
-export interface ApiAnswer {
-  readonly status: number;
-  readonly text: string;
-  /** The `message` field of a Docker error, or else the raw body. */
-  readonly message: string;
-}
-interface Task {
-  readonly ID: string;
-  readonly ServiceID: string;
-  readonly DesiredState: string;
-  readonly Status: { readonly State: string; readonly Err?: string; readonly Message?: string };
-}
-
-export class LoneNode {
-  readonly name: string;
+export class LoneNode extends TestNode {
   readonly address: string;
-  /** The node's directory. It is on a disk-backed file system, which overlayfs requires. */
-  readonly folder: string;
+  /** The parent cgroup of the node's containers. Its name is as unique as that of `folder`. */
+  readonly cgroupParent: string;
   dataRoot: string;
   readonly execRoot: string;
-  readonly socket: string;
   /** The path of the daemon's executable. */
   program: string = join(programs, "shoald");
   readonly #keeper: ChildProcess;
@@ -47,12 +31,11 @@ export class LoneNode {
   exitCode: number | null = null;
 
   private constructor(name: string, address: string, folder: string, keeper: ChildProcess) {
-    this.name = name;
+    super({ name, folder, socket: join(folder, "docker.sock"), apiVersion: "1.41", requestMsMax });
     this.address = address;
-    this.folder = folder;
+    this.cgroupParent = `/${basename(folder)}`;
     this.dataRoot = join(folder, "data");
     this.execRoot = join(folder, "exec");
-    this.socket = join(folder, "docker.sock");
     this.#keeper = keeper;
   }
 
@@ -75,39 +58,47 @@ export class LoneNode {
       ],
       { stdio: ["pipe", "pipe", "inherit"] },
     );
-    await new Promise<void>((resolve, reject) => {
-      keeper.stdout?.once("data", () => resolve());
-      keeper.once("exit", (code) => reject(new Error(`the keeper of ${name} ended: ${code}`)));
-    });
     const node = new LoneNode(name, address, folder, keeper);
-    await Promise.all([mkdir(node.dataRoot), mkdir(node.execRoot)]);
-    if (first === null) {
-      await node.inside("ip", "link", "add", bridge, "type", "bridge");
-      await node.inside("ip", "address", "add", `${address}/24`, "dev", bridge);
-      await node.inside("ip", "link", "set", bridge, "up");
-    } else {
-      const port = `p${number}`;
-      const pid = String(first.#initPid());
-      await node.inside("ip", "link", "add", "eth0", "type", "veth", "peer", "name", port);
-      await must("nsenter", [
-        ...["-t", String(node.#initPid()), "-n", "ip", "link", "set", port, "netns", pid],
-      ]);
-      await first.inside("ip", "link", "set", port, "master", bridge, "up");
-      await node.inside("ip", "address", "add", `${address}/24`, "dev", "eth0");
-      await node.inside("ip", "link", "set", "eth0", "up");
+    try {
+      await new Promise<void>((resolve, reject) => {
+        keeper.stdout.once("data", () => resolve());
+        keeper.once("error", reject);
+        keeper.once("exit", (code) => reject(new Error(`the keeper of ${name} ended: ${code}`)));
+      });
+      await Promise.all([mkdir(node.dataRoot), mkdir(node.execRoot)]);
+      await node.#connect(`p${number}`, first);
+    } catch (error) {
+      await node.destroy();
+      throw error;
     }
     return node;
   }
 
-  get cgroupParent(): string {
-    return `/shoal-lone-${this.folder.slice(-6)}`;
+  async #connect(port: string, first: LoneNode | null): Promise<void> {
+    const bringUp = (link: string) => [
+      `address add ${this.address}/24 dev ${link}`,
+      `link set ${link} up`,
+    ];
+    if (first === null) return await this.#ip(`link add ${bridge} type bridge`, ...bringUp(bridge));
+    await this.#ip(
+      `link add eth0 type veth peer name ${port}`,
+      `link set ${port} netns ${first.initPid}`,
+      ...bringUp("eth0"),
+    );
+    await first.#ip(`link set ${port} master ${bridge} up`);
   }
 
-  /** Returns the host PID of PID 1 in this node's namespace. */
-  #initPid(): number {
-    const path = `/proc/${this.#keeper.pid}/task/${this.#keeper.pid}/children`;
-    const [child = ""] = readFileSync(path, "utf8").split(" ");
-    return Number(child);
+  /** Runs ip(8) commands in the node's network. They can refer to the host's PIDs. */
+  async #ip(...commands: string[]): Promise<void> {
+    const input = `${commands.join("\n")}\n`;
+    await must("nsenter", ["-t", String(this.initPid), "-n", "ip", "-batch", "-"], { input });
+  }
+
+  /** The host PID of PID 1 in this node's namespace. */
+  get initPid(): number {
+    const pid = findChild(this.#keeper);
+    if (pid === null) throw new Error(`the namespaces of ${this.name} no longer exist`);
+    return pid;
   }
 
   /** Runs a command that must succeed in the node's namespaces, and returns its trimmed output. */
@@ -129,14 +120,16 @@ export class LoneNode {
 
   /** Returns the nsenter(1) arguments that run a command in the node's namespaces. */
   enter(...command: string[]): string[] {
-    return ["-t", String(this.#initPid()), "-m", "-n", "-p", "-u", "--", ...command];
+    return ["-t", String(this.initPid), "-m", "-n", "-p", "-u", "--", ...command];
   }
 
-  /**
-   * Starts a daemon. Resolves to true when its API responds, or to false if it exits. In that case,
-   * see `output` and `exitCode`.
-   */
-  async tryStart(...flags: string[]): Promise<boolean> {
+  /** True from the launch of a daemon until it has exited. */
+  get isRunning(): boolean {
+    return this.#daemon !== null && this.exitCode === null;
+  }
+
+  /** Starts a daemon without waiting for its API. Resolves when the daemon has exited. */
+  launch(...flags: string[]): Promise<{ code: number | null; signal: string | null }> {
     const child = spawn(
       "nsenter",
       this.enter(
@@ -154,24 +147,25 @@ export class LoneNode {
     };
     child.stdout.on("data", take);
     child.stderr.on("data", take);
-    const ended = new Promise<void>((resolve) => {
-      child.once("close", (code) => {
+    return new Promise((resolve) => {
+      child.once("close", (code, signal) => {
         if (this.#daemon === child) this.exitCode = code ?? 1;
-        resolve();
+        resolve({ code, signal });
       });
     });
-    return await until(
-      `shoald of ${this.name} to answer or end`,
-      async () => {
-        if (this.exitCode !== null) {
-          await ended;
-          return { up: false };
-        }
-        if (!existsSync(this.socket)) return null;
-        return (await this.call("GET", "/_ping")).status === 200 ? { up: true } : null;
-      },
-      startMsMax,
-    ).then(({ up }) => up);
+  }
+
+  /**
+   * Starts a daemon. Resolves to true when its API responds, or to false if it exits. In that case,
+   * see `output` and `exitCode`.
+   */
+  async tryStart(...flags: string[]): Promise<boolean> {
+    void this.launch(...flags);
+    const isUp = async () => {
+      if (!this.isRunning) return false;
+      return (await this.call("GET", "/_ping")).status === 200 || null;
+    };
+    return await until(`shoald of ${this.name} to answer or end`, isUp, startMsMax);
   }
 
   async start(...flags: string[]): Promise<void> {
@@ -180,94 +174,26 @@ export class LoneNode {
   }
 
   /** Signals the daemon and waits for it to exit. Containers keep running. */
-  async stop(signal = "TERM"): Promise<void> {
-    const child = this.#daemon;
-    if (child === null || this.exitCode !== null) return;
-    this.#signalDaemon(signal);
-    await until(`shoald of ${this.name} to end`, async () =>
-      this.exitCode === null ? null : true,
-    );
+  async stop(signal: "TERM" | "KILL" = "TERM"): Promise<void> {
+    if (!this.isRunning) return;
+    await this.signal(signal);
+    await until(`shoald of ${this.name} to end`, async () => !this.isRunning || null);
     await rm(this.socket, { force: true });
   }
 
-  /** Freezes the daemon, or lets it continue. */
-  async signal(signal: "STOP" | "CONT"): Promise<void> {
-    this.#signalDaemon(signal);
-    // nsenter stops with its child, and must continue in order to reap it.
-    if (signal === "CONT") this.#daemon?.kill("SIGCONT");
-  }
-
-  /** The daemon is the only child of nsenter, or of a program that imitates socket activation. */
-  #signalDaemon(signal: string): void {
-    const read = (pid: number, file: string) =>
-      readFileSync(`/proc/${pid}/task/${pid}/${file}`, "utf8");
-    const firstChild = (pid: number) => Number.parseInt(read(pid, "children"), 10);
-    let pid = firstChild(this.#daemon?.pid ?? 0);
-    if (read(pid, "cmdline").includes("activator")) pid = firstChild(pid);
-    process.kill(pid, `SIG${signal}`);
-  }
-
-  /** Sends an Engine API request with a JSON or binary body. */
-  async call(
-    method: string,
-    path: string,
-    body?: unknown,
-    options: { readonly headers?: Readonly<Record<string, string>>; readonly raw?: boolean } = {},
-  ): Promise<ApiAnswer> {
-    const bytes =
-      body === undefined
-        ? null
-        : Buffer.isBuffer(body) || typeof body === "string"
-          ? body
-          : JSON.stringify(body);
-    return await new Promise((resolve, reject) => {
-      const outgoing = request(
-        {
-          socketPath: this.socket,
-          method,
-          path: options.raw === true ? path : `/v1.41${path}`,
-          timeout: 40_000,
-          headers: {
-            ...(bytes === null ? {} : { "Content-Type": "application/json" }),
-            ...(bytes === null ? {} : { "Content-Length": String(Buffer.byteLength(bytes)) }),
-            ...options.headers,
-          },
-        },
-        (response: IncomingMessage) => {
-          let text = "";
-          response.on("data", (chunk) => {
-            text += String(chunk);
-          });
-          response.on("end", () => {
-            resolve({ status: response.statusCode ?? 0, text, message: messageIn(text) });
-          });
-        },
-      );
-      outgoing.once("timeout", () => outgoing.destroy(new Error(`${method} ${path}: no answer`)));
-      outgoing.once("error", reject);
-      outgoing.end(bytes ?? undefined);
+  /** Signals the daemon, unless it has exited. */
+  async signal(signal: "TERM" | "KILL" | "STOP" | "CONT"): Promise<void> {
+    const waiter = this.#daemon;
+    if (waiter === null) return;
+    // The daemon is the only child of nsenter, or of a program that imitates socket activation.
+    await until(`the process of shoald on ${this.name}`, async () => {
+      if (hasExited(waiter)) return true;
+      let pid = findChild(waiter);
+      if (pid !== null && readTask(pid, "cmdline").includes("activator")) pid = findChildOf(pid);
+      return pid === null ? null : process.kill(pid, `SIG${signal}`);
     });
-  }
-
-  async get<T>(path: string): Promise<T> {
-    const { status, text } = await this.call("GET", path);
-    if (status !== 200) throw new Error(`GET ${path}: ${status} ${text}`);
-    return JSON.parse(text) as T;
-  }
-
-  /** Runs the Docker CLI against this node. */
-  async dockerRun(...args: string[]): Promise<Outcome> {
-    const env = {
-      DOCKER_HOST: `unix://${this.socket}`,
-      DOCKER_CONFIG: join(this.folder, "docker-config"),
-    };
-    return await run("docker", args, { env });
-  }
-
-  async docker(...args: string[]): Promise<string> {
-    const { code, out, err } = await this.dockerRun(...args);
-    if (code !== 0) throw new Error(`docker ${args.join(" ")}: exit ${code}\n${out}${err}`);
-    return out.trim();
+    // nsenter stops with its child, and must continue in order to reap it.
+    if (signal === "CONT" || signal === "KILL") waiter.kill("SIGCONT");
   }
 
   /** Runs `swarm init` with this node's address. */
@@ -275,44 +201,11 @@ export class LoneNode {
     await this.docker("swarm", "init", "--advertise-addr", this.address, ...flags);
   }
 
-  /**
-   * Waits until this manager's swarm has `count` nodes with a session. A join returns slightly
-   * before the session starts.
-   */
-  async nodesReady(count: number): Promise<void> {
-    await until(`${count} nodes to be ready`, async () => {
-      const nodes =
-        await this.get<readonly { readonly Status: { readonly State: string } }[]>("/nodes");
-      const ready = nodes.filter(({ Status }) => Status.State === "ready");
-      return ready.length === count && nodes.length === count ? true : null;
-    });
-  }
-
+  /** Imports `busybox:latest`, and returns the path of its root file system. */
   async loadBusybox(): Promise<string> {
     const tar = await busyboxTar(this.folder);
-    await this.docker("import", tar, "busybox:latest");
+    await this.importImage(tar, "busybox:latest");
     return tar;
-  }
-
-  async tasks(service: string): Promise<readonly Task[]> {
-    const filters = encodeURIComponent(JSON.stringify({ service: { [service]: true } }));
-    return await this.get(`/tasks?filters=${filters}`);
-  }
-
-  /** Waits until exactly `count` tasks are running. */
-  async converged(service: string, count: number, timeoutMs = 20_000): Promise<void> {
-    await until(
-      `${count} tasks of ${service} running`,
-      async () => {
-        const tasks = await this.tasks(service);
-        const running = tasks.filter(
-          ({ DesiredState, Status }) => DesiredState === "running" && Status.State === "running",
-        );
-        if (running.length === count) return true;
-        throw new Error(tasks.map(({ Status }) => Status.Err ?? Status.State).join("; "));
-      },
-      timeoutMs,
-    );
   }
 
   /**
@@ -358,7 +251,7 @@ export class LoneNode {
   /** Kills everything in the namespaces, and removes the node's files and cgroups. */
   async destroy(): Promise<void> {
     const ended = new Promise<void>((resolve) => this.#keeper.once("exit", () => resolve()));
-    if (this.#keeper.exitCode === null) {
+    if (!hasExited(this.#keeper)) {
       this.#keeper.stdin?.end();
       await ended;
     }
@@ -380,13 +273,19 @@ function removeTree(path: string): void {
   rmdirSync(path);
 }
 
-function messageIn(text: string): string {
-  try {
-    const body = JSON.parse(text) as { message?: unknown };
-    return typeof body.message === "string" ? body.message : text;
-  } catch (error) {
-    // Some responses, such as JSON streams, are not a single JSON document.
-    if (error instanceof SyntaxError) return text;
-    throw error;
-  }
+function hasExited(child: ChildProcess): boolean {
+  return child.exitCode !== null || child.signalCode !== null;
+}
+
+/** Returns the PID of the only child of a process. After its exit, its own PID may be reused. */
+function findChild(parent: ChildProcess): number | null {
+  return parent.pid === undefined || hasExited(parent) ? null : findChildOf(parent.pid);
+}
+
+function findChildOf(pid: number): number | null {
+  return Number.parseInt(readTask(pid, "children"), 10) || null;
+}
+
+function readTask(pid: number, file: string): string {
+  return readFileSync(`/proc/${pid}/task/${pid}/${file}`, "utf8");
 }

@@ -1,50 +1,25 @@
 /**
- * A test swarm of network-namespace machines. It is created with `shoal machine`, driven through
- * the Docker CLI and the API, and always removed afterward.
+ * A set of test nodes in network namespaces. It is created with `shoal machine`, and always removed
+ * afterward.
  */
 
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { copyFile, mkdir, rm, symlink, writeFile } from "node:fs/promises";
-import { request } from "node:http";
 import { join } from "node:path";
+import { getReachableAddress } from "../../src/tools/machine/behind.ts";
 import { bridgeName, netnsFile, switchName } from "../../src/tools/machine/netns/network.ts";
 import { MachineStore } from "../../src/tools/machine/store.ts";
-import { isLong, must, type Outcome, programs, run, until } from "./command.ts";
+import { isLong, must, type Outcome, programs, run } from "./command.ts";
+import { type ApiNode, type ApiTask, type ConvergeOptions, TestNode } from "./test-node.ts";
+
+export type { ApiNode, ApiTask };
 
 /** The long tests leave hundreds of thousands of files to delete. */
 export const removalMsMax: number = isLong ? 600_000 : 120_000;
 
-export interface ApiTask {
-  readonly ID: string;
-  readonly ServiceID: string;
-  readonly NodeID?: string;
-  readonly Slot?: number;
-  readonly DesiredState: string;
-  readonly Status: {
-    readonly State: string;
-    readonly Err?: string;
-    readonly ContainerStatus?: {
-      readonly ContainerID?: string;
-      readonly PID?: number;
-      readonly ExitCode?: number;
-    };
-    readonly PortStatus?: { readonly Ports?: readonly { readonly PublishedPort: number }[] };
-  };
-  readonly NetworksAttachments?: readonly { readonly Addresses: readonly string[] }[];
-}
-export interface ApiNode {
-  readonly ID: string;
-  readonly Description: { readonly Hostname: string };
-  readonly Spec: { readonly Role: string; readonly Availability: string };
-  readonly Status: { readonly State: string };
-  readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
-}
-
-/** The time limit for a killed daemon to respond again on a busy host, in milliseconds. */
-const startMsMax = 60_000;
 /** A request may have to wait for an election on a busy host. */
-const apiMsMax = 15_000;
+const requestMsMax = 15_000;
 
 /**
  * Returns a subnet to which the host has no route yet. Concurrent test files choose from separate
@@ -126,8 +101,9 @@ export class Swarm {
    */
   async addresses(): Promise<ReadonlyMap<string, string>> {
     const found = new Map<string, string>();
+    const store = new MachineStore(this.storage);
     for (const machine of this.machines) {
-      const address = await this.machine("ip", machine);
+      const address = getReachableAddress(await store.get(machine));
       const route = await must("ip", ["route", "get", address]);
       if (!route.includes(" dev shoal-")) {
         throw new Error(`this box has another way to ${address}: ${route}`);
@@ -157,55 +133,59 @@ export class Swarm {
     return join(this.storage, "machines", machine, "docker.sock");
   }
 
-  /** Returns the environment that points the Docker CLI at a machine. */
+  /** Returns the node of a machine. The methods below are shorthands for its methods. */
+  node(machine: string): TestNode {
+    const [folder, socket] = [this.storage, this.socket(machine)];
+    return new TestNode({ name: machine, folder, socket, apiVersion: "1.50", requestMsMax });
+  }
+
   dockerEnvironment(machine: string): Record<string, string> {
-    return {
-      DOCKER_HOST: `unix://${this.socket(machine)}`,
-      DOCKER_CONFIG: join(this.storage, "docker-config"),
-    };
+    return this.node(machine).dockerEnvironment;
   }
 
-  /** Runs the Docker CLI against a machine's socket. */
   async dockerRun(machine: string, args: readonly string[], input?: string): Promise<Outcome> {
-    const env = this.dockerEnvironment(machine);
-    return await run("docker", args, { env, ...(input === undefined ? {} : { input }) });
+    return await this.node(machine).dockerWithInput(args, input);
   }
 
-  /** Runs a Docker CLI command that must succeed, and returns its trimmed output. */
   async docker(machine: string, ...args: string[]): Promise<string> {
-    const { code, out, err } = await this.dockerRun(machine, args);
-    if (code !== 0)
-      throw new Error(`docker ${args.join(" ")} on ${machine}: exit ${code}\n${out}${err}`);
-    return out.trim();
+    return await this.node(machine).docker(...args);
   }
 
-  /** Calls a machine's Engine API and returns the parsed JSON body. */
-  async api<T>(machine: string, path: string, timeoutMs: number = apiMsMax): Promise<T> {
-    return await new Promise<T>((resolve, reject) => {
-      const outgoing = request(
-        { socketPath: this.socket(machine), path: `/v1.50${path}`, timeout: timeoutMs },
-        (response) => {
-          let text = "";
-          response.on("data", (chunk) => {
-            text += String(chunk);
-          });
-          response.on("end", () =>
-            response.statusCode === 200
-              ? resolve(JSON.parse(text) as T)
-              : reject(new Error(`GET ${path} on ${machine}: ${response.statusCode} ${text}`)),
-          );
-        },
-      );
-      outgoing.once("timeout", () =>
-        outgoing.destroy(new Error(`GET ${path} on ${machine}: no answer`)),
-      );
-      outgoing.once("error", reject);
-      outgoing.end();
-    });
+  async api<T>(machine: string, path: string, timeoutMs?: number): Promise<T> {
+    return await this.node(machine).get<T>(path, timeoutMs);
   }
 
   async nodes(machine: string): Promise<readonly ApiNode[]> {
-    return await this.api(machine, "/nodes");
+    return await this.node(machine).nodes();
+  }
+
+  async nodeIs(manager: string, machine: string, state: "ready" | "down"): Promise<void> {
+    await this.node(manager).nodeIs(machine, state);
+  }
+
+  async allReady(manager: string): Promise<void> {
+    await this.node(manager).nodesReady();
+  }
+
+  async answers(machine: string): Promise<void> {
+    await this.node(machine).answers();
+  }
+
+  async tasks(machine: string, service: string): Promise<readonly ApiTask[]> {
+    return await this.node(machine).tasks(service);
+  }
+
+  async running(machine: string, service: string): Promise<readonly ApiTask[]> {
+    return await this.node(machine).running(service);
+  }
+
+  async converged(
+    machine: string,
+    service: string,
+    count: number,
+    options: ConvergeOptions = {},
+  ): Promise<readonly ApiTask[]> {
+    return await this.node(machine).converged(service, count, options);
   }
 
   /** Returns the leader according to `machine`, or null if there is none. */
@@ -214,77 +194,11 @@ export class Swarm {
     return nodes.find((node) => node.ManagerStatus?.Leader === true)?.Description.Hostname ?? null;
   }
 
-  /** Waits until a manager reports a node in the given state. */
-  async nodeIs(manager: string, machine: string, state: "ready" | "down"): Promise<void> {
-    await until(`${machine} to be ${state}`, async () => {
-      const node = (await this.nodes(manager)).find((one) => one.Description.Hostname === machine);
-      return node?.Status.State === state ? true : null;
-    });
-  }
-
-  /** Waits until a manager reports every node as ready. */
-  async allReady(manager: string): Promise<void> {
-    await until("all nodes to be ready", async () => {
-      const nodes = await this.nodes(manager);
-      return nodes.every((node) => node.Status.State === "ready") ? true : null;
-    });
-  }
-
-  /** Waits until a machine's daemon responds and is connected to its core. */
-  async answers(machine: string): Promise<void> {
-    await until(
-      `${machine} to answer, core included`,
-      async () => {
-        const { Components } = await this.api<{
-          readonly Components: readonly { readonly Name: string; readonly Version: string }[];
-        }>(machine, "/version");
-        const core = Components.find(({ Name }) => Name === "shoal-core");
-        return core !== undefined && core.Version !== "" ? true : null;
-      },
-      startMsMax,
-    );
-  }
-
-  async tasks(machine: string, service: string): Promise<readonly ApiTask[]> {
-    const filters = encodeURIComponent(JSON.stringify({ service: { [service]: true } }));
-    return await this.api(machine, `/tasks?filters=${filters}`);
-  }
-
-  /** Returns the tasks that are running and meant to run. */
-  async running(machine: string, service: string): Promise<readonly ApiTask[]> {
-    const tasks = await this.tasks(machine, service);
-    return tasks.filter(
-      (task) => task.DesiredState === "running" && task.Status.State === "running",
-    );
-  }
-
-  /** Waits until exactly `count` tasks are running, and none is on an excluded node. */
-  async converged(
-    machine: string,
-    service: string,
-    count: number,
-    options: { readonly notOn?: readonly string[]; readonly timeoutMs?: number } = {},
-  ): Promise<readonly ApiTask[]> {
-    const lost = new Set(options.notOn ?? []);
-    return await until(
-      `${count} tasks of ${service} running`,
-      async () => {
-        const [tasks, nodes] = [await this.running(machine, service), await this.nodes(machine)];
-        const names = new Map(nodes.map((node) => [node.ID, node.Description.Hostname]));
-        const there = tasks.filter((task) => !lost.has(names.get(task.NodeID ?? "") ?? ""));
-        return there.length === count ? there : null;
-      },
-      options.timeoutMs ?? 30_000,
-    );
-  }
-
-  /**
-   * Imports `busybox:latest` on every machine. Its web server responds with the task's hostname.
-   */
+  /** Imports `busybox:latest` on every machine. */
   async loadBusybox(): Promise<void> {
     const tar = await busyboxTar(this.storage);
     await Promise.all(
-      this.machines.map((machine) => this.docker(machine, "import", tar, "busybox:latest")),
+      this.machines.map((machine) => this.node(machine).importImage(tar, "busybox:latest")),
     );
   }
 
@@ -311,8 +225,9 @@ export class Swarm {
   async destroy(): Promise<void> {
     const shoal = join(programs, "shoal");
     const env = { MACHINE_STORAGE_PATH: this.storage };
-    const { out } = await run(shoal, ["machine", "ls", "-q"], { env });
-    const names = out.split("\n").filter(Boolean);
+    const names: string[] = [];
+    const records = await new MachineStore(this.storage).list((damaged) => names.push(damaged));
+    names.push(...records.map(({ name }) => name));
     if (names.length > 0) {
       const removal = await run(shoal, ["machine", "rm", "-f", ...names], {
         env,

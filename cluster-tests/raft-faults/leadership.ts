@@ -39,7 +39,7 @@ export class Leadership {
   /** Returns the current leader according to the logs. */
   current(): FaultyManager | null {
     const leader = this.#leading === null ? undefined : this.#managers[this.#leading.index];
-    return leader?.runs === true ? leader : null;
+    return leader?.node.isRunning === true ? leader : null;
   }
 
   /** The number of terms that had a leader. */

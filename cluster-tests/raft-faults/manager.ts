@@ -1,99 +1,80 @@
 /**
- * A real shoald manager with its own disk and network, for fault injection. It can be killed,
- * paused, given a full disk, or made to fail syncs.
+ * A manager for fault injection: a `LoneNode` with its own disk, whose unexpected exits are reported.
+ * It can be killed, paused, given a full disk, or made to fail syncs.
  */
-import { type ChildProcess, spawn } from "node:child_process";
-import {
-  closeSync,
-  existsSync,
-  fstatSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  rmdirSync,
-} from "node:fs";
-import { mkdir, open, readFile, rm, writeFile } from "node:fs/promises";
-import { Agent } from "node:http";
-import { join } from "node:path";
-import { must, programs, run, until } from "../lib/command.ts";
-import { type Answer, ask } from "./engine-api.ts";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { open, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { basename, join } from "node:path";
+import { must, until } from "../lib/command.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import { mountSmallDisk } from "../lib/small-disk.ts";
+import { type Answer, ask } from "./answer.ts";
 import { failingSyncEnvironment } from "./failing-sync.ts";
-import { Namespaces, onlyChildOf } from "./namespaces.ts";
 
-/**
- * The size of a manager's disk, in bytes. A manager reserves 64 MiB for its log, and its log and
- * records need about the same again.
- */
-const diskBytes: number = 192 * 1024 * 1024;
 /** The time limit for a starting daemon's API to respond on a busy host, in milliseconds. */
-export const startMsMax = 30_000;
+const startMsMax = 30_000;
 /** The timeout for an API ping, in milliseconds. */
 const pingMsMax = 1_000;
 /** The maximum number of start attempts. */
 const startsMax = 3;
 /** The time limit for a daemon to exit after a stop request, in milliseconds. */
 const endMsMax = 15_000;
+const saidBytesMax = 800;
 
 /** How a daemon exited. */
 export interface End {
   readonly code: number | null;
   readonly signal: string | null;
-  /** The daemon's output since it started. */
+  /** The end of the manager's log. */
   readonly said: string;
 }
-interface Daemon {
-  /** The nsenter process, which waits for the daemon and pauses when the daemon is paused. */
-  readonly waiter: ChildProcess;
-  readonly pid: number;
-  readonly ended: Promise<End>;
+
+export interface ManagerOptions {
+  readonly index: number;
+  readonly name: string;
+  /** The node whose network the manager joins. */
+  readonly hub: LoneNode;
+  /** The file that receives the output of all its daemons. It outlives the manager. */
+  readonly logPath: string;
+  /** The library that buildFailingSync() built. */
+  readonly library: string;
+  /** Called when a daemon exits without a stop request. */
+  readonly onEnd: (end: End) => void;
 }
 
 export class FaultyManager {
   readonly index: number;
   readonly name: string;
-  readonly address: string;
-  readonly socket: string;
-  readonly dataRoot: string;
-  readonly machine: Namespaces;
-  readonly #folder: string;
-  readonly #library: string;
-  readonly #agent: Agent = new Agent({ keepAlive: true });
-  readonly #cgroupParent: string;
-  #daemon: Daemon | null = null;
-  /** How the last daemon exited. It is cleared when another one starts. */
-  #lastEnd: End | null = null;
+  readonly node: LoneNode;
+  readonly logPath: string;
+  readonly #control: string;
+  readonly #onEnd: (end: End) => void;
+  /** How the last daemon exited. It is null while one is running. */
+  #end: End | null = null;
+  #isEndExpected = false;
   #logRead = 0;
   #logRest = "";
-  /** Called when a daemon exits without a stop request. */
-  onEnd: (end: End) => void = () => {};
-  /** True if the current fault is expected to make the daemon exit. */
-  endExpected = false;
 
-  private constructor(options: ManagerOptions, machine: Namespaces) {
+  private constructor(options: ManagerOptions, node: LoneNode) {
     this.index = options.index;
     this.name = options.name;
-    this.address = options.address;
-    this.machine = machine;
-    this.#folder = options.folder;
-    this.#library = options.library;
-    this.dataRoot = join(options.folder, "data");
-    this.socket = join(options.folder, "docker.sock");
-    this.#cgroupParent = `/shoal-rf-${options.name}-${process.pid}`;
+    this.node = node;
+    this.logPath = options.logPath;
+    this.#control = join(node.folder, "sync-control");
+    this.#onEnd = options.onEnd;
   }
 
-  /** Creates the machine and its disk, without starting a daemon. */
+  /** Creates the node and its disk, without starting a daemon. */
   static async create(options: ManagerOptions): Promise<FaultyManager> {
-    const { folder } = options;
-    await mkdir(join(folder, "data"), { recursive: true });
-    await mkdir(join(folder, "exec"));
-    const image = join(folder, "disk.img");
-    await must("truncate", ["-s", String(diskBytes), image]);
-    await must("mkfs.ext4", ["-q", "-m", "0", "-F", image]);
-    const machine = await Namespaces.create(options.name);
-    const manager = new FaultyManager(options, machine);
+    const node = await LoneNode.create(options.name, options.index + 1, options.hub);
+    const manager = new FaultyManager(options, node);
     try {
-      // The loop device is released with its last mount, which disappears with the machine.
-      await machine.inside("mount", "-o", "loop", image, manager.dataRoot);
+      await mountSmallDisk(node);
+      const environment = failingSyncEnvironment(options.library, manager.#control).join(" ");
+      const script = `exec env ${environment} ${node.program} "$@" >>${options.logPath} 2>&1`;
+      node.program = join(node.folder, "logged-shoald");
+      await writeFile(node.program, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+      await writeFile(options.logPath, "");
     } catch (error) {
       await manager.destroy();
       throw error;
@@ -101,52 +82,16 @@ export class FaultyManager {
     return manager;
   }
 
-  get runs(): boolean {
-    return this.#daemon !== null;
-  }
-  get logPath(): string {
-    return join(this.#folder, "daemon.log");
-  }
-  get #control(): string {
-    return join(this.#folder, "sync-control");
-  }
-
-  /**
-   * Starts the daemon unless it is running, without waiting for its API. Set `endExpected` if it
-   * may exit immediately.
-   */
-  async start(endExpected = false): Promise<void> {
-    if (this.#daemon !== null) return;
-    this.endExpected = endExpected;
-    this.#lastEnd = null;
-    const [program = "", ...rest] = this.machine.entered(
-      "env",
-      ...failingSyncEnvironment(this.#library, this.#control),
-      ...[join(programs, "shoald"), "--data-root", this.dataRoot],
-      ...["--exec-root", join(this.#folder, "exec"), "-H", `unix://${this.socket}`],
-      ...["--cgroup-parent", this.#cgroupParent, "--node-name", this.name],
-    );
-    const log = openSync(this.logPath, "a");
-    const logFrom = fstatSync(log).size;
-    const waiter = spawn(program, rest, { stdio: ["ignore", log, log] });
-    closeSync(log);
-    const ended = new Promise<End>((resolve) => {
-      waiter.once("error", (error) => resolve({ code: null, signal: null, said: String(error) }));
-      waiter.once("exit", (code, signal) => {
-        this.#daemon = null;
-        const said = readFileSync(this.logPath).subarray(logFrom).toString("utf8");
-        const end = { code, signal, said };
-        this.#lastEnd = end;
-        resolve(end);
-        if (!this.endExpected) this.onEnd(end);
-      });
+  /** Starts the daemon unless it is running, without waiting for its API. */
+  start(): void {
+    if (this.node.isRunning) return;
+    this.#isEndExpected = false;
+    this.#end = null;
+    void this.node.launch().then((exit) => {
+      const said = readFileSync(this.logPath).subarray(-saidBytesMax).toString();
+      this.#end = { ...exit, said };
+      if (!this.#isEndExpected) this.#onEnd(this.#end);
     });
-    const pid = await until(`the daemon of ${this.name} to be started`, async () => {
-      if (waiter.exitCode !== null || waiter.signalCode !== null) return -1;
-      return onlyChildOf(waiter.pid ?? 0) || null;
-    });
-    const isOver = waiter.exitCode !== null || waiter.signalCode !== null;
-    if (!isOver) this.#daemon = { waiter, pid, ended };
   }
 
   /**
@@ -158,10 +103,10 @@ export class FaultyManager {
     const error = await until(
       `shoald of ${this.name} to answer (${this.logPath})`,
       async () => {
-        if (this.#daemon === null) {
+        if (!this.node.isRunning) {
           if (starts === startsMax) return `it ended ${startsMax} times`;
           starts += 1;
-          await this.start();
+          this.start();
         }
         return (await this.isUp()) ? "" : null;
       },
@@ -174,7 +119,7 @@ export class FaultyManager {
   async finishesStarting(): Promise<void> {
     await until(
       `shoald of ${this.name} to answer or exit (${this.logPath})`,
-      async () => (this.#daemon === null || (await this.isUp()) ? true : null),
+      async () => (!this.node.isRunning || (await this.isUp()) ? true : null),
       startMsMax,
     );
   }
@@ -191,63 +136,25 @@ export class FaultyManager {
     body: unknown = null,
     timeoutMs = 30_000,
   ): Promise<Answer> {
-    return await ask({
-      socket: this.socket,
-      agent: this.#agent,
-      method,
-      path,
-      body,
-      timeoutMs,
-    });
-  }
-
-  /** Kills the daemon with SIGKILL, even if it is paused. Resolves when it has exited. */
-  async kill(): Promise<void> {
-    await this.#end("SIGKILL");
-  }
-  /** Stops the daemon gracefully. */
-  async stop(): Promise<End | null> {
-    return await this.#end("SIGTERM");
-  }
-  /** Pauses all threads of the daemon. */
-  pause(): void {
-    if (this.#daemon !== null) sendSignal(this.#daemon.pid, "SIGSTOP");
-  }
-  resume(): void {
-    if (this.#daemon === null) return;
-    sendSignal(this.#daemon.pid, "SIGCONT");
-    this.#daemon.waiter.kill("SIGCONT");
-  }
-
-  async #end(name: "SIGKILL" | "SIGTERM"): Promise<End | null> {
-    const daemon = this.#daemon;
-    if (daemon === null) return null;
-    this.endExpected = true;
-    sendSignal(daemon.pid, name);
-    if (name === "SIGKILL") daemon.waiter.kill("SIGCONT");
-    return await this.waitEnd(endMsMax);
+    return await ask({ socket: this.node.socket, method, path, body, timeoutMs });
   }
 
   /**
-   * Waits for the daemon to exit, and returns how it exited. Returns null if it is still running
-   * after `ms`.
+   * Signals the daemon, and returns how it exited, or null if it is still running. Unlike
+   * `LoneNode.stop`, it leaves the socket of a killed daemon for the next one to replace.
    */
-  async waitEnd(ms: number): Promise<End | null> {
-    if (this.#daemon === null) return this.#lastEnd;
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<null>((resolve) => {
-      timer = setTimeout(() => resolve(null), ms);
-    });
-    const end = await Promise.race([this.#daemon.ended, late]);
-    clearTimeout(timer);
-    return end;
+  async stop(signal: "TERM" | "KILL"): Promise<End | null> {
+    if (!this.node.isRunning) return null;
+    this.#isEndExpected = true;
+    await this.node.signal(signal);
+    return await until(`${this.name} to end`, async () => this.#end, endMsMax).catch(() => null);
   }
 
   /** Makes the next sync of the Raft log fail, or all further syncs. */
   async failSyncs(mode: "always" | "once"): Promise<void> {
     await rm(`${this.#control}.hits`, { force: true });
     await writeFile(`${this.#control}.new`, mode);
-    await must("mv", [`${this.#control}.new`, this.#control]);
+    await rename(`${this.#control}.new`, this.#control);
   }
   /** Makes syncs succeed again. Returns the files whose syncs have failed since failSyncs(). */
   async healSyncs(): Promise<readonly string[]> {
@@ -262,21 +169,20 @@ export class FaultyManager {
 
   /** Fills the disk completely. */
   async fillDisk(): Promise<void> {
-    const filler = join(this.dataRoot, "filler");
+    const filler = join(this.node.dataRoot, "filler");
     const script = `
-      free=$(( $(stat -f -c '%a*%S' ${this.dataRoot}) - 1048576 ))
+      free=$(( $(stat -f -c '%a*%S' ${this.node.dataRoot}) - 1048576 ))
       [ $free -le 0 ] || fallocate -l $free ${filler} || true
       cat /dev/zero > ${filler}2 2>/dev/null || true`;
-    await this.machine.inside("sh", "-c", script);
+    await this.node.inside("sh", "-c", script);
   }
   async freeDisk(): Promise<void> {
-    const filler = join(this.dataRoot, "filler");
-    await this.machine.inside("rm", "-f", filler, `${filler}2`);
+    const filler = join(this.node.dataRoot, "filler");
+    await this.node.inside("rm", "-f", filler, `${filler}2`);
   }
 
   /** Returns the complete log lines that were written since the last call. */
   async newLines(): Promise<readonly string[]> {
-    if (!existsSync(this.logPath)) return [];
     const file = await open(this.logPath, "r");
     try {
       const { size } = await file.stat();
@@ -292,67 +198,23 @@ export class FaultyManager {
   }
 
   /**
-   * Returns the host paths of the manager's Raft log directories. They are valid while the machine
+   * Returns the host paths of the manager's Raft log directories. They are valid while the node
    * exists.
    */
   raftDirectories(): readonly string[] {
-    const swarm = this.machine.outside(join(this.dataRoot, "swarm"));
+    const swarm = join(`/proc/${this.node.initPid}/root`, this.node.dataRoot, "swarm");
     return readdirSync(swarm)
       .filter((name) => name.startsWith("raft-"))
       .map((name) => join(swarm, name));
   }
 
-  /** Kills everything in the machine and removes its disk. The daemon's log file is kept. */
+  /** Removes the node, and waits until the kernel has released the loop device of its disk. */
   async destroy(): Promise<void> {
-    this.endExpected = true;
-    this.#agent.destroy();
-    await this.machine.close();
-    await until(`the cgroups of ${this.name} to be empty`, async () => {
-      for (const path of this.#cgroups()) removeTree(path);
-      return this.#cgroups().length === 0 ? true : null;
+    this.#isEndExpected = true;
+    await this.node.destroy();
+    await until(`the disk of ${this.name} to be released`, async () => {
+      const files = await must("losetup", ["--list", "--output", "BACK-FILE"]);
+      return !files.includes(basename(this.node.folder)) || null;
     });
-    const disk = join(this.#folder, "disk.img");
-    await until(`the disk of ${this.name} to be let go`, async () => {
-      const { out } = await run("losetup", ["-j", disk]);
-      return out === "" ? true : null;
-    });
-    for (const name of ["disk.img", "data", "exec", "docker.sock"])
-      await rm(join(this.#folder, name), { recursive: true, force: true });
   }
-
-  #cgroups(): readonly string[] {
-    const root = "/sys/fs/cgroup";
-    return [root, ...readdirSync(root).map((name) => join(root, name))]
-      .map((path) => join(path, this.#cgroupParent))
-      .filter((path) => existsSync(path));
-  }
-}
-
-export interface ManagerOptions {
-  readonly index: number;
-  readonly name: string;
-  readonly address: string;
-  /** The manager's own directory, on a disk-backed file system. */
-  readonly folder: string;
-  /** The library that buildFailingSync() built. */
-  readonly library: string;
-}
-
-/**
- * Sends a signal. It is not an error if the process has just exited, because its waiter will report
- * that.
- */
-function sendSignal(pid: number, name: NodeJS.Signals): void {
-  try {
-    process.kill(pid, name);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
-  }
-}
-
-function removeTree(path: string): void {
-  for (const entry of readdirSync(path, { withFileTypes: true })) {
-    if (entry.isDirectory()) removeTree(join(path, entry.name));
-  }
-  rmdirSync(path);
 }

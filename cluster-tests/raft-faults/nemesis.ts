@@ -149,9 +149,9 @@ export class Nemesis {
     // A write that was just acknowledged is the most likely to be lost.
     await this.#options.nextAcknowledged(writeWaitMs);
     this.#options.say(`kill -9 ${names(victims)}`);
-    await Promise.all(victims.map((victim) => victim.kill()));
+    await Promise.all(victims.map((victim) => victim.stop("KILL")));
     await pause(this.#between(downMs, random));
-    await Promise.all(victims.map((victim) => victim.start()));
+    for (const victim of victims) victim.start();
     return true;
   }
 
@@ -159,9 +159,9 @@ export class Nemesis {
     const victim = this.#victim(random);
     const ms = this.#between(stoppedMs, random);
     this.#options.say(`SIGSTOP ${victim.name} for ${ms} ms`);
-    victim.pause();
+    await victim.node.signal("STOP");
     await pause(ms);
-    victim.resume();
+    await victim.node.signal("CONT");
     return true;
   }
 
@@ -173,13 +173,13 @@ export class Nemesis {
     await victim.answers();
     await victim.fillDisk();
     if (restarts) {
-      await victim.kill();
-      await victim.start();
+      await victim.stop("KILL");
+      victim.start();
       await victim.finishesStarting();
     }
     await pause(this.#between(fullMs, random));
     await victim.freeDisk();
-    await victim.start();
+    victim.start();
     return true;
   }
 
@@ -251,8 +251,8 @@ export class Nemesis {
     for (const manager of managers) {
       await manager.healSyncs();
       await manager.freeDisk();
-      manager.resume();
-      await manager.start();
+      await manager.node.signal("CONT");
+      manager.start();
     }
   }
 }

@@ -1,9 +1,8 @@
 /**
- * The network between the managers, which is one switch with configurable packet loss. Packets are
- * dropped at the receiver, so senders get no error.
+ * Injects packet loss into the network between the managers. Packets are dropped at the receiver, so
+ * senders get no error.
  */
-import { must } from "../lib/command.ts";
-import { Namespaces } from "./namespaces.ts";
+import type { LoneNode } from "../lib/lone-node.ts";
 
 /** One direction of the link between two machines, which are identified by index. */
 export interface Direction {
@@ -20,48 +19,19 @@ interface Connection extends Direction {
 const clusterPort = 2377;
 
 export class FaultyNetwork {
-  readonly #bridge: Namespaces;
-  readonly #machines: readonly Namespaces[];
+  readonly #machines: readonly LoneNode[];
 
-  private constructor(bridge: Namespaces, machines: readonly Namespaces[]) {
-    this.#bridge = bridge;
+  constructor(machines: readonly LoneNode[]) {
     this.#machines = machines;
-  }
-
-  /** Returns the address of the machine with this index. */
-  static address(index: number): string {
-    return `10.198.0.${index + 1}`;
-  }
-
-  /** Connects the machines. */
-  static async create(name: string, machines: readonly Namespaces[]): Promise<FaultyNetwork> {
-    const bridge = await Namespaces.create(`${name}-switch`);
-    try {
-      await bridge.inside(..."ip link add rf0 type bridge forward_delay 0".split(" "));
-      await bridge.inside("ip", "link", "set", "rf0", "up");
-      for (const [index, machine] of machines.entries()) {
-        const port = `rf-p${index + 1}`;
-        await machine.inside("ip", "link", "add", "eth0", "type", "veth", "peer", "name", port);
-        await must("nsenter", [
-          ...["-t", String(machine.initPid), "-n", "--"],
-          ...["ip", "link", "set", port, "netns", String(bridge.initPid)],
-        ]);
-        await bridge.inside("ip", "link", "set", port, "master", "rf0", "up");
-        const address = `${FaultyNetwork.address(index)}/24`;
-        await machine.inside("ip", "address", "add", address, "dev", "eth0");
-        await machine.inside("ip", "link", "set", "eth0", "up");
-      }
-    } catch (error) {
-      await bridge.close();
-      throw error;
-    }
-    return new FaultyNetwork(bridge, machines);
   }
 
   /** Drops all packets in these directions, replacing any earlier rules. */
   async lose(directions: readonly Direction[]): Promise<void> {
     await this.#install(
-      directions.map(({ from, to }) => ({ to, match: `ip saddr ${FaultyNetwork.address(from)}` })),
+      directions.map(({ from, to }) => ({
+        to,
+        match: `ip saddr ${this.#machines[from]?.address}`,
+      })),
     );
   }
 
@@ -73,13 +43,11 @@ export class FaultyNetwork {
     const found: Connection[] = [];
     const machine = this.#machines[one];
     if (machine === undefined) return 0;
-    const lines = await machine.withNetwork("ss", "-tnH", "state", "established");
+    const lines = await machine.inside("ss", "-tnH", "state", "established");
     // The dual-stack listener shows its IPv4 connections as IPv4-mapped addresses.
     for (const line of lines.replace(/\[::ffff:([\d.]+)\]/g, "$1").split("\n")) {
       const [, , here = "", there = ""] = line.trim().split(/\s+/);
-      const other = this.#machines.findIndex(
-        (_, index) => there.slice(0, there.lastIndexOf(":")) === FaultyNetwork.address(index),
-      );
+      const other = this.#machines.findIndex(({ address }) => there.startsWith(`${address}:`));
       const [herePort, therePort] = [here, there].map((end) =>
         Number(end.slice(end.lastIndexOf(":") + 1)),
       );
@@ -91,7 +59,7 @@ export class FaultyNetwork {
     await this.#install(
       found.map(({ from, to, fromPort, toPort }) => ({
         to,
-        match: `ip saddr ${FaultyNetwork.address(from)} tcp sport ${fromPort} tcp dport ${toPort}`,
+        match: `ip saddr ${this.#machines[from]?.address} tcp sport ${fromPort} tcp dport ${toPort}`,
       })),
     );
     return found.length / 2;
@@ -113,12 +81,8 @@ export class FaultyNetwork {
           "}",
           "}",
         ];
-        await machine.withNetwork("nft", script.join("\n"));
+        await machine.inside("nft", script.join("\n"));
       }),
     );
-  }
-
-  async close(): Promise<void> {
-    await this.#bridge.close();
   }
 }

@@ -23,7 +23,7 @@ beforeAll(async () => {
 });
 afterAll(async () => {
   await rm(root, { recursive: true, force: true });
-  expect(leaked(before, await holdings(), [root, "shoal-rf-"])).toEqual([]);
+  expect(leaked(before, await holdings(), [root, "shoal-lone-rf-"])).toEqual([]);
 });
 
 test.each([

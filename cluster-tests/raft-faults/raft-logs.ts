@@ -19,7 +19,7 @@ interface NamedLog {
 
 /**
  * Describes the errors that `shoal raft check` finds in each log, and the differences between logs.
- * The daemons must have exited, and the machines must still exist.
+ * The daemons must have exited, and the nodes must still exist.
  */
 export async function disagreements(managers: readonly FaultyManager[]): Promise<string[]> {
   const found: string[] = [];

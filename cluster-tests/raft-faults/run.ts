@@ -2,15 +2,16 @@
  * Performs one run: forms a swarm of managers, starts clients, injects faults from a seed, heals
  * them, and checks the results.
  */
-import { mkdir, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createRandom, type SimRandom } from "../../sim/random.ts";
 import { until } from "../lib/command.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import { bodyOf } from "./answer.ts";
 import { objections } from "./checker.ts";
-import { bodyOf } from "./engine-api.ts";
 import { History, jepsenText, Order } from "./history.ts";
 import { Leadership } from "./leadership.ts";
-import { FaultyManager } from "./manager.ts";
+import { type End, FaultyManager } from "./manager.ts";
 import { type FaultKind, Nemesis } from "./nemesis.ts";
 import { FaultyNetwork } from "./network.ts";
 import { disagreements } from "./raft-logs.ts";
@@ -43,7 +44,7 @@ export interface RunOptions {
   readonly managers: 3 | 5;
   readonly seed: number;
   readonly seconds: number;
-  /** A new directory for histories, logs and disks. */
+  /** A new directory for histories and logs. */
   readonly folder: string;
   /** The library that buildFailingSync() built. */
   readonly library: string;
@@ -87,7 +88,7 @@ class Run {
   readonly #options: RunOptions;
   readonly #random: SimRandom;
   readonly #managers: FaultyManager[] = [];
-  #network: FaultyNetwork | null = null;
+  #hub: LoneNode | null = null;
   #leadership: Leadership | null = null;
   #workload: Workload | null = null;
   readonly #violations: string[] = [];
@@ -157,7 +158,7 @@ class Run {
       async () => await this.#workload?.stop(),
       async () => await this.#leadership?.stop(),
       ...this.#managers.map((manager) => async () => await manager.destroy()),
-      async () => await this.#network?.close(),
+      async () => await this.#hub?.destroy(),
     ];
     for (const step of steps) {
       try {
@@ -171,20 +172,17 @@ class Run {
 
   async #makeCluster(): Promise<void> {
     const { managers: size, folder, library } = this.#options;
+    // The bridge is on a node without a daemon, so no manager's firewall sees the others' packets.
+    const hub = await LoneNode.create("rf-switch", 254);
+    this.#hub = hub;
     for (let index = 0; index < size; index += 1) {
       const name = `rf-m${index + 1}`;
-      const own = join(folder, name);
-      await mkdir(own, { recursive: true });
-      const address = FaultyNetwork.address(index);
-      const manager = await FaultyManager.create({ index, name, address, folder: own, library });
-      manager.onEnd = (end) =>
-        this.#violate(
-          `${name} ended by itself with ${end.code ?? end.signal}: ${end.said.slice(-800)}`,
-        );
-      this.#managers.push(manager);
+      const logPath = join(folder, `${name}.log`);
+      const onEnd = ({ code, signal, said }: End) =>
+        this.#violate(`${name} ended by itself with ${code ?? signal}: ${said}`);
+      const options = { index, name, hub, logPath, library, onEnd };
+      this.#managers.push(await FaultyManager.create(options));
     }
-    const machines = this.#managers.map(({ machine }) => machine);
-    this.#network = await FaultyNetwork.create("rf", machines);
     this.#leadership = new Leadership(this.#managers, (text) => this.#violate(text));
     this.#leadership.start();
     await Promise.all(this.#managers.map((manager) => manager.answers()));
@@ -199,7 +197,7 @@ class Run {
     const listen = { ListenAddr: `0.0.0.0:${port}` };
     const init = await first.ask("POST", "/swarm/init", {
       ...listen,
-      AdvertiseAddr: first.address,
+      AdvertiseAddr: first.node.address,
       Spec: {
         Raft: { SnapshotInterval: snapshotInterval, LogEntriesForSlowFollowers: entriesKept },
       },
@@ -211,8 +209,8 @@ class Run {
     for (const manager of others) {
       const answer = await manager.ask("POST", "/swarm/join", {
         ...listen,
-        AdvertiseAddr: manager.address,
-        RemoteAddrs: [`${first.address}:${port}`],
+        AdvertiseAddr: manager.node.address,
+        RemoteAddrs: [`${first.node.address}:${port}`],
         JoinToken: swarm.JoinTokens.Manager,
       });
       bodyOf(answer, `swarm join of ${manager.name}`);
@@ -238,11 +236,9 @@ class Run {
   }
 
   async #faults(workload: Workload): Promise<ReadonlyMap<FaultKind, number>> {
-    const network = this.#network;
-    if (network === null) throw new Error("faults come after the network was made");
     const nemesis = new Nemesis({
       managers: this.#managers,
-      network,
+      network: new FaultyNetwork(this.#managers.map(({ node }) => node)),
       random: this.#random.fork("nemesis"),
       seconds: this.#options.seconds,
       leader: () => this.#leadership?.current() ?? null,
@@ -339,12 +335,13 @@ class Run {
   async #stopAll(): Promise<void> {
     await Promise.all(
       this.#managers.map(async (manager) => {
-        const end = await manager.stop();
-        if (manager.runs) this.#violate(`${manager.name} does not end when it is told to`);
+        const end = await manager.stop("TERM");
+        if (manager.node.isRunning)
+          this.#violate(`${manager.name} does not end when it is told to`);
         // A daemon that exited earlier has already been reported.
         if (end !== null && end.code !== 0)
           this.#violate(
-            `${manager.name} did not end in order: ${end.code ?? end.signal} ${end.said.slice(-400)}`,
+            `${manager.name} did not end in order: ${end.code ?? end.signal} ${end.said}`,
           );
       }),
     );

@@ -10,7 +10,7 @@
  */
 import { Agent } from "node:http";
 import type { SimRandom } from "../../sim/random.ts";
-import { type Answer, ask, bodyOf } from "./engine-api.ts";
+import { type Answer, ask, bodyOf } from "./answer.ts";
 import type { History, Outcome, RecordedOp } from "./history.ts";
 import type { FaultyManager } from "./manager.ts";
 
@@ -255,7 +255,7 @@ export class Connection {
     body: unknown,
     timeoutMs: number,
   ): Promise<Answer> {
-    const socket = this.#managers[this.#at]?.socket ?? "";
+    const socket = this.#managers[this.#at]?.node.socket ?? "";
     return await ask({ socket, agent: this.#agent, method, path, body, timeoutMs });
   }
 

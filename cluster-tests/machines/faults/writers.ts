@@ -5,7 +5,7 @@
 import { Agent } from "node:http";
 import type { SimRandom } from "../../../sim/random.ts";
 import type { Swarm } from "../../lib/swarm.ts";
-import { ask, bodyOf } from "../../raft-faults/engine-api.ts";
+import { ask, bodyOf } from "../../raft-faults/answer.ts";
 import { serviceSpec } from "../../raft-faults/workload.ts";
 
 const clients = 3;
