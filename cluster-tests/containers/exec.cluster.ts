@@ -1,58 +1,63 @@
 /** Tests `docker exec` with a real container. Requires root, the built core and the Docker CLI. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { taskContainerId } from "../../src/model/task-container-id.ts";
-import { type EngineApi, openEngineApi } from "../lib/engine-api.ts";
-import { missing } from "../lib/engine-node.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import { runAtTerminal, runScript, startWithImage } from "./script-containers.ts";
 
-describe.skipIf(missing !== null)(`docker exec (needs: ${missing})`, () => {
-  let api: EngineApi;
-  const run = async (...args: readonly string[]) => await api.docker(["exec", ...args]);
+const needsRoot = process.getuid?.() !== 0;
+
+describe.skipIf(needsRoot)("docker exec (needs root)", () => {
+  let node: LoneNode;
+  let id: string;
+  const run = async (...args: readonly string[]) => await node.dockerRun("exec", ...args);
 
   beforeAll(async () => {
-    api = await openEngineApi("exec");
-    await api.run("c", "exec sleep 300", { env: ["A=1"] });
+    node = await LoneNode.create("exec");
+    await startWithImage(node);
+    id = await runScript(node, "box", "exec sleep 300", "-e", "A=1");
   });
   afterAll(async () => {
-    await api?.close();
+    await node?.destroy();
   });
 
   test("runs in the container with its environment, and returns the exit code", async () => {
     const script = 'echo "$A $B|$HOME|$PWD"; cat /proc/1/comm; echo no >&2; ulimit -n; exit 7';
-    expect(await run("-e", "B=2", "-w", "/tmp", "c", "sh", "-c", script)).toEqual({
+    expect(await run("-e", "B=2", "-w", "/tmp", "box", "sh", "-c", script)).toEqual({
       code: 7,
       out: "1 2|/root|/tmp\nsleep\n1024\n",
       err: "no\n",
     });
-    expect((await run("-u", "web", "c", "id")).out).toContain("uid=33(web) gid=34(web)");
-    expect((await run("c", "hostname")).out).toBe(`${taskContainerId("c").slice(0, 12)}\n`);
+    expect((await run("-u", "web", "box", "id")).out).toContain("uid=33(web) gid=34(web)");
+    expect((await run("box", "hostname")).out).toBe(`${id.slice(0, 12)}\n`);
   });
 
   test("forwards stdin, including EOF", async () => {
     const text = "line\n".repeat(100_000);
-    expect((await api.docker(["exec", "-i", "c", "cat"], text)).out).toBe(text);
-    expect((await api.docker(["exec", "-i", "c", "wc", "-c"], text)).out.trim()).toBe("500000");
+    expect((await node.dockerWithInput(["exec", "-i", "box", "cat"], text)).out).toBe(text);
+    expect((await node.dockerWithInput(["exec", "-i", "box", "wc", "-c"], text)).out.trim()).toBe(
+      "500000",
+    );
   });
 
   test("a command that cannot run fails with a shell's exit codes", async () => {
-    expect(await run("c", "nosuch")).toMatchObject({
+    expect(await run("box", "nosuch")).toMatchObject({
       code: 127,
       out: expect.stringContaining("executable file not found"),
     });
-    expect(await run("c", "/etc/passwd")).toMatchObject({
+    expect(await run("box", "/etc/passwd")).toMatchObject({
       code: 126,
       out: expect.stringMatching(/permission denied/i),
     });
-    expect((await run("-u", "eve", "c", "id")).err).toContain("unable to find user eve");
+    expect((await run("-u", "eve", "box", "id")).err).toContain("unable to find user eve");
     expect((await run("nope", "id")).err).toContain("No such container: nope");
   });
 
   test("a detached exec keeps running", async () => {
-    expect(await run("-d", "c", "sh", "-c", "echo x >/made")).toMatchObject({ code: 0, out: "" });
-    await expect.poll(async () => (await run("c", "cat", "/made")).out).toBe("x\n");
+    expect(await run("-d", "box", "sh", "-c", "echo x >/made")).toMatchObject({ code: 0, out: "" });
+    await expect.poll(async () => (await run("box", "cat", "/made")).out).toBe("x\n");
   });
 
   test("a terminal has a size, and the detach keys leave the process running", async () => {
-    const shell = api.atTerminal(["exec", "-it", "c", "sh"]);
+    const shell = runAtTerminal(node, ["exec", "-it", "box", "sh"]);
     let shown = "";
     shell.stdout?.on("data", (chunk) => {
       shown += chunk;
@@ -63,6 +68,6 @@ describe.skipIf(missing !== null)(`docker exec (needs: ${missing})`, () => {
     await expect.poll(() => shown).toMatch(/33 101\r\nxterm/);
     shell.stdin?.write("\u0010\u0011");
     await closed;
-    expect((await run("c", "ps")).out).toContain("sleep 77");
+    expect((await run("box", "ps")).out).toContain("sleep 77");
   });
 });

@@ -2,14 +2,14 @@
  * Tests how health checks delay and stop tasks, using the real native core. Requires root and the
  * built core.
  */
-import { mkdtemp } from "node:fs/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { HealthConfig } from "../../src/model/task.ts";
 import { aTaskSpec } from "../../src/model/testing/rows.ts";
 import { noNetworking } from "../../src/overlay-net/node/networks.ts";
 import { anAssignedTask } from "../../src/worker/testing/fakes.ts";
 import { busyboxArchive, stream } from "../lib/busybox-image.ts";
-import { destroy, type EngineNode, executorOf, missing, open } from "../lib/engine-node.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import { destroy, type EmbeddedEngine, executorOf, missing, open } from "./embedded-engine.ts";
 
 const nsPerMs = 1_000_000;
 const quick: HealthConfig = {
@@ -22,10 +22,10 @@ const quick: HealthConfig = {
 };
 
 describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
-  let node: EngineNode;
+  let node: EmbeddedEngine;
 
   beforeAll(async () => {
-    node = await open(await mkdtemp("/tmp/shoal-health-"));
+    node = await open(await LoneNode.create("health"));
     const archive = await busyboxArchive("busybox:checked", (config) => ({
       ...config,
       config: {

@@ -3,11 +3,12 @@
  * saving images that exist only as unpacked layers. Requires root and the built core.
  */
 import { execFileSync } from "node:child_process";
-import { mkdtemp, readdir, rm } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { busyboxArchive, busyboxRoot, stream } from "../lib/busybox-image.ts";
-import { destroy, type EngineNode, leave, missing, open } from "../lib/engine-node.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import { destroy, type EmbeddedEngine, leave, missing, open } from "./embedded-engine.ts";
 
 const compressions = ["gzip", "bzip2", "xz", "zstd"];
 const lacking = compressions.filter((tool) => {
@@ -22,10 +23,10 @@ const hasTool = (tool: string) => !lacking.includes(tool);
 const options = { force: true, prune: true };
 
 describe.skipIf(missing !== null)(`image archives (needs: ${missing})`, () => {
-  let node: EngineNode;
+  let node: EmbeddedEngine;
 
   beforeAll(async () => {
-    node = await open(await mkdtemp("/tmp/shoal-images-"));
+    node = await open(await LoneNode.create("images"));
   });
   afterAll(async () => {
     if (node !== undefined) await destroy(node);
@@ -69,16 +70,16 @@ describe.skipIf(missing !== null)(`image archives (needs: ${missing})`, () => {
 
   test("restores a missing unpacked layer from its blob, and a missing blob from the unpacked layer", async () => {
     await load(await busyboxArchive("lost:1"));
-    const { root } = node;
+    const root = node.host.folder;
     const [layer = ""] = await readdir(join(root, "data", "layers", "sha256"));
     await rm(join(root, "data", "layers", "sha256", layer), { recursive: true });
     leave(node);
-    node = await open(root);
+    node = await open(node.host);
     const passwd = await node.images.readFile(await node.images.get("lost:1"), "/etc/passwd");
     expect(Buffer.from(passwd ?? []).toString()).toContain("root:x:0:0");
     await rm(join(root, "data", "images", "blobs", "sha256", layer));
     leave(node);
-    node = await open(root);
+    node = await open(node.host);
     const saved = await save("lost:1");
     await node.images.remove("lost:1", options);
     expect(await load(saved)).toEqual(["Loaded image: lost:1"]);

@@ -11,6 +11,7 @@ import {
   mkdtemp,
   readdir,
   readFile,
+  rename,
   rm,
   stat,
   symlink,
@@ -25,7 +26,8 @@ import type { Mount, VolumeOptions } from "../../src/model/task.ts";
 import { taskContainerId } from "../../src/model/task-container-id.ts";
 import { aMount, aTaskSpec } from "../../src/model/testing/rows.ts";
 import { busyboxArchive, stream } from "../lib/busybox-image.ts";
-import { destroy, type EngineNode, leave, missing, open } from "../lib/engine-node.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import { destroy, type EmbeddedEngine, leave, missing, open } from "./embedded-engine.ts";
 
 const plain: VolumeOptions = { noCopy: false, subpath: "", labels: {}, driver: null };
 const aVolume = (source: string | null, target: string, over: Partial<Mount> = {}) =>
@@ -33,14 +35,15 @@ const aVolume = (source: string | null, target: string, over: Partial<Mount> = {
 
 describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
   let root = "";
-  let node: EngineNode;
+  let node: EmbeddedEngine;
 
   beforeAll(async () => {
-    root = await mkdtemp("/tmp/shoal-volumes-");
+    const host = await LoneNode.create("volumes");
+    root = host.folder;
     // Put the data root behind a symlink, as is common when it is on another disk.
-    await mkdir(join(root, "disk"));
-    await symlink(join(root, "disk"), join(root, "data"));
-    node = await open(root);
+    await rename(host.dataRoot, join(root, "disk"));
+    await symlink(join(root, "disk"), host.dataRoot);
+    node = await open(host);
     for (const [tag, volumes] of [
       ["busybox:plain", {}],
       ["busybox:volume", { "/etc": {} }],
@@ -100,7 +103,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     await node.engine.remove(taskContainerId("first"), false);
     // Mount it again after a daemon restart, read-only and at a different path.
     leave(node);
-    node = await open(root);
+    node = await open(node.host);
     const again = await run("second", "cat /d/more; ls /d; touch /d/x 2>&1", [
       aVolume("data", "/d", { readOnly: true }),
     ]);
@@ -143,7 +146,7 @@ describe.skipIf(missing !== null)(`volumes (needs: ${missing})`, () => {
     const left = { name: "left", labels: {}, options: {}, createdAt: 0 as InstantMs };
     await store.save({ ...left, mountpoint: store.getMountpoint("left"), containerId: "gone" });
     leave(node);
-    node = await open(root);
+    node = await open(node.host);
     expect(names()).toEqual(["left"]);
     await node.engine.volumes.remove("left", false);
   });

@@ -2,7 +2,7 @@
  * Tests the engine with the real native core. Containers must match Docker's and be recovered after
  * every crash. Requires root and the built core.
  */
-import { mkdtemp, readdir, readFile } from "node:fs/promises";
+import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { ContainerBackend } from "../../src/backend/containers.ts";
@@ -18,7 +18,15 @@ import { aLocalNetwork } from "../../src/overlay-net/plan/testing/local-networks
 import type { AssignedTask, NetworkPeer } from "../../src/wire/session.ts";
 import { noManagers } from "../../src/worker/testing/fakes.ts";
 import { busyboxArchive, busyboxRoot, stream } from "../lib/busybox-image.ts";
-import { destroy, type EngineNode, executorOf, leave, missing, open } from "../lib/engine-node.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import {
+  destroy,
+  type EmbeddedEngine,
+  executorOf,
+  leave,
+  missing,
+  open,
+} from "./embedded-engine.ts";
 
 function request(name: string, over: Partial<ContainerSpec> = {}): ContainerRequest {
   const { container } = aTaskSpec();
@@ -36,7 +44,7 @@ function request(name: string, over: Partial<ContainerSpec> = {}): ContainerRequ
   };
 }
 
-async function outputOf(node: EngineNode, id: string, follow = false): Promise<string> {
+async function outputOf(node: EmbeddedEngine, id: string, follow = false): Promise<string> {
   let text = "";
   const query = { stdout: true, stderr: true, tail: -1, sinceNs: null, untilNs: null };
   const { signal } = new AbortController();
@@ -47,7 +55,7 @@ async function outputOf(node: EngineNode, id: string, follow = false): Promise<s
 }
 
 async function run(
-  node: EngineNode,
+  node: EmbeddedEngine,
   name: string,
   script: string,
   over: Partial<ContainerSpec> = {},
@@ -62,12 +70,12 @@ async function run(
 }
 
 describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing})`, () => {
-  let node: EngineNode;
+  let node: EmbeddedEngine;
   let root: string;
 
   beforeAll(async () => {
-    root = await mkdtemp("/tmp/shoal-engine-");
-    node = await open(root);
+    node = await open(await LoneNode.create("engine"));
+    root = node.host.folder;
     for await (const line of node.images.load(stream(await busyboxArchive("busybox:test")))) {
       expect(line).toBe("Loaded image: busybox:test");
     }
@@ -208,7 +216,7 @@ describe.skipIf(missing !== null)(`engine over the native core (needs: ${missing
     }
     const { pid } = await node.engine.get("long");
     leave(node);
-    node = await open(root);
+    node = await open(node.host);
     expect(await node.engine.get("long")).toMatchObject({ state: "running", pid });
     const exit = await node.engine.wait(short.id, new AbortController().signal);
     expect(exit).toMatchObject({ exitCode: 5, known: true });

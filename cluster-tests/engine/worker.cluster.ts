@@ -3,7 +3,6 @@
  * quickly and survive restarts. Requires root and the built core.
  */
 
-import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { systemClock } from "../../src/io/host/system-clock.ts";
@@ -19,19 +18,27 @@ import { anAssignedTask, FakeManager, noManagers } from "../../src/worker/testin
 import type { WorkerDb } from "../../src/worker/worker-db.ts";
 import { busyboxArchive, stream } from "../lib/busybox-image.ts";
 import { run, until } from "../lib/command.ts";
-import { destroy, type EngineNode, executorOf, leave, missing, open } from "../lib/engine-node.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import {
+  destroy,
+  type EmbeddedEngine,
+  executorOf,
+  leave,
+  missing,
+  open,
+} from "./embedded-engine.ts";
 
 interface Worker {
-  readonly node: EngineNode;
+  readonly node: EmbeddedEngine;
   readonly db: WorkerDb;
   readonly agent: Agent;
   readonly networks: NodeNetworks;
   readonly manager: FakeManager;
 }
 
-async function openWorker(root: string): Promise<Worker> {
-  const node = await open(root);
-  const db = await openWorkerDb(join(root, "data", "worker"));
+async function openWorker(host: LoneNode): Promise<Worker> {
+  const node = await open(host);
+  const db = await openWorkerDb(join(host.dataRoot, "worker"));
   const manager = new FakeManager();
   const networks = createNodeNetworks({
     native: node.native,
@@ -74,7 +81,6 @@ function task(id: string, script: string, over: Partial<AssignedTask> = {}): Ass
 }
 
 describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing})`, () => {
-  let root: string;
   let worker: Worker;
   let revision = 0;
 
@@ -93,8 +99,7 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
   }
 
   beforeAll(async () => {
-    root = await mkdtemp("/tmp/shoal-agent-");
-    worker = await openWorker(root);
+    worker = await openWorker(await LoneNode.create("agent"));
     for await (const line of worker.node.images.load(
       stream(await busyboxArchive("busybox:test")),
     )) {
@@ -150,7 +155,7 @@ describe.skipIf(missing !== null)(`agent over real containers (needs: ${missing}
     await until("the task to exit", async () => {
       return (await run("sh", ["-c", `kill -USR1 ${shortPid}`])).code !== 0 || null;
     });
-    worker = await openWorker(root);
+    worker = await openWorker(node.host);
     await reached("short", "failed");
     expect(worker.agent.statusOf("short")).toMatchObject({
       exitCode: 6,

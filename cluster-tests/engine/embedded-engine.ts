@@ -1,11 +1,11 @@
-/** A test fixture that runs one engine with the real native core in its own directory. */
-
-import { execFileSync } from "node:child_process";
+/**
+ * Runs an engine inside the test's process, in place of the daemon of a `LoneNode`, so that tests can
+ * call interfaces that the API does not expose. The engine shares mounts and PIDs with its core, so
+ * the core enters only the node's network namespace.
+ */
 import { existsSync } from "node:fs";
-import { mkdir, rm, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { ContainerBackend, ContainerFiles } from "../../src/backend/containers.ts";
-import { createCommit } from "../../src/engine/adapters/containers/commit.ts";
 import { createContainerFiles } from "../../src/engine/adapters/containers/files.ts";
 import { jsonFileLogs } from "../../src/engine/adapters/containers/logs/json-file-log.ts";
 import { createContainerRecords } from "../../src/engine/adapters/containers/records.ts";
@@ -25,12 +25,10 @@ import { silentLog } from "../../src/lib/log.ts";
 import type { ImageStore } from "../../src/specs/image/image-store.ts";
 import { createEngineExecutor } from "../../src/worker/engine-executor.ts";
 import type { Executor } from "../../src/worker/executor.ts";
+import { checkout, run } from "../lib/command.ts";
+import type { LoneNode } from "../lib/lone-node.ts";
 
-const binary =
-  process.env["SHOAL_CORE"] ??
-  new URL("../../native/target/release/shoal-core", import.meta.url).pathname;
-/** The cgroup parent is unique to each process, because tests may run concurrently. */
-const cgroupParent = `/shoal-engine-test-${process.pid}`;
+const binary = process.env["SHOAL_CORE"] ?? join(checkout, "native/target/release/shoal-core");
 /** The first missing prerequisite of these tests, or null if they can run. */
 export const missing: string | null =
   process.getuid?.() !== 0
@@ -41,45 +39,33 @@ export const missing: string | null =
         ? "/usr/bin/busybox"
         : null;
 
-export interface EngineNode {
-  readonly root: string;
+export interface EmbeddedEngine {
+  readonly host: LoneNode;
   readonly supervisor: CoreSupervisor;
   readonly native: NativeClient;
   readonly images: ImageStore;
   readonly engine: Engine;
-  readonly files: ContainerFiles;
-  readonly commit: ContainerBackend["commit"];
 }
 
-/**
- * Creates a wrapper that runs the core in its own network namespace, so that no networks or ports
- * are created on the host.
- */
-async function inOwnNetwork(root: string): Promise<string> {
-  const program = join(root, "core-in-namespace");
-  if (existsSync(program)) return program;
-  const namespace = join(root, "host-netns");
-  await mkdir(root, { recursive: true });
-  await writeFile(namespace, "");
-  execFileSync("unshare", [`--net=${namespace}`, "ip", "link", "set", "lo", "up"]);
-  const text = `#!/bin/sh\nexec nsenter --net=${namespace} ${binary} "$@"\n`;
-  await writeFile(program, text, { mode: 0o755 });
-  return program;
-}
-
-/** Opens the node in `root`, and starts the core unless it is already running. */
-export async function open(root: string): Promise<EngineNode> {
-  const socketPath = join(root, "exec", "core.sock");
+/** Opens the engine of `host`, and starts the core unless it is already running. */
+export async function open(host: LoneNode): Promise<EmbeddedEngine> {
+  const { dataRoot, execRoot, cgroupParent } = host;
+  const socketPath = join(execRoot, "core.sock");
+  const wrapper = join(host.folder, "core-in-network");
+  // The supervisor replaces a running core if its program has changed.
+  if (!existsSync(wrapper)) {
+    const script = `#!/bin/sh\nexec nsenter -t ${host.initPid} -n ${binary} "$@"\n`;
+    await writeFile(wrapper, script, { mode: 0o755 });
+  }
   const supervisor = await spawnCore({
-    binary: await inOwnNetwork(root),
-    execRoot: join(root, "exec"),
+    binary: wrapper,
+    execRoot,
     socketPath,
     cgroupParent,
     log: silentLog,
   });
   const native = connectNative({ socketPath, log: silentLog });
   await native.ready();
-  const dataRoot = join(root, "data");
   const images = await openImageStore({
     dataRoot,
     unpack: (archive, diffId, destination, digest) =>
@@ -90,7 +76,7 @@ export async function open(root: string): Promise<EngineNode> {
     log: silentLog,
     machine: "x86_64",
   });
-  const records = createContainerRecords(dataRoot, join(root, "exec"));
+  const records = createContainerRecords(dataRoot, execRoot);
   const engine = createEngine({
     initPath: binary,
     native,
@@ -113,23 +99,16 @@ export async function open(root: string): Promise<EngineNode> {
     images,
     get: (reference) => engine.get(reference),
     records,
-    mountDirectory: join(root, "exec", "roots"),
+    mountDirectory: join(execRoot, "roots"),
     holdVolumes: (container) => engine.volumes.mountForCopy(container),
     showsHostIds: (container, mount) => showsHostIds(engine, container, mount),
     coreBinary: binary,
   });
-  const commit = createCommit({
-    native,
-    images,
-    files,
-    engine,
-    containerDirectory: records.containerDirectory,
-  });
-  return { root, supervisor, native, images, engine, files, commit };
+  return { host, supervisor, native, images, engine };
 }
 
 /** Returns an executor for this engine. Its tasks stop without waiting for open connections. */
-export function executorOf({ engine }: EngineNode): Executor {
+export function executorOf({ engine }: EmbeddedEngine): Executor {
   return createEngineExecutor({
     memoryBytes: 2 ** 33,
     sockets: {
@@ -146,21 +125,20 @@ export function executorOf({ engine }: EngineNode): Executor {
 }
 
 /** Disconnects this process. The core and its containers keep running. */
-export function leave(node: EngineNode): void {
+export function leave(node: EmbeddedEngine): void {
   node.engine.close();
   node.supervisor.close();
   node.native.close();
 }
 
-/** Removes every container, stops the core, and deletes its data. */
-export async function destroy(node: EngineNode): Promise<void> {
+/** Removes every container, stops the core, and destroys the node. */
+export async function destroy(node: EmbeddedEngine): Promise<void> {
+  const { execRoot } = node.host;
   for (const container of await node.engine.list()) await node.engine.remove(container.id, true);
   node.supervisor.close();
   await node.native.call("shutdown", {});
   leave(node);
-  execFileSync("sh", [
-    "-c",
-    `umount -l ${node.root}/exec/netns ${node.root}/exec/secrets ${node.root}/host-netns 2>/dev/null; true`,
-  ]);
-  await rm(node.root, { recursive: true, force: true });
+  // The core mounts these only when it first needs them.
+  await run("umount", ["-l", join(execRoot, "netns"), join(execRoot, "secrets")]);
+  await node.host.destroy();
 }
