@@ -1,5 +1,5 @@
 /** A 64-bit hash of plain rows that does not depend on the order of their keys or of the rows. */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import type { Stored } from "../model/stored.ts";
 
 /**
@@ -30,21 +30,31 @@ interface RowHash {
 }
 /** Rows are immutable, so each row's hash is cached. */
 const hashCache = new WeakMap<Stored, RowHash>();
+/** A spec is most of a task, and the tasks of a service share it. */
+const specHashCache = new WeakMap<object, string>();
 
 /** Hashes one plain value. */
 export function hashValue(value: unknown): string {
-  return createHash("sha1").update(canonicalJson(value)).digest("hex");
+  return hash("sha1", canonicalJson(value));
 }
 
 function hashRow(table: string, row: Stored): RowHash {
   const cached = hashCache.get(row);
   if (cached !== undefined) return cached;
-  const bytes = createHash("sha1")
-    .update(`${table}:${canonicalJson(row)}`)
-    .digest();
-  const hash = { high: bytes.readUInt32BE(0), low: bytes.readUInt32BE(4) };
-  hashCache.set(row, hash);
-  return hash;
+  const digits = hashValue([table, "spec" in row ? { ...row, spec: hashSpec(row.spec) } : row]);
+  const rowHash = {
+    high: Number.parseInt(digits.slice(0, 8), 16),
+    low: Number.parseInt(digits.slice(8, 16), 16),
+  };
+  hashCache.set(row, rowHash);
+  return rowHash;
+}
+
+function hashSpec(spec: unknown): string {
+  if (typeof spec !== "object" || spec === null) return hashValue(spec);
+  const digits = specHashCache.get(spec) ?? hashValue(spec);
+  specHashCache.set(spec, digits);
+  return digits;
 }
 
 /**

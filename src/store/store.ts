@@ -36,12 +36,15 @@ export function createStore(features: readonly Feature[]): Store {
   return new ReplicatedStore(features);
 }
 
+type Pin = Map<TableName, PinnedTable<Stored>>;
+
 class ReplicatedStore implements Store {
   readonly #features: readonly Feature[];
   #tables: TableSet = emptyTables();
   #index = 0;
   #view: View | null = null;
   #applying = false;
+  readonly #pins = new Set<Pin>();
   readonly #observers = new Set<(committed: Committed) => void>();
 
   constructor(features: readonly Feature[]) {
@@ -54,22 +57,27 @@ class ReplicatedStore implements Store {
   }
 
   pin(): PinnedView {
-    const pinned = mapTables<Record<TableName, PinnedTable<Stored>>>(
-      (name) => new PinnedTable(genericTable(this.#tables, name)),
-    );
-    let isPinned = true;
+    const pinned: Pin = new Map();
+    this.#pins.add(pinned);
     return {
       view: createView(
-        (name) => pinned[name],
+        (name) => this.#pinTable(pinned, name),
         this.#index,
         this.#features,
-        () => isPinned,
+        () => this.#pins.has(pinned),
       ),
-      release() {
-        isPinned = false;
-        for (const name of tableNames) pinned[name].release();
+      release: () => {
+        this.#pins.delete(pinned);
+        for (const table of pinned.values()) table.release();
       },
     };
+  }
+
+  /** Most pins end before the next change, so a table is pinned only when it is read or may change. */
+  #pinTable(pinned: Pin, name: TableName): PinnedTable<Stored> {
+    const table = pinned.get(name) ?? new PinnedTable(genericTable(this.#tables, name));
+    pinned.set(name, table);
+    return table;
   }
 
   apply(index: number, body: EntryBody): Committed {
@@ -142,6 +150,10 @@ class ReplicatedStore implements Store {
     assert(!this.#applying, `index ${index} is applied only after the previous apply has finished`);
     this.#applying = true;
     try {
+      for (const pinned of this.#pins) {
+        if (pinned.size === tableNames.length) continue;
+        for (const name of tableNames) this.#pinTable(pinned, name);
+      }
       this.#advance(index);
       const committed = mutate();
       for (const observe of [...this.#observers]) {

@@ -31,7 +31,18 @@ import { replicatedController } from "./replicated.ts";
 
 /** Returns a view of the same rows for which no cache is valid. */
 function withoutStamps(view: View): View {
-  const table: View["table"] = (name) => ({ ...view.table(name), stamp: () => ({}) });
+  const table: View["table"] = (name) => {
+    const rows = view.table(name);
+    return {
+      size: rows.size,
+      get: (id) => rows.get(id),
+      all: () => rows.all(),
+      withIdPrefix: (prefix) => rows.withIdPrefix(prefix),
+      by: (index, value) => rows.by(index, value),
+      count: (index, value) => rows.count(index, value),
+      stamp: () => ({}),
+    };
+  };
   return { index: view.index, features: view.features, table };
 }
 
