@@ -139,7 +139,7 @@ export class SimNetwork {
   }
 
   #isCut(a: string, b: string): boolean {
-    return this.#cutLinks.has(`${a}>${b}`);
+    return this.#cutLinks.size > 0 && this.#cutLinks.has(`${a}>${b}`);
   }
 
   #distanceMs(from: string, to: string): number {
@@ -150,6 +150,7 @@ export class SimNetwork {
     const delayMs =
       this.#distanceMs(from, to) + this.#random.between(0, this.conditions.delayMsMax);
     const delayed = this.#world.after(delayMs);
+    if (this.#stalledUntil.size === 0) return delayed;
     return Math.max(delayed, this.#stalledUntil.get(`${from}>${to}`) ?? 0);
   }
 

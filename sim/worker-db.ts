@@ -30,7 +30,7 @@ export class SimWorkerDb {
   readonly #world: World;
   readonly #random: SimRandom;
   readonly #host: string;
-  #synced: Rows = emptyRows();
+  readonly #synced: Rows = emptyRows();
   #unsynced: Write[] = [];
   /** The writes that are queued but not yet written. */
   #pending: { readonly write: Write; readonly synced: boolean; readonly done: () => void }[] = [];
@@ -118,7 +118,7 @@ export class SimWorkerDb {
       if (next === undefined) return;
       this.#unsynced.push(next.write);
       if (next.synced) {
-        this.#synced = this.#currentRows();
+        for (const write of this.#unsynced) write(this.#synced);
         this.#unsynced = [];
       }
       next.done();

@@ -146,34 +146,29 @@ export class World {
 
   #push(event: Event): void {
     const heap = this.#heap;
-    heap.push(event);
-    let at = heap.length - 1;
+    let at = heap.length;
     while (at > 0) {
       const parent = (at - 1) >> 1;
-      if (!isEarlier(heap[at] as Event, heap[parent] as Event)) break;
-      [heap[at], heap[parent]] = [heap[parent] as Event, heap[at] as Event];
+      if (!isEarlier(event, heap[parent] as Event)) break;
+      heap[at] = heap[parent] as Event;
       at = parent;
     }
+    heap[at] = event;
   }
 
   #pop(): void {
     const heap = this.#heap;
     const last = heap.pop();
     if (last === undefined || heap.length === 0) return;
-    heap[0] = last;
     let at = 0;
-    for (;;) {
-      const left = 2 * at + 1;
-      const right = left + 1;
-      let smallest = at;
-      if (left < heap.length && isEarlier(heap[left] as Event, heap[smallest] as Event))
-        smallest = left;
-      if (right < heap.length && isEarlier(heap[right] as Event, heap[smallest] as Event))
-        smallest = right;
-      if (smallest === at) return;
-      [heap[at], heap[smallest]] = [heap[smallest] as Event, heap[at] as Event];
-      at = smallest;
+    for (let child = 1; child < heap.length; child = 2 * at + 1) {
+      if (child + 1 < heap.length && isEarlier(heap[child + 1] as Event, heap[child] as Event))
+        child += 1;
+      if (!isEarlier(heap[child] as Event, last)) break;
+      heap[at] = heap[child] as Event;
+      at = child;
     }
+    heap[at] = last;
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import type { Entry, Membership, Message, PeerId, RaftStatus } from "../../src/raft/types.ts";
 import type { Committed, EntryBody, Store } from "../../src/store/types.ts";
-import { decodeBody } from "../../src/wire/codec.ts";
+import { encode } from "../../src/wire/codec.ts";
 import type { SaveChange, SimDisk } from "../disk.ts";
 import type { World } from "../world.ts";
 import type { RowChecker } from "./rows.ts";
@@ -188,7 +188,7 @@ export class SafetyChecker {
     const disks = this.getDisks();
     for (const term of this.#termsByIndex.get(index) ?? []) {
       const entry = this.#entries.get(`${index}/${term}`);
-      if (entry?.kind !== "normal" || decodeBody(entry.data).proposalId !== proposalId) continue;
+      if (entry?.kind !== "normal" || !hasProposalId(entry, proposalId)) continue;
       const holders = new Set<PeerId>();
       for (const { raftId, disk } of disks) {
         if (raftId !== null && disk.hasDurableEntry(index, term)) holders.add(raftId);
@@ -245,8 +245,14 @@ export class SafetyChecker {
   }
 }
 
+/** A search for the encoded ID is much faster than decoding the entry. */
+function hasProposalId({ data }: Entry, proposalId: string): boolean {
+  const bytes = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+  return bytes.includes(Buffer.from(encode(proposalId)));
+}
+
 function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a === b || (a.length === b.length && a.every((byte, at) => byte === b[at]));
+  return a === b || Buffer.compare(a, b) === 0;
 }
 
 function sameMembership(a: Membership, b: Membership): boolean {
