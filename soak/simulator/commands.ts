@@ -111,13 +111,15 @@ export class CommandRunner {
     return { code, ...texts, ...(wantsPreamble && { preamble }) };
   }
 
-  /** Replaces the timers that the command sets. A timer that is set during a request is the server's. */
+  /**
+   * Replaces the timers that the command sets. A `setTimeout` during a request is the server's, but a
+   * command may sleep while a request for logs is open.
+   */
   #simulateTimers(current: { waitCount: number }): () => void {
     const world = this.#world;
     const real = { setTimeout, clearTimeout, sleep: timers.setTimeout };
     const cancels = new WeakMap<object, () => void>();
-    const set = (work: () => void, delayMs = 0) => {
-      if (current.waitCount > 0) return real.setTimeout(work, delayMs);
+    const simulate = (work: () => void, delayMs: number) => {
       const timer = { unref: () => timer };
       const end = () => {
         if (cancels.delete(timer)) current.waitCount -= 1;
@@ -133,10 +135,12 @@ export class CommandRunner {
       });
       return timer;
     };
+    const set = (work: () => void, delayMs = 0) =>
+      (current.waitCount > 0 ? real.setTimeout : simulate)(work, delayMs);
     const clear = (timer?: NodeJS.Timeout) =>
       ((timer && cancels.get(timer)) ?? (() => real.clearTimeout(timer)))();
     const sleep = async (delayMs: number, _value: unknown, options?: { signal?: AbortSignal }) => {
-      await new Promise<void>((resolve) => set(resolve, delayMs));
+      await new Promise<void>((resolve) => simulate(resolve, delayMs));
       options?.signal?.throwIfAborted();
     };
     const install = (globals: object, promises: object) => {

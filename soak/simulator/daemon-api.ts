@@ -2,8 +2,6 @@
 
 import { createHash } from "node:crypto";
 import { Agent, type ClientRequest, createServer, type Server } from "node:http";
-import type { Socket } from "node:net";
-import { Duplex, PassThrough } from "node:stream";
 import type { Cluster } from "../../sim/cluster.ts";
 import { createApiServer } from "../../src/api/server.ts";
 import { fakeBackend } from "../../src/api/testing/fake-backend.ts";
@@ -25,6 +23,7 @@ import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { uncoveredServiceWarnings } from "../../src/manager/user-namespace-warnings.ts";
 import type { SwarmNode } from "../../src/membership/swarm-node.ts";
+import { createConnection } from "./connection.ts";
 import { listImageVolumes } from "./containers.ts";
 import { createMembership } from "./membership.ts";
 import type { SimNode } from "./node.ts";
@@ -187,13 +186,12 @@ export class DaemonApi {
 
   /** Returns an agent for one caller. It reports when a request is sent and when it is answered. */
   connect(caller: Caller, onWait: (change: 1 | -1) => void): Agent {
-    const agent = new Agent();
+    const agent = new Agent({ keepAlive: true });
     agent.createConnection = () => {
-      const [toServer, toClient] = [new PassThrough(), new PassThrough()];
-      const serverEnd = Duplex.from({ readable: toServer, writable: toClient });
+      const [clientEnd, serverEnd] = createConnection();
       this.#callers.set(serverEnd, caller);
       this.#server.emit("connection", serverEnd);
-      return Duplex.from({ readable: toClient, writable: toServer }) as Socket;
+      return clientEnd;
     };
     const pooled = agent as unknown as {
       addRequest(request: ClientRequest, options: object): void;

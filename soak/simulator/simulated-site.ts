@@ -4,6 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import type { Agent } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
@@ -19,11 +20,6 @@ import {
   toPolicyTarget,
 } from "../../src/features/policy/model/network-policy.ts";
 import { present } from "../../src/lib/assert.ts";
-import {
-  backendsByService,
-  findOrigin,
-  planBackends,
-} from "../../src/overlay-net/plan/backends.ts";
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
 import { writeFolder } from "../folder.ts";
@@ -42,6 +38,7 @@ import type {
   Table,
   Visit,
 } from "../site.ts";
+import { listBackends } from "./backends.ts";
 import { CommandRunner, createClient } from "./commands.ts";
 import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
 import { simulatedFaults } from "./faults.ts";
@@ -55,7 +52,7 @@ const certificateMs = 12 * 3_600_000;
 /** The tables that have rows in an empty swarm. */
 const lastingTables = ["alerts", "clusters", "nodes", "networks", "reboots", "http"];
 /** The lists that depend on the store alone. */
-const storedLists = ["/services", "/tasks"];
+const storedLists = ["/services", "/tasks", "/shoal/v1/volumes"];
 
 export class SimulatedSite implements Site {
   readonly isSimulated = true;
@@ -74,6 +71,8 @@ export class SimulatedSite implements Site {
   readonly #commands: CommandRunner;
   readonly #healers = new Map<string, () => void | Promise<void>>();
   readonly #lists = new Map<string, { readonly view: View; readonly rows: unknown }>();
+  /** The agents for reads, by node. Each has a connection that is open and unused. */
+  readonly #idleAgents = new Map<string, Agent[]>();
   #openRequestCount = 0;
   #turn = 0;
   #projectsDirectory: string | null = null;
@@ -202,9 +201,13 @@ export class SimulatedSite implements Site {
 
   async #fetch<T>(node: string, path: string): Promise<T> {
     const { world } = this.#cluster;
-    const agent = this.#connect(node, { kind: "unix-socket" });
+    const idleAgents = this.#idleAgents.get(node) ?? [];
+    this.#idleAgents.set(node, idleAgents);
+    const agent = idleAgents.pop() ?? this.#connect(node, { kind: "unix-socket" });
     const cancel = world.schedule(world.after(readMsMax), "read limit", () => agent.destroy());
-    return await createClient(agent).unversionedJson<T>("GET", path).finally(cancel);
+    const result = await createClient(agent).unversionedJson<T>("GET", path).finally(cancel);
+    idleAgents.push(agent);
+    return result;
   }
 
   /** Every simulated node has the images. */
@@ -265,14 +268,7 @@ export class SimulatedSite implements Site {
   /** Balances a connection with the routes that the node has been given. */
   #balance(name: string, port: number) {
     const entry = this.#node(name);
-    const { endpoints = [], peers = [], networks = [] } = entry.routes ?? {};
-    const endpoint = endpoints.find(({ ingressPorts }) =>
-      ingressPorts.some(({ published }) => published === port),
-    );
-    const ingressId = networks.find(({ spec }) => spec.ingress)?.id;
-    const serving = backendsByService(peers.filter(({ networkId }) => networkId === ingressId));
-    const origin = findOrigin(peers, entry.routes?.nodeId ?? "");
-    const backends = planBackends(serving.get(endpoint?.key ?? "") ?? [], endpoint ?? {}, origin);
+    const backends = entry.routes === null ? [] : listBackends(entry.routes, port);
     const peer = backends[this.#turn++ % backends.length];
     const target = peer && this.#findById(peer.nodeId);
     if (peer === undefined || target === undefined) throw new Error("the port has no backend");
