@@ -59,7 +59,10 @@ export function findWriters(
 }
 
 /** Adds the users' requests since that time to the transcript, if the site has an audit log. */
-export async function noteAuditLog(operator: Operator, since: number): Promise<void> {
+export async function noteAuditLog(
+  operator: Pick<Operator, "read" | "note">,
+  since: number,
+): Promise<void> {
   const page = await operator.read<AuditPage>(`${auditPath}?since=${Math.floor(since / 1_000)}`);
   if (page === null) return;
   operator.note("# The audit log of the last step follows. The leader's own writes are not in it.");
