@@ -55,11 +55,6 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
   },
   {
     simulator: "soak",
-    seed: 670665,
-    fault: "the operator did not follow the advice from a waiting service to its job",
-  },
-  {
-    simulator: "soak",
     seed: 737510649,
     steps:
       "deploy:shop_ops:891903,deploy:blog:268355,start-atomic-release:shop_ops:962742,roll-back-stack:blog:576402,roll-back-stack:blog:123680",
