@@ -25,43 +25,50 @@ export async function resolveWithin(
   return exists ? resolved : null;
 }
 
-/**
- * Resolves the symlinks in the existing part of `path` below `root`, and appends the remainder
- * unchanged.
- */
+export interface FollowedPath {
+  /** The host path. It contains no symlink, unless `isLoop` is set. */
+  readonly resolved: string;
+  readonly exists: boolean;
+  /** True if the path has too many symlinks. The kernel could follow the rest out of the tree. */
+  readonly isLoop: boolean;
+}
+
+/** Resolves the symlinks in `path` below `root`. A missing part counts as an empty directory. */
 export async function followWithin(
   root: string,
   path: string,
   reader: LinkReader = direct,
-): Promise<{ readonly resolved: string; readonly exists: boolean }> {
+): Promise<FollowedPath> {
   const remaining = splitPath(path);
   let resolvedParts: string[] = [];
+  const missingParts: string[] = [];
   let links = 0;
   for (let part = remaining.shift(); part !== undefined; part = remaining.shift()) {
     if (part === "..") {
-      resolvedParts.pop();
+      if (missingParts.pop() === undefined) resolvedParts.pop();
       continue;
     }
     const next = join(root, ...resolvedParts, part);
-    const stats = await reader.lstat(next).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === "ENOENT" || error.code === "ENOTDIR") return null;
-      throw error;
-    });
-    if (stats === null || (stats.isSymbolicLink() && ++links > linksMax)) {
-      return {
-        resolved: join(root, join("/", ...resolvedParts, part, ...remaining)),
-        exists: false,
-      };
-    }
-    if (!stats.isSymbolicLink()) {
-      resolvedParts.push(part);
+    const stats = missingParts.length > 0 ? null : await reader.lstat(next).catch(nullIfMissing);
+    if (stats?.isSymbolicLink() !== true) {
+      (stats === null ? missingParts : resolvedParts).push(part);
       continue;
+    }
+    if (++links > linksMax) {
+      const resolved = join(root, join("/", ...resolvedParts, part, ...remaining));
+      return { resolved, exists: false, isLoop: true };
     }
     const target = await reader.readlink(next);
     if (target.startsWith("/")) resolvedParts = [];
     remaining.unshift(...splitPath(target));
   }
-  return { resolved: join(root, ...resolvedParts), exists: true };
+  const resolved = join(root, ...resolvedParts, ...missingParts);
+  return { resolved, exists: missingParts.length === 0, isLoop: false };
+}
+
+function nullIfMissing(error: NodeJS.ErrnoException): null {
+  if (error.code === "ENOENT" || error.code === "ENOTDIR") return null;
+  throw error;
 }
 
 function splitPath(path: string): string[] {

@@ -105,8 +105,9 @@ export async function readText(path: string): Promise<string> {
   return (await run("readFile", path, "utf8")) as string;
 }
 
+/** Leaves the content of a file that exists. */
 export async function createEmptyFile(path: string): Promise<void> {
-  await run("writeFile", path, "");
+  await run("writeFile", path, "", { flag: "a" });
 }
 
 /** Creates a directory and its parents. `owner` gets the directory if this call has created it. */

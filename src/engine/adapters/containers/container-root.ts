@@ -4,8 +4,8 @@
  */
 
 import { mkdir, mkdtemp, readdir, rm, symlink } from "node:fs/promises";
-import { basename, dirname, join, relative } from "node:path";
-import { followWithin, resolveWithin } from "../../../io/files/link-free-path.ts";
+import { dirname, join, relative } from "node:path";
+import { followWithin } from "../../../io/files/link-free-path.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { detachAllBelow, mountFileSystem } from "../../../io/files/mount.ts";
 import { removeIfEmpty } from "../../../io/files/remove-tree.ts";
@@ -218,12 +218,12 @@ async function removeMountPoint(path: string): Promise<void> {
 }
 
 /** Docker creates the working directory with the container, so `docker cp` can fill it before the first start. */
-async function createWorkingDirectory(root: string, path: string): Promise<void> {
-  const { resolved, exists } = await followWithin(root, path);
-  if (exists) return;
+export async function createWorkingDirectory(root: string, path: string): Promise<void> {
+  const { resolved, exists, isLoop } = await followWithin(root, path);
+  if (exists || isLoop) return;
   await makeDirectories(resolved, 0o755).catch((error: NodeJS.ErrnoException) => {
     // If a file blocks the path, the error is reported when the container starts.
-    if (!["ENOTDIR", "EEXIST", "ELOOP"].includes(error.code ?? "")) throw error;
+    if (!["ENOTDIR", "EEXIST"].includes(error.code ?? "")) throw error;
   });
 }
 
@@ -239,16 +239,16 @@ async function resolveMountSource({
   return await volumeSubpath(hostPath, volume.subpath);
 }
 
-/** Resolves `path` below `root`, and creates it if it is missing. */
-async function ensureMountTarget(
+/** Resolves `path` below `root`, and creates it if it is missing. A dangling symlink gets its target. */
+export async function ensureMountTarget(
   root: string,
   path: string,
   isDirectory: boolean,
 ): Promise<string> {
-  const found = await resolveWithin(root, path, await PathView.open(root));
-  if (found !== null) return found;
-  const mountTarget = join(await ensureMountTarget(root, dirname(path), true), basename(path));
-  if (isDirectory) await makeDirectory(mountTarget);
-  else await createEmptyFile(mountTarget);
-  return mountTarget;
+  const { resolved, exists, isLoop } = await followWithin(root, path, await PathView.open(root));
+  if (isLoop) throw failure("invalid", `mount target ${path}: too many levels of symbolic links`);
+  if (exists) return resolved;
+  await makeDirectory(isDirectory ? resolved : dirname(resolved));
+  if (!isDirectory) await createEmptyFile(resolved);
+  return resolved;
 }
