@@ -27,8 +27,8 @@ const copyIdPattern = /^[0-9a-z]{25}$/;
 /** The files next to `_data` that exist only while the directory is a copy. */
 export const copyFiles = {
   /**
-   * An empty file that exists only if the copy is complete. Its mtime is when the copy was first
-   * found without an assignment, or 0.
+   * An empty file that exists only if the copy is complete. Its mtime is when the copy was found
+   * to have lost its assignment, or 0.
    */
   complete: "complete",
   /** The source's files as of the last complete pass. */
@@ -136,6 +136,13 @@ export class CopyStore {
     await markComplete(source);
     await rename(source, this.directory(copyId));
     await syncDirectory(this.#volumesDirectory);
+  }
+
+  /** Stops the expiry of a copy that is assigned again. */
+  async keep(copyId: string): Promise<void> {
+    const marker = join(this.directory(copyId), copyFiles.complete);
+    const stats = await stat(marker).catch(() => null);
+    if (stats !== null && stats.mtimeMs !== 0) await utimes(marker, 0, 0);
   }
 
   /** Removes an unassigned copy if it is incomplete or has expired. Returns true if it was removed. */

@@ -218,13 +218,13 @@ export class DiskVolumeHost implements VolumeHost {
       if (!isAssigned(copyId ?? "")) await this.#local.release(name, isAssigned);
     }
     for (const copyId of await this.#copies.list()) {
-      if (isAssigned(copyId)) continue;
       const path = this.#copies.directory(copyId);
       try {
-        const isRemoved = await this.#copies.expire(copyId);
-        if (isRemoved) log.info({ path }, "removed an unused copy of a volume");
+        if (isAssigned(copyId)) await this.#copies.keep(copyId);
+        else if (await this.#copies.expire(copyId))
+          log.info({ path }, "removed an unused copy of a volume");
       } catch (error) {
-        log.warn({ path, error: errorMessage(error) }, "removing a copy of a volume failed");
+        log.warn({ path, error: errorMessage(error) }, "cleaning up a copy of a volume failed");
       }
     }
   }

@@ -31,6 +31,7 @@ export async function handleVolumeRequest(
   if (probe.result !== "none" && (probe.copyId ?? null) !== request.copyId) {
     throw failure("conflict", `remove ${name}: the volume was replaced meanwhile; try again`);
   }
-  await engine.volumes.remove(name, true);
+  // Without a local volume, the engine would look for a plugin's volume of this name.
+  if (engine.volumes.find(name) !== undefined) await engine.volumes.remove(name, true);
   return probe;
 }
