@@ -62,3 +62,19 @@ test("detects whether a key, a certificate and a root belong together", async ()
     expect(isRoot(bytes.toString())).toBe(false);
   }
 });
+
+test("a user's root is accepted only if it can sign for another year", async () => {
+  const { createRoot, crossSign, readRoot, sign } = certificateAuthority;
+  const [root, other] = [await createRoot(now), await createRoot(now)];
+  const identity = { nodeId: "n", clusterId: "c", role: "manager" } as const;
+  const leaf = await sign(root, (await createNodeKey()).csrPem, identity, 1e12, now);
+  const { certificatePem: pem, keyPem } = root;
+  const lastDay = (parseValidity(pem).until - 86_400_000) as InstantMs;
+  expect(readRoot(pem, keyPem, now).digest).toBe(root.digest);
+  expect(() => readRoot(pem, other.keyPem, now)).toThrow("does not match");
+  expect(() => readRoot(pem, keyPem, lastDay)).toThrow("expires too soon");
+  expect(() => readRoot(pem + other.certificatePem, "", now)).toThrow("multiple certificates");
+  expect(() => readRoot(leaf, "", now)).toThrow("not a CA certificate");
+  const intermediate = await crossSign(root, other);
+  expect(() => readRoot(intermediate, "", now)).toThrow("must be self-signed");
+});

@@ -305,6 +305,27 @@ describe.each(modes)("corruption, %s", (_mode, cipher) => {
     );
   });
 
+  test.each([
+    [3, 0, "its entries begin at 3, but the log before it ends at 1"],
+    [2, 3, "entry 3 was committed, but the log ends at 2"],
+  ])("valid records that lack an entry count as corruption: %#", async (index, commit, reason) => {
+    const disk = new MemoryLogDisk();
+    const key = cipher?.current ?? null;
+    const header = { number: 1, firstRecord: 1, lastIndexBefore: 0, keyId: key?.id ?? null };
+    const bytes = new Uint8Array(4096);
+    bytes.set(encodeSegmentHeader(header));
+    let at = 64;
+    for (const [position, entries] of [[entry(1)], [entry(index)]].entries()) {
+      const hardState = { term: 1, vote: null, commit };
+      const record = { number: position + 1, hardState, mark: null, install: false, entries };
+      const size = recordBytes(record, key);
+      encodeRecord(record, bytes.subarray(at, at + size), key);
+      at += size;
+    }
+    disk.put(segmentName(1), bytes);
+    expect(String(await openedOrRefused(disk, cipher))).toContain(reason);
+  });
+
   test("a torn tail is logged with its file and offset", async () => {
     const { disk, ends } = await fourSaves(cipher);
     const bytes = disk.get(segmentName(1)).slice();

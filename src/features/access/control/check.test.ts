@@ -1,14 +1,21 @@
 import { describe, expect, test } from "vitest";
 import { lookUp } from "../../../manager/common/lookup.ts";
+import { anonymousVolumeName } from "../../../model/image-volumes.ts";
 import { allLabels, shoalLabels } from "../../../model/labels.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
+import { formatSlotTemplate } from "../../../model/slot-template.ts";
+import { taskContainerId } from "../../../model/task-container-id.ts";
 import { aMount, aNetwork, aNode, aService, aTask, instant } from "../../../model/testing/rows.ts";
-import { insertRow, updateRow } from "../../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
+import { requireVolume } from "../../volumes/control/lookup.ts";
+import { insertVolume } from "../../volumes/control/testing/volume-rows.ts";
 import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
+import type { VolumeBackup } from "../../volumes/model/volume-backup.ts";
 import { stackLabel, type UserSpec } from "../model/user.ts";
 import {
   checkActions,
   checkNetwork,
+  checkRegistryLogin,
   checkService,
   checkTaskAccess,
   prepareServiceSpec,
@@ -256,4 +263,47 @@ test.each([
   const before = aService("s", { spec });
   const prepared = prepareServiceSpec(ana, createSwarmView(), before, withContainer({ image }));
   expect(prepared.task.container.registryAuth).toBe(expected);
+});
+
+test.each([
+  ["shop", true],
+  ["blog", false],
+  ["", false],
+])("a deployer may or may not use, back up and remove a volume of stack %j", (stack, isOwn) => {
+  const name = "b".repeat(64);
+  const view = createSwarmView(insertVolume({ name, stack }));
+  const volume = requireVolume(view, name);
+  const attempts = [
+    () => checkService(ana, view, null, withVolume(name)),
+    () => checkActions(ana, view, [updateRow("volumes", volume, { backup: {} as VolumeBackup })]),
+    () => checkActions(ana, view, [removeRow("volumes", volume)]),
+  ];
+  for (const attempt of attempts) {
+    if (isOwn) expect(attempt).not.toThrow();
+    else expect(attempt).toThrow("permission denied");
+  }
+});
+
+test("a deployer can neither change the swarm's registry logins nor name a credential helper", () => {
+  const helper = { kind: "program" } as Parameters<typeof checkRegistryLogin>[2];
+  expect(() => checkRegistryLogin(ana, "shop", null)).not.toThrow();
+  expect(() => checkRegistryLogin(ana, "", null)).toThrow("of the whole swarm");
+  expect(() => checkRegistryLogin(ana, "shop", helper)).toThrow("name a credential helper");
+});
+
+test.each([
+  ["shop_web", true],
+  ["blog_web", false],
+])("a slot may or may not inherit the anonymous volume of a task of %s", (serviceId, isOwn) => {
+  const view = createSwarmView(
+    insertRow("services", aService("shop_web", { spec: allowedSpec })),
+    insertRow("tasks", aTask("t", { serviceId })),
+  );
+  const name = anonymousVolumeName(taskContainerId("t"), aMount().target);
+  const inherited = new Map([[1, name]]);
+  for (const source of [name, formatSlotTemplate({ base: "shop_image-volume.web", inherited })]) {
+    const check = () => checkService(ana, view, null, withVolume(source));
+    if (isOwn) expect(check).not.toThrow();
+    else expect(check).toThrow("must begin with shop_");
+  }
 });

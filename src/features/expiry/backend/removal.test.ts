@@ -11,6 +11,7 @@ import { findCacheScope } from "../../builds/control/rights.ts";
 import { volumeAssignments } from "../../volumes/control/assignments.ts";
 import { registerVolume } from "../../volumes/control/register.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
+import { insertVolume } from "../../volumes/control/testing/volume-rows.ts";
 import { doubtLifetimes } from "../control/controller.ts";
 import { warnAboutRemovals } from "../control/leftovers.ts";
 import { toOrder } from "../model/orders.ts";
@@ -230,4 +231,12 @@ test("the stacks of a deployer's pattern share a build cache while they expire, 
   await swarm.advance(2 * hourMs);
   const scopes = listLifetimes(swarm).map((row) => [row.stack, toOrder(row).deletion?.cacheScopes]);
   expect(Object.fromEntries(scopes)).toEqual({ st: ["st*"], sibling: ["s*"] });
+});
+
+test("a secret stays while a volume of another stack is backed up with it", async () => {
+  const swarm = new ExpiryFixture();
+  await swarm.deployFor(hourMs);
+  swarm.cluster.proposer.commit([insertVolume({ labels: { "shoal.backup": "st_key" } })]);
+  await swarm.remove();
+  expect([...swarm.view().table("secrets").all()]).toMatchObject([{ spec: { name: "st_key" } }]);
 });

@@ -130,3 +130,21 @@ test("a directory that the operator has linked elsewhere stays in place", async 
   expect(await moveVolume(paths)).toBe("external");
   expect(readRows(paths.shoal)).toBe("current");
 });
+
+test("no link is made to a directory that Docker does not have", async () => {
+  const other = {
+    docker: join(root, "docker/other/_data"),
+    shoal: join(root, "shoal/other/_data"),
+  };
+  mkdirSync(other.shoal, { recursive: true });
+  await expect(linkVolume(other)).rejects.toThrow("does not exist");
+  expect(lstatSync(other.shoal).isDirectory()).toBe(true);
+});
+
+test("a link that was changed or removed stops the move, and Docker keeps its data", async () => {
+  unlinkSync(paths.shoal);
+  await expect(moveVolume(paths)).rejects.toThrow("restore the link");
+  symlinkSync(root, paths.shoal);
+  await expect(moveVolume(paths)).rejects.toThrow("restore the link");
+  expect(readRows(paths.docker)).toBe("current");
+});

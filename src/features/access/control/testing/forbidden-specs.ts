@@ -107,6 +107,18 @@ export const forbiddenSpecs: Readonly<Record<string, ForbiddenSpec>> = {
     spec: withVolume('shop_{{"eu"}}_db'),
     message: "must not belong to another stack",
   },
+  "shared mount propagation": adminOnly(
+    withContainer({ mounts: [aMount({ kind: "volume", source: null, propagation: "rshared" })] }),
+  ),
+  "an unknown type of mount": adminOnly(
+    withContainer({ mounts: [aMount({ kind: "cluster" as Mount["kind"] })] }),
+  ),
+  "a backup schedule without a destination": adminOnly(
+    withVolume("shop_data", { labels: { "shoal.backup.schedule": "off" } }),
+  ),
+  "a label that identifies a task": adminOnly(
+    withContainer({ labels: { "com.docker.swarm.task.id": "other" } }),
+  ),
   "a log receiver": adminOnly(withTask({ logDriver: { name: "syslog", options: {} } })),
   "a receiver for the default log driver": adminOnly(
     withTask({ logDriver: { name: "", options: { "syslog-address": "unix:///run/a" } } }),
@@ -145,6 +157,10 @@ export const forbiddenSpecs: Readonly<Record<string, ForbiddenSpec>> = {
   "a device rule": granted(withOptions({ device_cgroup_rules: ["b 8:* rw"] }), "devices"),
   "more CPU shares": granted(withOptions({ cpu_shares: 1025 }), "priority"),
   "a block I/O weight": granted(withOptions({ blkio_config: { weight: 900 } }), "priority"),
+  "a limit for a block device": granted(
+    withOptions({ blkio_config: { device_read_bps: [{ path: "/dev/sda", rate: 1 }] } }),
+    "devices",
+  ),
   "a disabled OOM killer": granted(withOptions({ oom_kill_disable: true }), "priority"),
   "reserved devices": granted(withLabel("shoal.reserve-devices", "gpu:1"), "devices"),
   "the nvidia runtime": granted(withLabel("shoal.runtime", "nvidia"), "devices"),
