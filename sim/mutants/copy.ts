@@ -3,12 +3,13 @@
  * unmodified or with one mutant applied.
  */
 import { cpSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { dirname, join, normalize } from "node:path";
-import ts from "typescript";
+import { dirname, join } from "node:path";
+import { transformSync } from "rolldown/utils";
 import { applyChange, findStaleReason } from "./change.ts";
 import type { Mutant } from "./mutants.ts";
 
 const entryPoints = ["sim/run.ts", "conformance/run.ts"];
+const relativeImportPattern = /(?<=\b(?:from |import |import\()")(\.[^"]+)\.ts(?=")/g;
 
 export interface Copy {
   readonly directory: string;
@@ -27,10 +28,7 @@ export function createCopy(root: string, directory: string): Copy {
     if (sources.has(file)) continue;
     const text = readFileSync(join(root, file), "utf8");
     sources.set(file, text);
-    compile(directory, file, text);
-    for (const { fileName } of ts.preProcessFile(text, true, true).importedFiles) {
-      if (fileName.startsWith(".")) queue.push(normalize(join(dirname(file), fileName)));
-    }
+    queue.push(...compile(directory, file, text));
   }
   writeFileSync(join(directory, "package.json"), '{"type":"module"}\n');
   symlinkSync(join(root, "node_modules"), join(directory, "node_modules"));
@@ -67,17 +65,15 @@ export function applyMutant(mutant: Mutant, text: string | undefined): string {
   return applyChange(mutant, text);
 }
 
-function compile(directory: string, file: string, text: string): void {
-  const { outputText } = ts.transpileModule(text, {
-    fileName: file,
-    compilerOptions: {
-      target: ts.ScriptTarget.ES2023,
-      module: ts.ModuleKind.ESNext,
-      verbatimModuleSyntax: true,
-      rewriteRelativeImportExtensions: true,
-    },
+/** Writes the JavaScript of one file, and returns the files that it imports. */
+function compile(directory: string, file: string, text: string): readonly string[] {
+  const { code, errors } = transformSync(file, text, {
+    tsconfig: false,
+    typescript: { onlyRemoveTypeImports: true },
   });
+  if (errors.length > 0) throw new Error(`compiling ${file}: ${errors[0]?.message}`);
   const outputPath = join(directory, file.replace(/\.ts$/, ".js"));
   mkdirSync(dirname(outputPath), { recursive: true });
-  writeFileSync(outputPath, outputText);
+  writeFileSync(outputPath, code.replace(relativeImportPattern, "$1.js"));
+  return (code.match(relativeImportPattern) ?? []).map((path) => join(dirname(file), path));
 }

@@ -6,6 +6,7 @@ const pitfall = "no image of a revision loses its last copy";
 export const imageMutants: readonly Mutant[] = [
   {
     name: "needs-from-a-stale-store",
+    firstSeed: 4,
     pitfall,
     what: "a manager that is cut off reports the needed images from its own store",
     file: "src/image/collection/image-needs.ts",
@@ -22,6 +23,7 @@ export const imageMutants: readonly Mutant[] = [
   },
   {
     name: "promise-is-not-kept",
+    firstSeed: 5,
     pitfall,
     what: "two nodes that change roles each remove their copy because of the other's",
     file: "src/image/collection/removal-claims.ts",

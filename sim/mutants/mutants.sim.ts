@@ -5,7 +5,7 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { simulate } from "./checks.ts";
+import { simulate, type Verdict } from "./checks.ts";
 import { applyMutant, type Copy, createCopy, createMutatedCopy, removeCopy } from "./copy.ts";
 import { exclusiveMutants, exclusiveViolation } from "./exclusive-mutants.ts";
 import { imageMutants } from "./image-mutants.ts";
@@ -103,9 +103,7 @@ test.each(sampleMutants)("%s is caught", { timeout: limitMs }, async (name) => {
 });
 
 test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
-  const folder = join(base, mutant.name);
-  createMutatedCopy(original, mutant, folder);
-  const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "silence");
+  const verdict = await simulateScenario(mutant, "silence", silenceSeedsMax);
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringContaining(mutant.violation),
@@ -117,9 +115,7 @@ for (const [index, mutant] of exclusiveMutants.entries()) {
     `${mutant.name} is caught`,
     { timeout: silenceLimitMs },
     async () => {
-      const folder = join(base, mutant.name);
-      createMutatedCopy(original, mutant, folder);
-      const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "exclusive");
+      const verdict = await simulateScenario(mutant, "exclusive", exclusiveSeedsMax);
       expect(verdict).toMatchObject({
         kind: "caught",
         message: expect.stringMatching(exclusiveViolation),
@@ -129,9 +125,7 @@ for (const [index, mutant] of exclusiveMutants.entries()) {
 }
 
 test.each(volumeMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
-  const folder = join(base, mutant.name);
-  createMutatedCopy(original, mutant, folder);
-  const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "volumes");
+  const verdict = await simulateScenario(mutant, "volumes", exclusiveSeedsMax);
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringMatching(volumeViolation),
@@ -139,14 +133,19 @@ test.each(volumeMutants)("$name is caught", { timeout: silenceLimitMs }, async (
 });
 
 test.each(imageMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
-  const folder = join(base, mutant.name);
-  createMutatedCopy(original, mutant, folder);
-  const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "images");
+  const verdict = await simulateScenario(mutant, "images", silenceSeedsMax);
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringContaining("removed the last copy"),
   });
 });
+
+function simulateScenario(mutant: Mutant, scenario: string, seedCount: number): Promise<Verdict> {
+  const { name, firstSeed = 1 } = mutant;
+  const folder = join(base, name);
+  createMutatedCopy(original, mutant, folder);
+  return simulate(folder, firstSeed, firstSeed + seedCount - 1, silenceLimitMs, scenario);
+}
 
 function createMutant(parts: Partial<Mutant>): Mutant {
   const all = { name: "one", pitfall: "1", what: "wrong", file: "f.ts", find: "a", replace: "b" };

@@ -25,6 +25,11 @@ export interface Mutant {
    * slowly.
    */
   readonly only?: "conformance";
+  /**
+   * A seed that has caught the mutant in its cluster scenario. The test begins there instead of at 1,
+   * and continues with the next seeds if that one no longer does.
+   */
+  readonly firstSeed?: number;
 }
 
 const elections: readonly Mutant[] = [

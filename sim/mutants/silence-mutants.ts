@@ -24,6 +24,7 @@ export const silenceMutants: readonly SilenceMutant[] = [
   },
   {
     name: "replacement-always-wins",
+    firstSeed: 5,
     pitfall: stopRule,
     what: "a replacement wins although the node returned within its grace period",
     file: "src/manager/orchestrator/suspension.ts",
@@ -33,6 +34,7 @@ export const silenceMutants: readonly SilenceMutant[] = [
   },
   {
     name: "node-is-told-to-stop",
+    firstSeed: 2,
     pitfall: stopRule,
     what: "a returning node is instructed to stop its suspended tasks",
     file: "src/manager/dispatcher/assignments.ts",
@@ -51,6 +53,7 @@ export const silenceMutants: readonly SilenceMutant[] = [
   },
   {
     name: "no-wait-for-data",
+    firstSeed: 2,
     pitfall: dataRule,
     what: "a task does not wait for the silent node that has its data",
     file: "src/manager/placement/holds.ts",
@@ -60,6 +63,7 @@ export const silenceMutants: readonly SilenceMutant[] = [
   },
   {
     name: "silence-on-the-wall-clock",
+    firstSeed: 5,
     pitfall: dataRule,
     what: "the length of a silence is measured on the wall clock",
     file: "src/manager/silence-controller.ts",
