@@ -144,3 +144,17 @@ test.each(["/mounted", "/read-only", "/etc/hosts"])(
     expect(await readFile(source, "utf8")).toBe("old");
   },
 );
+
+test("a copy from a stopped container follows the image's link inside the container", async () => {
+  const folder = await scratch();
+  const [source, hostFile, copy] = [join(folder, "a"), join(folder, "b"), join(folder, "c")];
+  await Promise.all([writeFile(source, "mounted"), writeFile(hostFile, "host")]);
+  await node.docker("run", "--network=none", "--name=link", "busybox", "ln", "-s", hostFile, "/l");
+  await node.docker("commit", "link", "with-link");
+  const id = await node.docker("create", "--network=none", "-v", `${source}:/l`, "with-link");
+  await node.docker("cp", "-L", `${id}:/l`, copy);
+  expect([await readFile(hostFile, "utf8"), await readFile(copy, "utf8")]).toEqual([
+    "host",
+    "mounted",
+  ]);
+});
