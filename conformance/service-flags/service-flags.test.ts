@@ -12,7 +12,7 @@ import { intendedDifferences } from "./intended.ts";
 import { Pair } from "./pair.ts";
 
 const isLong = process.env["SHOAL_LONG_TESTS"] === "1";
-const firstSeed = Number(process.env["SERVICE_FLAGS_SEED"] ?? 1);
+const firstSeed = Number(process.env["SERVICE_FLAGS_SEED"] ?? process.env["SHOAL_TEST_SEED"] ?? 1);
 const caseCount = Number(process.env["SERVICE_FLAGS_CASES"] ?? (isLong ? 3_000 : 60));
 const longTimeoutMs = 3_600_000;
 const dockerVersion = dockerMajorVersion();

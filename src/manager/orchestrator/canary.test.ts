@@ -412,7 +412,7 @@ test("after any requests, the service ends with its replicas on its own spec", a
       expect(canary ?? null).toBeNull();
     },
   );
-  await fc.assert(property, { numRuns: Number(process.env["CANARY_RUNS"] ?? 60), seed: 1 });
+  await fc.assert(property, { numRuns: Number(process.env["CANARY_RUNS"] ?? 60) });
 });
 
 describe("the labels are refused", () => {

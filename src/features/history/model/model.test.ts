@@ -29,7 +29,6 @@ test("points survive packing", () => {
   const points = fc.array(fc.record({ from: fc.nat(), to: fc.nat(), values }));
   fc.assert(
     fc.property(points, (list) => void expect(unpackPoints(packPoints(list))).toEqual(list)),
-    { seed: 1 },
   );
 });
 
@@ -63,7 +62,7 @@ test("a planned range covers the requested one in whole steps of a tier that sti
       expect([from % tier.step, step % tier.step, (to - from) % step]).toEqual([0, 0, 0]);
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 1_000 });
+  fc.assert(property, { numRuns: 1_000 });
 });
 
 test("a reversed or future range is refused, and a huge one reads only 30 days", () => {
@@ -160,7 +159,7 @@ test("a percentile is in the bucket of the exact one", () => {
     const exact = list.toSorted((a, b) => a - b)[Math.ceil(share * list.length) - 1] ?? 0;
     expect(toBucket((findPercentileMs(measure(list), share) ?? 0) - 1e-9)).toBe(toBucket(exact));
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  fc.assert(property, { numRuns: 500 });
 });
 
 test("a path selects its requests in the access log", () => {

@@ -108,7 +108,7 @@ test("a name stays with its stack while one of its services uses it", async () =
       expect(findHost(swarm.view, "a.test")?.stack).toBe(owner);
     }
   });
-  await fc.assert(property, { seed: 1, numRuns: 20 });
+  await fc.assert(property, { numRuns: 20 });
 });
 
 test("only a certificate of an ACME server outlives its route, until it expires", async () => {

@@ -14,7 +14,7 @@ import {
 } from "./label-parsers.ts";
 import { redirects } from "./redirects.ts";
 
-const seeded = { seed: 1, numRuns: 500 };
+const runs = { numRuns: 500 };
 const route = (host: string, path: string, port: number) => ({ host, path, port });
 
 test.each([
@@ -124,7 +124,7 @@ test("an accepted host name is canonical", () => {
       expect(name).toMatch(/^(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)*$/);
       expect(parseHostName(name)).toBe(name);
     }),
-    seeded,
+    runs,
   );
 });
 

@@ -48,7 +48,7 @@ test("mergeSaves() is equivalent to applying the saves one by one", () => {
       expect(group.hardState).toEqual(hardState);
       expect(group.termOrVoteChanged).toBe(promises);
     }),
-    { seed: 7, numRuns: 500 },
+    { numRuns: 500 },
   );
   expect(replaced).toBeGreaterThan(300);
 });
