@@ -5,6 +5,7 @@
 import { existsSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { buildOnce } from "./build-once.ts";
 import { checkout, must } from "./command.ts";
 import type { Services } from "./services.ts";
 
@@ -102,11 +103,14 @@ chmod 1777 tmp`;
 
 /** Archives the files that a bash script creates in its working directory, and returns the path. */
 async function buildArchive(directory: string, script: string): Promise<string> {
-  const root = await mkdtemp(join(directory, "image-"));
-  const tar = `${root}.tar`;
-  await must("bash", ["-ec", `${prelude}\ncd ${root}\n${script}\nchmod 755 .; tar -cf ${tar} .`]);
-  await rm(root, { recursive: true });
-  return tar;
+  const folder = await mkdtemp(join(directory, "image-"));
+  await buildOnce(script, folder, async (into) => {
+    const root = await mkdtemp(join(into, "root-"));
+    const archive = "chmod 755 .; tar -cf ../image.tar .";
+    await must("bash", ["-ec", `${prelude}\ncd ${root}\n${script}\n${archive}`]);
+    await rm(root, { recursive: true });
+  });
+  return join(folder, "image.tar");
 }
 
 /** Imports the files that a bash script creates in its working directory on the manager. */

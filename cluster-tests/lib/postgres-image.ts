@@ -6,6 +6,7 @@
 import { existsSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { buildOnce } from "./build-once.ts";
 import { must } from "./command.ts";
 import type { Swarm } from "./swarm.ts";
 
@@ -50,11 +51,13 @@ tar -cf ../postgres.tar .`;
  * that creates `postgres:15` from it. The image also contains pgbench and pg_amcheck.
  */
 export async function buildPostgres(directory: string): Promise<readonly string[]> {
-  const root = join(directory, "postgres-root");
-  await mkdir(root);
-  await writeFile(join(root, "entrypoint"), entrypoint, { mode: 0o755 });
-  await must("bash", ["-ec", `cd ${root}${assemble}`]);
-  await rm(root, { recursive: true });
+  await buildOnce("postgres", directory, async (into) => {
+    const root = join(into, "postgres-root");
+    await mkdir(root);
+    await writeFile(join(root, "entrypoint"), entrypoint, { mode: 0o755 });
+    await must("bash", ["-ec", `cd ${root}${assemble}`]);
+    await rm(root, { recursive: true });
+  });
   const changes = [
     `ENV PATH=${programDirectory}:/bin PGDATA=/var/lib/postgresql/data PGUSER=postgres TZ=UTC`,
     'ENTRYPOINT ["/entrypoint"]',

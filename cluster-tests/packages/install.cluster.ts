@@ -10,11 +10,10 @@ import { shoalVersion } from "../../src/lib/version.ts";
 import { isLong, must, type Outcome, run, until } from "../lib/command.ts";
 import { DebianHost } from "../lib/debian-host.ts";
 import { LoneNode } from "../lib/lone-node.ts";
-import { buildRelease } from "../lib/release.ts";
+import { buildRelease, releaseUrl } from "../lib/release.ts";
 import { hasFlask, hasRedis, readPage, runTutorial } from "../lib/tutorial.ts";
 
 const stepMsMax = 400_000;
-const releaseUrl = "http://10.199.0.1:8000";
 const [a, b, c] = ["root@10.199.0.11", "root@10.199.0.12", "ubuntu@10.199.0.13"] as const;
 const hasTools = ["sudo", "gpg", "rpmbuild", "createrepo_c", "apt-ftparchive", "curl"].every(
   (name) => existsSync(`/usr/bin/${name}`),

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { checkout, isLong, must, programs, run, until } from "../lib/command.ts";
 import { DebianHost, enabledLink } from "../lib/debian-host.ts";
 import { LoneNode } from "../lib/lone-node.ts";
-import { packageSettings } from "../lib/release.ts";
+import { buildPackages } from "../lib/release.ts";
 import { busyboxTar } from "../lib/swarm.ts";
 
 /** The installation timeout is long, because npm builds packages from a git URL. */
@@ -22,11 +22,8 @@ let files: readonly string[];
 
 beforeAll(async () => {
   packages = await mkdtemp("/var/tmp/shoal-packages-");
-  await must(join(checkout, "script/package"), [packages], {
-    env: packageSettings,
-    timeoutMs: installMsMax,
-  });
-  files = await readdir(packages);
+  await buildPackages(packages);
+  files = (await readdir(packages)).filter((name) => !name.startsWith("shoal-client-"));
 }, installMsMax);
 afterAll(async () => {
   await rm(packages, { recursive: true, force: true });
