@@ -9,9 +9,9 @@ import bcrypt from "bcryptjs";
 import { expect, test } from "vitest";
 import { must, until } from "../lib/command.ts";
 import { HttpSites } from "../lib/http-site.ts";
-import { testSwarm } from "../lib/test-swarm.ts";
+import { sharedSwarm } from "../lib/shared-swarm.ts";
 
-const swarm = testSwarm("rough", 1, 0);
+const swarm = sharedSwarm(0);
 const sites = new HttpSites(swarm);
 const { services } = sites;
 const hasCurl = existsSync("/usr/bin/curl");

@@ -2,9 +2,9 @@
 import { expect, test } from "vitest";
 import { healthPath } from "../../src/features/http/model/proxy.ts";
 import { HttpSites } from "../lib/http-site.ts";
-import { testSwarm } from "../lib/test-swarm.ts";
+import { sharedSwarm } from "../lib/shared-swarm.ts";
 
-const swarm = testSwarm("rules", 1, 0);
+const swarm = sharedSwarm(0);
 const sites = new HttpSites(swarm);
 const { services } = sites;
 const get = (target: string) => sites.get(sites.addresses[0] ?? "", target);

@@ -3,9 +3,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { until } from "../lib/command.ts";
 import { HttpSites } from "../lib/http-site.ts";
-import { testSwarm } from "../lib/test-swarm.ts";
+import { sharedSwarm } from "../lib/shared-swarm.ts";
 
-const swarm = testSwarm("verdict", 1, 0);
+const swarm = sharedSwarm(0);
 const sites = new HttpSites(swarm);
 const { services } = sites;
 

@@ -7,6 +7,8 @@ import type { TestProject } from "vitest/node";
 import { checkout, must } from "./command.ts";
 
 export async function setup({ config }: TestProject): Promise<void> {
+  // script/test has built them before its first job.
+  if (process.env["SHOAL_TEST_BUILDS"] !== undefined) return;
   const folder = dirname(String(config.env["SHOAL_PROGRAMS"]));
   await must(process.execPath, [join(checkout, "package/build.mjs"), folder]);
 }

@@ -24,9 +24,7 @@ export const programs: string = process.env["SHOAL_PROGRAMS"] ?? join(checkout, 
 export const isLong: boolean = process.env["SHOAL_LONG_TESTS"] === "1";
 
 /** The seed of randomized cluster tests. `script/test --seed` sets it. */
-export const testSeed: number = Number(
-  process.env["SHOAL_TEST_SEED"] ?? Math.floor(Math.random() * 1e9),
-);
+export const testSeed: number = Number(process.env["SHOAL_TEST_SEED"] ?? 1);
 
 export interface Outcome {
   readonly code: number;
@@ -82,8 +80,12 @@ export async function must(
   return out.trim();
 }
 
-/** The polling interval. */
-const lookEveryMs = 50;
+/**
+ * A poll pauses three times as long as its last look took, within these limits. A look that starts
+ * a program would otherwise take the CPU from the nodes for which it waits.
+ */
+const pauseMsMin = 50;
+const pauseMsMax = 750;
 
 /** Polls `look` until it returns a non-null value. The timeout error describes what was awaited. */
 export async function until<T>(
@@ -94,6 +96,7 @@ export async function until<T>(
   const started = Date.now();
   let last = "";
   for (;;) {
+    const lookedAt = performance.now();
     try {
       const found = await look();
       if (found !== null) return found;
@@ -103,7 +106,8 @@ export async function until<T>(
     if (Date.now() - started > timeoutMs) {
       throw new Error(`waited ${timeoutMs} ms in vain for ${what}${last ? `: ${last}` : ""}`);
     }
-    await new Promise((next) => setTimeout(next, lookEveryMs));
+    const pauseMs = Math.min(pauseMsMax, Math.max(pauseMsMin, 3 * (performance.now() - lookedAt)));
+    await new Promise((next) => setTimeout(next, pauseMs));
   }
 }
 

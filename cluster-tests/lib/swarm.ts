@@ -34,6 +34,12 @@ function findFreeSubnet(): string {
   throw new Error("no free subnet in 10.77.0.0/16; remove the machines of earlier test runs");
 }
 
+/** What another process needs in order to use an existing swarm. */
+export interface SwarmPlace {
+  readonly storage: string;
+  readonly subnet: string;
+}
+
 export class Swarm {
   readonly name: string;
   /**
@@ -46,14 +52,16 @@ export class Swarm {
    * created.
    */
   marks: readonly string[] = [];
-  readonly subnet: string = findFreeSubnet();
+  readonly subnet: string;
   readonly managers: readonly string[];
   readonly workers: readonly string[];
 
   /** Describes the swarm. Call `make` to create it. */
-  constructor(name: string, managers: number, workers: number) {
+  constructor(name: string, managers: number, workers: number, place?: SwarmPlace) {
     this.name = name;
-    this.storage = `/var/tmp/shoal-${name}-${randomBytes(3).toString("hex")}`;
+    this.storage = place?.storage ?? `/var/tmp/shoal-${name}-${randomBytes(3).toString("hex")}`;
+    this.subnet = place?.subnet ?? findFreeSubnet();
+    if (place !== undefined) this.marks = this.#findMarks();
     const names = (letter: string, count: number) =>
       Array.from({ length: count }, (_, index) => `${name}-${letter}${index + 1}`);
     this.managers = names("m", managers);
@@ -69,7 +77,7 @@ export class Swarm {
   /** Creates the machines and joins them. `more` holds extra flags for `cluster create`. */
   async make(...more: readonly string[]): Promise<void> {
     await mkdir(this.storage, { recursive: true });
-    this.marks = [this.storage, new MachineStore(this.storage).hash];
+    this.marks = this.#findMarks();
     const size = [
       ...["--managers", String(this.managers.length)],
       ...["--workers", String(this.workers.length)],
@@ -81,6 +89,10 @@ export class Swarm {
       await this.destroy();
       throw error;
     }
+  }
+
+  #findMarks(): readonly string[] {
+    return [this.storage, new MachineStore(this.storage).hash];
   }
 
   get machines(): readonly string[] {

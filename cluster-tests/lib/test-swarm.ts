@@ -4,7 +4,7 @@ import { type Holdings, holdings, leaked } from "./leaks.ts";
 import { removalMsMax, Swarm } from "./swarm.ts";
 
 /** The timeout for creating a swarm on a busy host, in milliseconds. */
-const makeMsMax = 180_000;
+export const makeMsMax = 180_000;
 
 /**
  * Creates a swarm with a busybox image before the file's first test. After the last test, removes
@@ -23,13 +23,17 @@ export function testSwarm(
     await swarm.make(...flags);
     await swarm.loadBusybox();
   }, makeMsMax);
-  // No test is repeated, so the first failure must show what the nodes did.
-  beforeEach(({ onTestFailed }) =>
-    onTestFailed(async () => void process.stdout.write(`${await swarm.logs()}\n`)),
-  );
+  printLogsOnFailure(swarm);
   afterAll(async () => {
     await swarm.destroy();
     expect(leaked(before, await holdings(), swarm.marks)).toEqual([]);
   }, removalMsMax + 60_000);
   return swarm;
+}
+
+/** No test is repeated, so the first failure must show what the nodes did. */
+export function printLogsOnFailure(swarm: Swarm): void {
+  beforeEach(({ onTestFailed }) =>
+    onTestFailed(async () => void process.stdout.write(`${await swarm.logs()}\n`)),
+  );
 }

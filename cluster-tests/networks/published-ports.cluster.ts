@@ -13,8 +13,8 @@ import { MachineStore } from "../../src/tools/machine/store.ts";
 import { until } from "../lib/command.ts";
 import { startLoad } from "../lib/load.ts";
 import { Services } from "../lib/services.ts";
+import { sharedSwarm } from "../lib/shared-swarm.ts";
 import { webCommand } from "../lib/swarm.ts";
-import { testSwarm } from "../lib/test-swarm.ts";
 
 /** The namespace that contains the machines' network, used for external clients. */
 let outside = "";
@@ -25,7 +25,7 @@ interface Machine {
 }
 let machines: readonly Machine[] = [];
 
-const swarm = testSwarm("ports", 1, 2);
+const swarm = sharedSwarm(2);
 const services = new Services(swarm);
 
 beforeAll(async () => {

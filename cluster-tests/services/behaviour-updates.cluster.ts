@@ -4,9 +4,9 @@
  */
 import { describe, expect, test } from "vitest";
 import { at, isRunning, type Look, Services, type TaskRow } from "../lib/services.ts";
-import { testSwarm } from "../lib/test-swarm.ts";
+import { sharedSwarm } from "../lib/shared-swarm.ts";
 
-const swarm = testSwarm("rolls", 1, 2);
+const swarm = sharedSwarm(2);
 const services = new Services(swarm);
 
 const replaced = ["--restart-delay", "200ms"];

@@ -5,9 +5,9 @@
  */
 import { describe, expect, test } from "vitest";
 import { at, isRunning, Services } from "../lib/services.ts";
-import { testSwarm } from "../lib/test-swarm.ts";
+import { sharedSwarm } from "../lib/shared-swarm.ts";
 
-const swarm = testSwarm("behave", 1, 2);
+const swarm = sharedSwarm(2);
 const services = new Services(swarm);
 
 describe.concurrent("a task that exits", () => {

@@ -3,9 +3,9 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { programs, run } from "../lib/command.ts";
-import { testSwarm } from "../lib/test-swarm.ts";
+import { sharedSwarm } from "../lib/shared-swarm.ts";
 
-const swarm = testSwarm("crash", 1, 0);
+const swarm = sharedSwarm(0);
 
 function deploy(stack: string, script: string, ...flags: string[]) {
   const web = {
