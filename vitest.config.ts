@@ -1,18 +1,10 @@
 import { join } from "node:path";
 import { defineConfig } from "vitest/config";
-import { BaseSequencer, type TestSpecification } from "vitest/node";
-
-/** Short files whose tests take minutes. Begun last, as vitest begins short files, one of them would run alone at the end. */
-const long = /\/(soak|crash|package|raft-faults|docker|behaviour-jobs)\.cluster\.ts$/;
 
 const guestLock = "script/runner/guest-lock.ts";
-
-class LongFirst extends BaseSequencer {
-  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const isLong = (file: TestSpecification): number => Number(long.test(file.moduleId));
-    return (await super.sort(files)).toSorted((a, b) => isLong(b) - isLong(a));
-  }
-}
+/** script/test asks for Node's own loader, which needs less than half the time of Vite's. */
+const hasNativeModules =
+  process.env["SHOAL_NATIVE_MODULES"] === "1" && !!process.features.typescript;
 
 export default defineConfig({
   test: {
@@ -20,7 +12,7 @@ export default defineConfig({
     maxWorkers: "100%",
     // Timeouts are for tests that hang, and long: a busy machine takes five times as long as an idle one.
     expect: { poll: { timeout: 30_000 } },
-    sequence: { sequencer: LongFirst },
+    experimental: { viteModuleRunner: !hasNativeModules, nodeLoader: false },
     projects: [
       {
         extends: true,
@@ -28,7 +20,7 @@ export default defineConfig({
           name: "unit",
           // Loading the sources again for each file would take a third of the time.
           isolate: false,
-          setupFiles: "tidy/reset-between-files.ts",
+          setupFiles: ["tidy/reset-between-files.ts", "tidy/seed-properties.ts"],
           include: ["{src,tidy,conformance,bench,soak,script}/**/*.test.ts"],
           testTimeout: 60_000,
           hookTimeout: 60_000,
@@ -48,9 +40,10 @@ export default defineConfig({
         test: {
           name: "cluster",
           include: ["cluster-tests/**/*.cluster.ts"],
-          // They wait more than they compute. More at a time would let the daemons miss their heartbeats.
-          maxWorkers: 2,
-          globalSetup: "cluster-tests/lib/bundle-programs.ts",
+          globalSetup: [
+            "cluster-tests/lib/bundle-programs.ts",
+            "cluster-tests/lib/shared-swarm-setup.ts",
+          ],
           env: { SHOAL_PROGRAMS: join(import.meta.dirname, "dist/tested/bin") },
           testTimeout: 180_000,
           hookTimeout: 180_000,

@@ -35,17 +35,5 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
-      - uses: actions/setup-node@v4
-        with:
-          node-version-file: .node-version
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - name: Add the Rust components
-        run: |
-          rustup component add clippy rustfmt
-          rustup target add aarch64-unknown-linux-gnu
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: script/setup basic
-      - run: script/test ${{ matrix.arguments }}
+      - uses: ./.github/actions/setup
+      - run: script/test --share commit ${{ matrix.arguments }}

@@ -2,10 +2,13 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
+import { readDurations } from "./durations.ts";
 import type { Inventory } from "./plan.ts";
-import type { Kind, TestFile } from "./tiers.ts";
+import { findShareOfCommit } from "./rotation.ts";
+import { bootsGuests, type Kind, type TestFile } from "./tiers.ts";
 
 const listingMsMax = 120_000;
+const longTestWords = /\b(isLong|selectCases|isFullSize|SHOAL_LONG_TESTS"\])/;
 const parents = ["src", "src/features", "src/tools", "cluster-tests", "native/crates"];
 
 export function readInventory(): Inventory {
@@ -25,6 +28,8 @@ export function readInventory(): Inventory {
     rustSources,
     folders: parents.flatMap((parent) => listEntries(parent)).filter((name) => !name.includes(".")),
     hostsParts: listHostsParts(hostsFiles),
+    durations: readDurations(),
+    shareOfCommit: findShareOfCommit(),
     scenarios: findWords(["sim/scenarios.sim.ts"], /^ {2}"?([a-z-]+)"?: \(/gm),
   };
 }
@@ -42,7 +47,17 @@ function listVitestFiles(): readonly TestFile[] {
     timeout: listingMsMax,
   });
   const files: { file: string; projectName: Kind }[] = JSON.parse(output);
-  return files.map(({ file, projectName }) => ({ kind: projectName, path: relative(".", file) }));
+  return files.map(({ file, projectName: kind }) => {
+    const [path, source] = [relative(".", file), readFileSync(file, "utf8")];
+    const isOfRunner = path.startsWith("script/runner/");
+    return {
+      kind,
+      path,
+      hasLongTests: !isOfRunner && !bootsGuests(kind) && longTestWords.test(source),
+      mocksModules: /\bvi\.(mock|doMock|resetModules)\(/.test(source),
+      sharedWorkers: /= sharedSwarm\((\d)\)/.exec(source)?.[1],
+    };
+  });
 }
 
 function listEntries(folder: string, recursive = false): readonly string[] {

@@ -2,8 +2,11 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { excuses } from "./excuses.ts";
 import { readInventory } from "./inventory.ts";
+import { listJobs } from "./jobs.ts";
 import { listNames, planRun } from "./plan.ts";
 import { parseRequest } from "./request.ts";
+import { shareCount } from "./rotation.ts";
+import { findSkipReason } from "./skips.ts";
 import { fullTierFiles, quickFiles } from "./tiers.ts";
 
 const inventory = readInventory();
@@ -65,6 +68,46 @@ describe("tiers", () => {
   });
 });
 
+describe("the rotation", () => {
+  const listLong = (line: string) =>
+    plan(line).files.flatMap(({ path, depth }) => (depth === "short" ? [] : [path]));
+  const rotated = Array.from({ length: shareCount }, (_, index) =>
+    listLong(`--all --share ${index + 1}`),
+  ).flat();
+
+  test("the shares have each file with long tests once", () => {
+    const long = inventory.tests.filter(({ hasLongTests }) => hasLongTests);
+    expect(rotated.toSorted()).toEqual(long.map(({ path }) => path));
+  });
+
+  test("every file that skips a test as long is in a share", () => {
+    const skipsLong = (path: string) => {
+      const conditions = readFileSync(path, "utf8").match(/(?<=\.(runIf|skipIf)\()[^)]*/g) ?? [];
+      return findSkipReason(conditions, "short") === "long";
+    };
+    const paths = listPaths("--all").filter((path) => !path.startsWith("script/"));
+    expect(paths.filter(skipsLong).filter((path) => !rotated.includes(path))).toEqual([]);
+  });
+
+  test("the commit chooses a share", () => {
+    expect(listLong("--all --share commit")).toEqual(
+      listLong(`--all --share ${inventory.shareOfCommit}`),
+    );
+  });
+});
+
+test.each(["", "--all --share 4", "volumes", "hosts https"])(
+  "the jobs of script/test %s have each file once, after its build",
+  (line) => {
+    const jobs = listJobs(plan(line), inventory.durations);
+    const files = jobs.flatMap((job) => ("files" in job ? job.files : []));
+    expect(files.map(({ path }) => path).sort()).toEqual(listPaths(line));
+    const names = jobs.map(({ name }) => name);
+    expect(new Set(names).size).toBe(names.length);
+    expect(jobs.filter(({ after }) => after && !names.includes(after))).toEqual([]);
+  },
+);
+
 describe("names", () => {
   test("every feature is a name", () => {
     const features = readdirSync("src/features").filter((name) => !name.includes("."));
@@ -89,11 +132,13 @@ describe("names", () => {
     const small = {
       tests,
       rustSources,
+      durations: inventory.durations,
+      shareOfCommit: 1,
       folders: ["maps"],
       hostsParts: [],
       scenarios: ["maps", "x"],
     };
-    expect(planRun(parseRequest(["maps"]), small).files).toEqual([
+    expect(planRun(parseRequest(["maps"]), small).files).toMatchObject([
       tests[0],
       tests[2],
       { ...tests[4], filters: ["maps"] },
@@ -117,6 +162,8 @@ test.each([
   ["--all --rest", /exclude each other/],
   ["--seed x", /invalid seed "x"/],
   ["--shard 4/3", /invalid shard "4\/3"/],
+  ["--share 11", /invalid share "11"/],
+  ["--long --share 1", /give one of them/],
   ["--fast", /--fast.*see script\/test --help/],
 ])("script/test %s is refused", (line, message) => {
   expect(() => plan(line)).toThrow(message);

@@ -1,5 +1,8 @@
 /** Decides what a call of `script/test` installs and runs. */
+import type { Durations } from "./durations.ts";
 import { type Request, UsageError } from "./request.ts";
+import { divideLongTests } from "./rotation.ts";
+import type { Depth } from "./skips.ts";
 import { bootsGuests, isQuick, type Kind, type TestFile } from "./tiers.ts";
 
 /** What the checkout contains. */
@@ -12,11 +15,18 @@ export interface Inventory {
   /** The words before the colon in the names of the hosts tests. */
   readonly hostsParts: readonly string[];
   readonly scenarios: readonly string[];
+  readonly durations: Durations;
+  /** The share of the long tests that the current commit takes, from 1. */
+  readonly shareOfCommit: number;
 }
 
-export interface Selection extends TestFile {
+interface FilteredFile extends TestFile {
   /** Runs only the tests whose names contain one of these. Vitest reads them as patterns. */
   readonly filters?: readonly string[];
+}
+
+export interface Selection extends FilteredFile {
+  readonly depth: Depth;
 }
 
 export interface Plan {
@@ -25,6 +35,8 @@ export interface Plan {
   readonly checks: readonly ("typescript" | "rust")[];
   /** The arguments for `script/setup`. */
   readonly setup: readonly string[];
+  /** The share of the long tests that is added, or null. */
+  readonly share: number | null;
 }
 
 const kinds: readonly Kind[] = ["unit", "sim", "native", "cluster", "vm", "arm64", "hosts"];
@@ -40,15 +52,20 @@ const synonyms: Readonly<Record<string, readonly string[]>> = {
 export function planRun(request: Request, inventory: Inventory): Plan {
   const { tier, words, depth, shard } = request;
   const selected = tier === null ? selectWords(words, inventory) : selectTier(tier, inventory);
-  const files = selected.filter((_, index) => index % shard.count === shard.number - 1);
+  const share = request.share === "commit" ? inventory.shareOfCommit : request.share;
+  const shares = divideLongTests(inventory.tests, inventory.durations);
+  const rotated = new Set(shares[(share ?? 0) - 1]);
+  const files = selected
+    .filter((_, index) => index % shard.count === shard.number - 1)
+    .map((file): Selection => ({ ...file, depth: rotated.has(file.path) ? "sample" : depth }));
   const isWhole = tier === "quick" || tier === "all";
   const checks: Plan["checks"] = [
     ...(isWhole || words[0] === "unit" ? (["typescript"] as const) : []),
     ...(isWhole || words[0] === "native" ? (["rust"] as const) : []),
   ];
   const setup = new Set(files.flatMap(listNeeds));
-  if (depth !== "short" && setup.has("clients")) setup.add("long");
-  return { files, checks, setup: [...setup] };
+  if ((depth !== "short" || share !== null) && setup.has("clients")) setup.add("long");
+  return { files, checks, setup: [...setup], share };
 }
 
 function listNeeds(file: TestFile): readonly string[] {
@@ -57,12 +74,12 @@ function listNeeds(file: TestFile): readonly string[] {
   return ["tools", bootsGuests(file.kind) ? file.kind : "clients"];
 }
 
-function selectTier(tier: Request["tier"], { tests }: Inventory): readonly Selection[] {
+function selectTier(tier: Request["tier"], { tests }: Inventory): readonly FilteredFile[] {
   const standard = tests.filter(({ kind }) => !bootsGuests(kind));
   return standard.filter((file) => tier === "all" || isQuick(file) === (tier === "quick"));
 }
 
-function selectWords(words: readonly string[], inventory: Inventory): readonly Selection[] {
+function selectWords(words: readonly string[], inventory: Inventory): readonly FilteredFile[] {
   const kind = kinds.find((name) => name === words[0]);
   if (kind !== undefined) return selectKind(kind, words.slice(1), inventory);
   const known = listNames(inventory);
@@ -77,7 +94,7 @@ function selectKind(
   kind: Kind,
   parts: readonly string[],
   { tests, hostsParts }: Inventory,
-): readonly Selection[] {
+): readonly FilteredFile[] {
   const files = tests.filter((file) => file.kind === kind);
   if (parts.length === 0) return files;
   if (kind !== "cluster" && kind !== "hosts") {
@@ -105,7 +122,7 @@ export function listNames(inventory: Inventory): readonly string[] {
  * Selects the files whose path has one of the names as a word, in the singular or the plural. It
  * adds the Rust modules and the simulator's scenarios that have such a name.
  */
-function selectNames(names: readonly string[], inventory: Inventory): readonly Selection[] {
+function selectNames(names: readonly string[], inventory: Inventory): readonly FilteredFile[] {
   const stems = names
     .flatMap((name) => [name, ...(synonyms[name] ?? [])])
     .map((name) => name.replace(/(?<!s)s$/, ""));

@@ -33,7 +33,7 @@ test("a retry that a test asks for, a failed hook and a stray error make the run
   const { code, output } = checkout.run("script/test --rest");
   expect([code, lastLine(output)], output).toEqual([1, "1 passed, 3 failed, 0 skipped"]);
   expect(output).toMatch(/Failed:\n(.*\n)*.*a\.sim\.ts: keeps rows: lost rows/);
-  expect(output).toMatch(/vitest cluster: it failed outside of the tests\n {4}Error: stray/);
+  expect(output).toMatch(/c\.cluster\.ts: it failed outside of the tests\n {4}Error: stray/);
 });
 
 test("the summary shows the values that differ", async () => {
@@ -55,33 +55,45 @@ test("a missing PostgreSQL is a named skip, and in CI a failure", async () => {
   expect(ci.output.match(/^\d+ passed.*/gm), ci.output).toEqual(["2 passed, 1 failed, 0 skipped"]);
   expect([ci.code, lastLine(ci.output)]).toEqual([1, "2 passed, 1 failed, 0 skipped"]);
   expect(ci.output).toContain("a.cluster.ts: keeps rows: skipped because a program");
-  expect(checkout.read("ran")).toBe("quick rest ");
+  expect(checkout.read("ran").trim().split(" ").sort()).toEqual(["quick", "rest"]);
 
   const local = checkout.run("script/test x");
   expect([local.code, lastLine(local.output)]).toEqual([0, "1 passed, 0 failed, 1 skipped"]);
   expect(local.output).toContain("is missing (1):\n  cluster-tests/x/a.cluster.ts\n    keeps rows");
 });
 
-test("the output of CI ends with the failures of the quick tier", async () => {
+test("the output of CI ends with the failures", async () => {
   const checkout = await StandInCheckout.create();
   checkout.writeTest("src/a.test.ts", `test("keeps rows", ${failsOnce});`);
-  checkout.writeTest("cluster-tests/x/a.cluster.ts", record("rest"));
+  checkout.writeTest("cluster-tests/x/a.cluster.ts", 'test("passes", () => {});');
   checkout.writeProgram("node_modules/.bin/tsc", "echo a.ts: wrong type; exit 1");
   const { code, output } = checkout.run(".ci/run --seed 42");
   expect([code, lastLine(output)], output).toEqual([1, "1 passed, 2 failed, 0 skipped"]);
   const end = output.slice(output.lastIndexOf("Slowest files:"));
   expect(end).toContain("src/a.test.ts: keeps rows: lost rows");
   expect(end).toContain("tsc: it printed:\n    a.ts: wrong type");
-  expect(end).toContain("add --seed 42.\nIts log is kept in");
+  expect(end).toMatch(/Minutes, on .*\n(.*\n)* {2}total +[\d.]+ of [\d.]+\n/);
+  expect(end).toMatch(/add --seed 42 --share \d+.\nThe log is kept in/);
 });
 
-test("CI counts and names a tier that ends without a result", async () => {
+test("only the files of a share run their long tests, and no run draws a seed", async () => {
+  const checkout = await StandInCheckout.create();
+  const note = 'fs.appendFileSync("ran", [name, isLong, process.env.SHOAL_TEST_SEED, " "].join())';
+  for (const name of ["a", "b"]) {
+    const variables = `const name = "${name}", isLong = process.env.SHOAL_LONG_TESTS;`;
+    checkout.writeTest(`sim/${name}.sim.ts`, `${variables}\ntest("runs", () => ${note});`);
+  }
+  const { code, output } = checkout.run("script/test --share 2 sim");
+  expect(code, output).toBe(0);
+  expect(checkout.read("ran").trim().split(" ").sort()).toEqual(["a,0,,", "b,1,,"]);
+});
+
+test("CI counts and names a run that ends without a result", async () => {
   const checkout = await StandInCheckout.create();
   checkout.writeProgram("script/setup", "exit 1");
   const { code, output } = checkout.run(".ci/run");
-  expect([code, lastLine(output)], output).toEqual([1, "0 passed, 2 failed, 0 skipped"]);
+  expect([code, lastLine(output)], output).toEqual([1, "0 passed, 1 failed, 0 skipped"]);
   expect(output).toContain("script/test ended without a result.");
-  expect(output).toContain("script/test --rest ended without a result.");
 });
 
 test("without root or a program, no test starts, and the advice works", async () => {

@@ -7,6 +7,12 @@ export interface TestFile {
   readonly kind: Kind;
   /** The path from the root of the checkout. For Rust, it is the program's main source file. */
   readonly path: string;
+  /** Whether `--long` changes what the file runs. */
+  readonly hasLongTests?: boolean;
+  /** Only Vite's loader can replace modules. Node's own is faster. */
+  readonly mocksModules?: boolean;
+  /** The number of workers in the shared swarm that the file uses. */
+  readonly sharedWorkers?: string | undefined;
 }
 
 /** The only simulations, cluster tests and Rust integration tests of the quick tier. */
@@ -45,6 +51,7 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
   "20 seconds or more": [
     "/orchestrator/converge.test.ts",
     "/docker-import/silence.test.ts",
+    "/runner/sandbox.test.ts",
     "/runner/scripts.test.ts",
   ],
 };
@@ -58,4 +65,9 @@ export function isQuick({ kind, path }: TestFile): boolean {
 /** Returns whether the tests of this kind boot virtual machines, and so run only on request. */
 export function bootsGuests(kind: Kind): boolean {
   return kind === "vm" || kind === "arm64" || kind === "hosts";
+}
+
+/** Returns whether a file installs packages, and so needs the host's network. */
+export function needsRegistries({ path }: TestFile): boolean {
+  return path.startsWith("cluster-tests/packages/");
 }

@@ -22,7 +22,8 @@ test.each([
   "%s: %s, skipped as %s (strict: %s), passes: %s",
   (file, name, reason, isStrict, ok) => {
     const verdict = judge([result(file, { name, reason })], { isStrict, excuses });
-    expect(verdict).toMatchObject({ hasPassed: ok, summary: expect.stringContaining(name) });
+    expect(verdict.hasPassed).toBe(ok);
+    expect(ok ? verdict.summary : verdict.failures).toContain(name);
     expect(verdict.total).toBe(
       ok ? "1 passed, 0 failed, 1 skipped" : "1 passed, 1 failed, 0 skipped",
     );

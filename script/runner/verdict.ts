@@ -10,9 +10,9 @@ export interface Rules {
 }
 
 export interface Verdict {
-  /** The slowest files, the skipped tests and the failures. */
+  /** The skipped tests and the slowest files. */
   readonly summary: string;
-  /** The last section of the summary, or "" if nothing has failed. */
+  /** The list of the failures, or "" if nothing has failed. */
   readonly failures: string;
   /** The last line of a run. */
   readonly total: string;
@@ -51,15 +51,13 @@ export function judge(results: readonly FileResult[], rules: Rules): Verdict {
       skipped += 1;
     }
   }
-  const failureList = formatList("Failed", failures);
   const sections = [
     ...[...groups].map(([reason, files]) => formatSkips(reason, files)),
     formatList("Slowest files", listSlowest(results)),
-    failureList,
   ];
   return {
     summary: sections.filter(Boolean).join("\n"),
-    failures: failureList,
+    failures: formatList("Failed", failures),
     total: `${passed} passed, ${failures.length} failed, ${skipped} skipped`,
     hasPassed: failures.length === 0,
   };

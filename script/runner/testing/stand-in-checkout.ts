@@ -31,11 +31,14 @@ export class StandInCheckout {
     for (const path of ["node_modules/vitest", "node_modules/.bin/vitest"]) {
       fs.symlinkSync(resolve(path), join(root, path));
     }
+    checkout.write("script/runner/durations.json", '{ "short": {}, "sample": {} }');
     checkout.write("native/Cargo.toml", "");
     checkout.writeProgram("path/cargo", "");
     checkout.writeProgram("path/rustc", "echo /");
     checkout.writeProgram("path/id", "echo 0");
     checkout.write("cluster-tests/lib/bundle-programs.ts", "export function setup() {}");
+    for (const path of ["package/build.mjs", "tidy/seed-properties.ts"]) checkout.write(path, "");
+    checkout.write("cluster-tests/lib/shared-swarm-setup.ts", "export function setup() {}");
     return checkout;
   }
 
@@ -58,12 +61,16 @@ export class StandInCheckout {
     return fs.readFileSync(join(this.root, path), "utf8");
   }
 
-  /** Runs a shell command without the variables of the surrounding test run. */
-  run(command: string): { readonly code: number | null; readonly output: string } {
+  /** The variables of a command, without those of the surrounding test run. */
+  get environment(): Record<string, string> {
     const PATH = `${this.root}/path:${dirname(process.execPath)}:${process.env["PATH"]}`;
+    return { PATH, HOME: this.root, TMPDIR: this.root, NO_COLOR: "1" };
+  }
+
+  run(command: string): { readonly code: number | null; readonly output: string } {
     const { status, stdout } = spawnSync("bash", ["-c", `exec 2>&1; ${command}`], {
       cwd: this.root,
-      env: { PATH, HOME: this.root, TMPDIR: this.root, NO_COLOR: "1" },
+      env: this.environment,
       encoding: "utf8",
       timeout: commandMsMax,
     });
