@@ -2,7 +2,6 @@
  * Measures the HTTP proxy beside Traefik on the same swarm, and how soon a new route serves with few
  * and with many routes. The task is an HAProxy that answers by itself, so that it costs little.
  */
-import { request } from "node:http";
 import { loadavg } from "node:os";
 import { must, until } from "../cluster-tests/lib/command.ts";
 import { HttpSites } from "../cluster-tests/lib/http-site.ts";
@@ -20,7 +19,7 @@ const print = (line: string) => process.stdout.write(`${line}\n`);
 const median = (values: number[]) => values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 
 /** Creates a service through the API, which is much faster than the CLI. */
-function createService(
+async function createService(
   name: string,
   replicas: number,
   container: object,
@@ -32,17 +31,8 @@ function createService(
     Mode: { Replicated: { Replicas: replicas } },
     TaskTemplate: { ContainerSpec: { Image: "busybox", StopSignal: "KILL", ...container } },
   };
-  const socketPath = swarm.socket(services.manager);
-  const headers = { "content-type": "application/json" };
-  return new Promise((resolve, reject) => {
-    request({ socketPath, method: "POST", path: "/services/create", headers }, (response) => {
-      response.resume();
-      if (response.statusCode === 201) resolve();
-      else reject(new Error(`creating ${name}: status ${response.statusCode}`));
-    })
-      .once("error", reject)
-      .end(JSON.stringify(spec));
-  });
+  const { status } = await swarm.node(services.manager).call("POST", "/services/create", spec);
+  if (status !== 201) throw new Error(`creating ${name}: status ${status}`);
 }
 
 async function requestsPerSecond(port: number, protocol: readonly string[]): Promise<number> {

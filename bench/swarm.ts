@@ -4,12 +4,12 @@
  * Engine API. Rounds alternate between the two engines.
  */
 import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
-import { request } from "node:http";
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
-import { checkout, must, run, until } from "../cluster-tests/lib/command.ts";
+import { checkout, run, until } from "../cluster-tests/lib/command.ts";
 import { dockerArchive } from "../cluster-tests/lib/images.ts";
 import { busyboxTar } from "../cluster-tests/lib/swarm.ts";
+import { TestNode } from "../cluster-tests/lib/test-node.ts";
 import {
   compared,
   type Engine,
@@ -62,34 +62,17 @@ class Cluster {
     await nodeScript(this.#folder, this.#engine, ...args);
   }
 
-  #socket(node: string): string {
-    return socketOf(this.#folder, node);
+  #node(name: string): TestNode {
+    const [folder, socket] = [this.#folder, socketOf(this.#folder, name)];
+    return new TestNode({ name, folder, socket, apiVersion: "1.41", requestMsMax: 1_000 });
   }
 
   async docker(node: string, ...args: string[]): Promise<string> {
-    return await must("docker", ["-H", `unix://${this.#socket(node)}`, ...args], {
-      timeoutMs: 60_000,
-    });
+    return await this.#node(node).docker(...args);
   }
 
-  async api<T>(node: string, path: string, timeoutMs = 1_000): Promise<T> {
-    return await new Promise<T>((resolve, reject) => {
-      const outgoing = request(
-        { socketPath: this.#socket(node), path: `/v1.41${path}`, timeout: timeoutMs },
-        (response) => {
-          let text = "";
-          response.on("data", (chunk) => {
-            text += String(chunk);
-          });
-          response.on("end", () =>
-            response.statusCode === 200 ? resolve(JSON.parse(text) as T) : reject(new Error(text)),
-          );
-        },
-      );
-      outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
-      outgoing.once("error", reject);
-      outgoing.end();
-    });
+  async api<T>(node: string, path: string, timeoutMs?: number): Promise<T> {
+    return await this.#node(node).get<T>(path, timeoutMs);
   }
 
   async up(imageTar: string): Promise<void> {

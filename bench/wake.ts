@@ -3,11 +3,12 @@
  * 0 to 1, by turns. The client uses a worker's published port, and the task runs on another worker.
  */
 import { once } from "node:events";
-import { get, type IncomingMessage, request } from "node:http";
+import { get, type IncomingMessage } from "node:http";
 import { loadavg } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { runMain } from "../cluster-tests/lib/run-main.ts";
 import { Swarm } from "../cluster-tests/lib/swarm.ts";
+import type { TestNode } from "../cluster-tests/lib/test-node.ts";
 import { SleepSite, sleepFlags } from "../cluster-tests/sleep/site.ts";
 import type { ServiceJson } from "../src/specs/engine-types.ts";
 
@@ -44,7 +45,7 @@ runMain("bench wake", async () => {
       for (const port of ports) {
         const service = await swarm.api<ServiceJson>(services.manager, `/services/s${port + 1}`);
         let startedAt = performance.now();
-        await scaleToOne(swarm.socket(services.manager), service);
+        await scaleToOne(swarm.node(services.manager), service);
         for (
           let tries = 0;
           await fetchPage(port + 1).then(
@@ -76,13 +77,13 @@ runMain("bench wake", async () => {
 });
 
 /** It uses the API, so that the start of the Docker CLI does not count. */
-async function scaleToOne(socketPath: string, { ID, Version, Spec }: ServiceJson): Promise<void> {
+async function scaleToOne(node: TestNode, { ID, Version, Spec }: ServiceJson): Promise<void> {
   const path = `/services/${ID}/update?version=${Version.Index}`;
-  const headers = { "content-type": "application/json" };
-  const body = JSON.stringify({ ...Spec, Mode: { Replicated: { Replicas: 1 } } });
-  const sent = request({ socketPath, path, method: "POST", headers }).end(body);
-  const [response] = (await once(sent, "response")) as [IncomingMessage];
-  if (response.resume().statusCode !== 200) throw new Error(`${path}: ${response.statusCode}`);
+  const { status } = await node.call("POST", path, {
+    ...Spec,
+    Mode: { Replicated: { Replicas: 1 } },
+  });
+  if (status !== 200) throw new Error(`${path}: ${status}`);
 }
 
 function median(values: readonly number[]): number {

@@ -238,10 +238,7 @@ test("a restart with an unreadable or foreign certificate names the file, and th
   }
   await rename(kept, path);
   await stranger.start();
-  await until("the node to be ready again", async () => {
-    const rows = await manager.docker("node", "ls", "--format", "{{.Hostname}} {{.Status}}");
-    return rows.split("\n").includes("id-s Ready") ? true : null;
-  });
+  await manager.nodeIs("id-s", "ready");
 });
 
 /**
@@ -316,8 +313,7 @@ test("a manager's certificate is valid only for its own Raft ID", async () => {
   expect((await greetAs(own)).opcode).toBe(2);
   await manager.docker("node", "demote", "id-w");
   await until("the demoted node to be a worker", async () => {
-    const { code } = await worker.dockerRun("node", "ls");
-    return code === 1 ? true : null;
+    return (await worker.call("GET", "/nodes")).status !== 200 || null;
   });
 });
 
@@ -325,9 +321,8 @@ test("a locked manager keeps its containers running, and rejects other work unti
   await manager.loadBusybox();
   const service = ["--no-resolve-image", "--constraint", "node.role==manager", "--name", "stays"];
   await manager.docker("service", "create", "-d", ...service, "busybox", "sleep", "1d");
-  const container = await until("the service's container", async () => {
-    return (await manager.docker("ps", "-q")).trim() || null;
-  });
+  await manager.converged("stays", 1);
+  const container = await manager.docker("ps", "-q");
   const printed = await manager.docker("swarm", "update", "--autolock=true");
   const UnlockKey = /SWMKEY-1-\S{43}/.exec(printed)?.[0];
   const path = join(manager.dataRoot, "swarm/certificates/swarm-node.pem");
@@ -344,10 +339,7 @@ test("a locked manager keeps its containers running, and rejects other work unti
   const wrong = { UnlockKey: `SWMKEY-1-${"A".repeat(43)}` };
   expect((await manager.call("POST", "/swarm/unlock", wrong)).status).toBe(401);
   expect((await manager.call("POST", "/swarm/unlock", { UnlockKey })).status).toBe(200);
-  await until("the service to be as it was", async () => {
-    const tasks = await manager.docker("service", "ps", "stays", "--format", "{{.CurrentState}}");
-    return tasks.startsWith("Running") ? true : null;
-  });
+  await manager.converged("stays", 1);
   expect(await manager.docker("ps", "-q")).toBe(container);
   await manager.docker("service", "rm", "stays");
   await manager.docker("swarm", "update", "--autolock=false");

@@ -232,9 +232,7 @@ describe("inspect", () => {
 test("a stopped container is unhealthy and keeps the results of its checks", async () => {
   const check = ["--health-cmd", "echo fine", "--health-interval", "100ms"];
   await node.docker("run", "-d", "--name", "checked", ...check, "busybox", "sleep", "999");
-  await expect
-    .poll(() => inspect("checked", "State.Health.Status"), { timeout: 30_000 })
-    .toBe("healthy");
+  await node.healthIs("checked", ({ Status }) => Status === "healthy");
   await node.docker("stop", "-t", "0", "checked");
   expect(await inspect("checked", "State.Health")).toMatchObject({
     Status: "unhealthy",

@@ -56,15 +56,7 @@ test.each([
     "sleep",
     "999",
   );
-  await until(`a check with the exit code ${exitCode}`, async () => {
-    const codes = await node.docker(
-      "inspect",
-      "-f",
-      "{{range .State.Health.Log}}{{.ExitCode}} {{end}}",
-      id,
-    );
-    return codes.split(" ").includes(String(exitCode)) || null;
-  });
+  await node.healthIs(id, ({ Log }) => Log.some(({ ExitCode }) => ExitCode === exitCode));
   await untilOnlyInitRuns(id);
   await node.docker("rm", "-f", id);
 });

@@ -4,20 +4,14 @@
  */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type Outcome, run, until } from "../lib/command.ts";
+import { until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 const needsRoot = process.getuid?.() !== 0;
 
 describe.skipIf(needsRoot)("docker run (needs root)", () => {
   let node: LoneNode;
-  const docker = async (args: readonly string[], input?: string): Promise<Outcome> => {
-    const env = {
-      DOCKER_HOST: `unix://${node.socket}`,
-      DOCKER_CONFIG: join(node.folder, "docker-config"),
-    };
-    return await run("docker", args, { env, ...(input !== undefined && { input }) });
-  };
+  const docker = (args: readonly string[], input?: string) => node.dockerWithInput(args, input);
   const inspect = (name: string, format: string) => node.docker("inspect", "-f", format, name);
   const becomes = async (name: string, format: string, wanted: string) =>
     await until(`${name} to be ${wanted}`, async () =>

@@ -37,7 +37,7 @@ async function allWaitFor(service: string, count: number, reason: string): Promi
 async function removeService(name: string): Promise<void> {
   await node.docker("service", "rm", name);
   await until(`the containers of ${name} to be removed`, async () => {
-    return (await node.docker("ps", "-aq", "--filter", `name=${name}.`)) === "" || null;
+    return !(await node.containerNames()).some((one) => one.startsWith(`${name}.`)) || null;
   });
 }
 
@@ -165,14 +165,13 @@ test("containers that are blocked in a mount do not hold the node or a restart o
     script,
   );
   await nas.pause();
-  await until("the health check to report the mount", async () => {
-    const health = await node.docker("inspect", "-f", "{{json .State.Health}}", "stuck");
-    return /"unhealthy".*previous check is blocked/.test(health) || null;
-  });
+  await node.healthIs("stuck", (health) =>
+    /"unhealthy".*previous check is blocked/.test(JSON.stringify(health)),
+  );
   await createService("late", 1, "--mount", "src=files,dst=/m");
   await allWaitFor("late", 1, "waiting for volume files");
   await until("the condition to name the host's mount instead of the volume's", async () => {
-    const warnings = await node.docker("info", "-f", "{{.Warnings}}");
+    const warnings = String((await node.get<{ Warnings: string[] }>("/info")).Warnings);
     if (warnings.includes("the fuse file system at /run/files")) return true;
     throw new Error(warnings);
   });

@@ -111,7 +111,7 @@ for (const shortage of ["bytes", "inodes"] as const) {
       );
       await manager.docker("service", "rm", "web");
       await until("the task's container to be removed", async () =>
-        (await worker.docker("ps", "-aq")) === "" ? true : null,
+        (await worker.containerNames()).length === 0 ? true : null,
       );
       expect(worker.output).not.toContain("request failed unexpectedly");
 
@@ -142,6 +142,6 @@ test.runIf(isLong)(
     await worker.start();
     await worker.docker("system", "prune", "-f");
     await release(worker);
-    await until("the new manager to answer", () => worker.docker("node", "ls"));
+    await until("the new manager to answer", () => worker.nodes());
   },
 );

@@ -257,12 +257,13 @@ test("a build is canceled when its client disconnects or the daemon stops", asyn
     client.stdout.on("data", (chunk) => {
       said += String(chunk);
     });
-    await until("the command to begin", async () => said.includes("\nbegun"));
+    await until("the command to begin", async () => said.includes("\nbegun") || null);
     return client;
   };
   const clean = async () =>
-    (await node.docker("ps", "-aq")) === "" &&
-    (await readdir(join(node.dataRoot, "images/tmp"))).length === 0;
+    ((await node.containerNames()).length === 0 &&
+      (await readdir(join(node.dataRoot, "images/tmp"))).length === 0) ||
+    null;
   (await begin()).kill("SIGINT");
   await until("the build to be gone", clean);
   const Dockerfile = "FROM busybox\nRUN echo begun; sleep 600\n";
@@ -504,19 +505,25 @@ test("an image built on a manager runs on every node without a registry", async 
     await node.converged("built", 2, { timeoutMs: 60_000 });
     await until("both nodes to tell what they run", async () => {
       const log = await node.docker("service", "logs", "--raw", "built");
-      return (log.match(/copied\nmade/g) ?? []).length === 2;
+      return (log.match(/copied\nmade/g) ?? []).length === 2 || null;
     });
     // Without a digest, the worker asks the manager to resolve the name, and does so again after a
     // rebuild.
-    const unpinned = ["--detach", "--no-resolve-image"];
+    const unpinned = ["--detach", "--no-resolve-image", "--stop-signal=KILL"];
     const flags = ["--name", "loose", "--constraint", "node.role==worker", ...unpinned];
     for (const said of ["first", "second"]) {
       const text = `FROM busybox\nCMD echo ${said}; sleep 600\n`;
       expect((await build({ Dockerfile: text }, "-t", "loose")).code).toBe(0);
       if (said === "first") await node.docker("service", "create", ...flags, "loose");
-      else await node.docker("service", "update", "--force", ...unpinned, "loose");
-      await until(`the worker to say ${said}`, async () =>
-        (await node.docker("service", "logs", "--raw", "loose")).includes(said),
+      else {
+        // A worker trusts its last lookup for ten seconds, or until it restarts.
+        await worker.stop();
+        await worker.start();
+        await node.docker("service", "update", "--force", ...unpinned, "loose");
+      }
+      await until(
+        `the worker to say ${said}`,
+        async () => (await node.docker("service", "logs", "--raw", "loose")).includes(said) || null,
       );
     }
   } finally {

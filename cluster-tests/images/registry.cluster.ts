@@ -57,7 +57,7 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
     await first.stop("KILL");
     onTestFinished(async () => {
       await first.start("--registry", registry);
-      await until("a majority", () => second.docker("node", "ls"));
+      await until("a majority", () => second.nodes());
     }, 60_000);
     for (const name of ["before", "after"]) {
       const image = `${registry}/team/${name}:1`;

@@ -161,11 +161,11 @@ export class LoneNode extends TestNode {
    */
   async tryStart(...flags: string[]): Promise<boolean> {
     void this.launch(...flags);
-    const isUp = async () => {
-      if (!this.isRunning) return false;
-      return (await this.call("GET", "/_ping")).status === 200 || null;
+    const findState = async () => {
+      if (!this.isRunning) return "ended";
+      return (await this.call("GET", "/_ping")).status === 200 ? "up" : null;
     };
-    return await until(`shoald of ${this.name} to answer or end`, isUp, startMsMax);
+    return (await until(`shoald of ${this.name} to answer or end`, findState, startMsMax)) === "up";
   }
 
   async start(...flags: string[]): Promise<void> {

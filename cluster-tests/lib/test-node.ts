@@ -37,6 +37,10 @@ export interface ApiNode {
   readonly Status: { readonly State: string };
   readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
 }
+export interface ApiHealth {
+  readonly Status: string;
+  readonly Log: readonly { readonly ExitCode: number; readonly Output: string }[];
+}
 
 export interface TestNodeOptions {
   readonly name: string;
@@ -136,6 +140,22 @@ export class TestNode {
       return Components.some(({ Name, Version }) => Name === "shoal-core" && Version) || null;
     };
     await until(`${this.name} to answer, core included`, hasCore, startMsMax);
+  }
+
+  /** Returns the names of all containers, including stopped ones. */
+  async containerNames(): Promise<readonly string[]> {
+    const containers = await this.get<{ Names: string[] }[]>("/containers/json?all=1");
+    return containers.map(({ Names: [name = ""] }) => name.slice(1));
+  }
+
+  /** Waits until the health of a container satisfies `isWanted`. */
+  async healthIs(container: string, isWanted: (health: ApiHealth) => boolean): Promise<void> {
+    await until(`the expected health of ${container}`, async () => {
+      const path = `/containers/${container}/json`;
+      const { Health } = (await this.get<{ State: { Health: ApiHealth } }>(path)).State;
+      if (isWanted(Health)) return true;
+      throw new Error(JSON.stringify(Health));
+    });
   }
 
   async nodes(): Promise<readonly ApiNode[]> {

@@ -181,18 +181,12 @@ test("a task reports an exhausted subnet, and starts when an address is released
     "1d",
   );
   const waiting = await until("a task to wait for an address", async () => {
-    const out = await manager.docker(
-      "service",
-      "ps",
-      "--no-trunc",
-      "--format",
-      "{{.CurrentState}}|{{.Error}}",
-      "second",
-    );
-    const lines = out.split("\n").filter((line) => line.includes("no free IP"));
+    const lines = (await manager.tasks("second"))
+      .map(({ Status }) => `${Status.State} ${Status.Err}`)
+      .filter((line) => line.includes("no free IP"));
     return lines.length === 2 ? lines : null;
   });
-  for (const line of waiting) expect(line).toMatch(/^New .*no free IP in network small/);
+  for (const line of waiting) expect(line).toMatch(/^new .*no free IP in network small/);
   await manager.converged("first", 4);
   await manager.docker("service", "scale", "-d", "first=2");
   await manager.converged("second", 3);

@@ -69,10 +69,7 @@ beforeAll(async () => {
   await node.start();
   await node.loadBusybox();
   await node.init();
-  await until(
-    "docker_gwbridge",
-    async () => (await node.docker("network", "ls")).includes("docker_gwbridge") || null,
-  );
+  await until("docker_gwbridge", () => node.get("/networks/docker_gwbridge"));
   const create = (...options: string[]) => node.docker("network", "create", ...options);
   await create("--subnet=172.30.0.0/24", "app");
   await create("--subnet=172.30.1.0/24", "--internal", "inner");
