@@ -31,6 +31,8 @@ export default defineConfig({
         test: {
           name: "sim",
           include: ["sim/**/*.sim.ts"],
+          // Most of what a seed allocates dies young.
+          execArgv: ["--max-semi-space-size=32"],
           testTimeout: 180_000,
           hookTimeout: 180_000,
         },
