@@ -55,6 +55,13 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
   },
   {
     simulator: "soak",
+    seed: 670665,
+    steps:
+      "deploy:blog:696362,update-service:blog:199400,settle:blog:85966,update-service:blog:999330,settle:blog:85966,deploy:blog:736263,settle:blog:85966",
+    fault: "a service was written before its dependency, which took over its route",
+  },
+  {
+    simulator: "soak",
     seed: 737510649,
     steps:
       "deploy:shop_ops:891903,deploy:blog:268355,start-atomic-release:shop_ops:962742,roll-back-stack:blog:576402,roll-back-stack:blog:123680",

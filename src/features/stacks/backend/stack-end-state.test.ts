@@ -155,3 +155,28 @@ test.for<[string, string, readonly string[]]>([
   await swarm.settle();
   await expectState(swarm, first);
 });
+
+test.for<[string, Services, Services]>([
+  [
+    "takes its port",
+    { a: port(81), b: "" },
+    { a: "depends_on: [b]", b: port(81), c: "depends_on: [a]" },
+  ],
+  [
+    "takes the port of a later service",
+    { b: "", z: port(81) },
+    { a: "depends_on: [b]", b: port(81), c: "depends_on: [a]", z: "" },
+  ],
+  [
+    "gets an automatic port",
+    { z: "" },
+    { a: port(30000, "depends_on: [b]"), b: "ports: [80]", c: "depends_on: [a]" },
+  ],
+])("no service is written before a dependency that %s", async ([, before, after]) => {
+  const swarm = await start(before);
+  await swarm.backend.stacks.deploy(defineStack(file(after), true), noOptions);
+  const versions = ["b", "a", "c"].map((name) => swarm.service(`st_${name}`).specVersion);
+  expect(versions).toEqual(versions.toSorted((a, b) => a - b));
+  await swarm.settle();
+  await expectState(swarm, after);
+});

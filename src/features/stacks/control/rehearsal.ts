@@ -4,7 +4,6 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { filterInSteps, mapInSteps, type Steps } from "../../../lib/steps.ts";
 import { findBlockingRemovedNetwork } from "../../../manager/allocator/plan-network.ts";
-import { dynamicPortMin } from "../../../manager/allocator/published-ports.ts";
 import { isLive } from "../../../manager/common/slots.ts";
 import { hooksOf } from "../../../manager/hooks.ts";
 import { entryBytesMax } from "../../../manager/limits.ts";
@@ -31,6 +30,7 @@ import {
   type StepDecision,
 } from "./deployment-steps.ts";
 import { findFirstEarlySuccessor } from "./succession.ts";
+import { UnwrittenServices, withAutomaticPortsLast } from "./write-order.ts";
 
 /** The tables that no step and no scheduling decision reads. */
 const unusedTables: readonly TableName[] = [
@@ -79,7 +79,7 @@ export class ScratchStore {
  * Applies the steps, and returns them in an order in which they succeed. Only the end state has to
  * be valid: a service that fails is tried again after the others, which may release the port or the
  * quota that it needs, and the services that still fail are written together. So are those that hand
- * data over, so that no state gives it to both.
+ * data over, so that no state gives it to both. A service is never written before one that it awaits.
  */
 export function* rehearseSteps(
   scratch: ScratchStore,
@@ -97,19 +97,25 @@ export function* rehearseSteps(
   );
   const ordered = withAutomaticPortsLast(steps);
   const jointStart = findFirstEarlySuccessor(scratch.view(), context.stack, ordered);
+  const unwritten = new UnwrittenServices(ordered);
   let pending = ordered.slice(0, jointStart);
   for (let pass = 0; pass < 2; pass += 1) {
-    const failed: DeploymentStep[] = [];
+    const deferred: DeploymentStep[] = [];
     for (const step of pending) {
+      yield;
+      if (unwritten.holdBack(step)) {
+        deferred.push(step);
+        continue;
+      }
       try {
         rehearsed.push(rehearseStep(scratch, step, context));
+        unwritten.delete(step);
       } catch (error) {
         if (step.kind !== "service" || !(error instanceof ShoalError)) throw error;
-        failed.push(step);
+        deferred.push(step);
       }
-      yield;
     }
-    pending = failed;
+    pending = deferred;
   }
   rehearsed.push(
     ...(yield* rehearseTogether(scratch, [...pending, ...ordered.slice(jointStart)], context)),
@@ -121,17 +127,6 @@ export function* rehearseSteps(
     yield;
   }
   return rehearsed;
-}
-
-/** Keeps a service from being given a port number that a later service of the stack asks for. */
-function withAutomaticPortsLast(steps: readonly DeploymentStep[]): readonly DeploymentStep[] {
-  const hasPort = (step: DeploymentStep, test: (published: number) => boolean) =>
-    step.kind === "service" && step.spec.ports.some(({ published }) => test(published));
-  const isContested = (step: DeploymentStep) => hasPort(step, (port) => port >= dynamicPortMin);
-  if (!steps.some(isContested)) return steps;
-  const rank = (step: DeploymentStep) =>
-    hasPort(step, (port) => port === 0) ? (isContested(step) ? 1 : 2) : 0;
-  return steps.toSorted((a, b) => rank(a) - rank(b));
 }
 
 /** Writes the services in one group, which belongs to the last of the returned steps. */
