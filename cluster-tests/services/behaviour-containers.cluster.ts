@@ -6,9 +6,9 @@ import { spawn } from "node:child_process";
 import { beforeAll, describe, expect, test } from "vitest";
 import { until } from "../lib/command.ts";
 import { at, Services } from "../lib/services.ts";
-import { sharedSwarm } from "../lib/shared-swarm.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
 
-const swarm = sharedSwarm(2);
+const swarm = testSwarm("inside", 1, 2);
 const services = new Services(swarm);
 const [m1 = "", w1 = ""] = swarm.machines;
 

@@ -7,9 +7,9 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
 import { addressesOf, at, isRunning, Services } from "../lib/services.ts";
-import { sharedSwarm } from "../lib/shared-swarm.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
 
-const swarm = sharedSwarm(2);
+const swarm = testSwarm("names", 1, 2);
 const services = new Services(swarm);
 const [m1 = "", w1 = "", w2 = ""] = swarm.machines;
 
