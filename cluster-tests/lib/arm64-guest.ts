@@ -109,11 +109,12 @@ export class Arm64Guest {
   /** Resolves when the Engine API responds. Rejects if the guest stops first. */
   async ready(): Promise<void> {
     const answers = async () => {
-      if (this.#qemu.exitCode !== null) return false;
+      if (this.#qemu.exitCode !== null) return true;
       const signal = AbortSignal.timeout(5_000);
       return (await fetch(`http://127.0.0.1:${this.ports.api}/_ping`, { signal })).ok || null;
     };
-    if (!(await until("the guest's Engine API", answers, stepMs))) {
+    await until("the guest's Engine API", answers, stepMs);
+    if (this.#qemu.exitCode !== null) {
       throw new Error(`the guest stopped:\n${this.#console}`);
     }
   }

@@ -87,7 +87,7 @@ export async function must(
 const pauseMsMin = 50;
 const pauseMsMax = 750;
 
-/** Polls `look` until it returns a non-null value. The timeout error describes what was awaited. */
+/** Polls `look` until it returns neither null nor false. The timeout error says what was awaited. */
 export async function until<T>(
   what: string,
   look: () => Promise<T | null>,
@@ -99,7 +99,7 @@ export async function until<T>(
     const lookedAt = performance.now();
     try {
       const found = await look();
-      if (found !== null) return found;
+      if (found !== null && found !== false) return found;
     } catch (error) {
       last = String(error);
     }

@@ -71,14 +71,14 @@ export async function settleServices(
   node: LoneNode,
   placeholders: Map<string, string>,
 ): Promise<boolean> {
-  const look = async (): Promise<boolean | null> => {
+  const look = async () => {
     const services = await node.get<Service[]>("/services");
     const tasks = await node.get<Task[]>("/tasks");
     for (const { ID, Spec } of services) placeholders.set(ID, `<service ${Spec.Name}>`);
     const states = services.map((service) => serviceState(service, tasks));
-    return states.includes("busy") ? null : !states.includes("failed");
+    return states.includes("busy") ? null : states;
   };
-  return await until("the services to converge", look, settleMsMax);
+  return !(await until("the services to converge", look, settleMsMax)).includes("failed");
 }
 
 export function addId(placeholders: Map<string, string>, id: string, name: string): void {
