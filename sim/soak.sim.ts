@@ -35,3 +35,15 @@ test.each([24, 9, 13])("the edits of seed %i break no promise", async (seed) => 
   expect(result.steps).toHaveLength(simulatedEdits.countMax);
   expect(result.counts.rows).toBeGreaterThan(0);
 });
+
+test.each([{ focus: "images", seed: 1, verb: "prune-node" }] as const)(
+  "the theme $focus breaks no promise on nodes with image stores, and gives the same run twice",
+  async ({ focus, seed, verb }) => {
+    const run = () =>
+      runSimulatedEpisode({ seed, focus, steps: { ...simulatedSteps, countMax: 10 } });
+    const result = await run();
+    expect(describeFailure(result, `script/soak --simulator --focus ${focus}`)).toBe("");
+    expect(result.steps.map((step) => step.verb)).toContain(verb);
+    expect(await run()).toEqual(result);
+  },
+);

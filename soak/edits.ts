@@ -24,9 +24,12 @@ export const allThemes = [
   "releases",
   "projects",
   "previews",
+  "images",
   "edits",
 ] as const;
 export type Theme = (typeof allThemes)[number];
+/** The themes that need image stores. Simulated nodes have them only if one of these is in focus. */
+export const imageThemes: readonly Theme[] = ["images", "projects"];
 
 export interface EditContext {
   readonly random: SimRandom;

@@ -4,7 +4,7 @@
  */
 import { createRandom, type SimRandom } from "../sim/random.ts";
 import { startClients, startEditClients } from "./clients.ts";
-import { allThemes, type Theme } from "./edits.ts";
+import { allThemes, imageThemes, type Theme } from "./edits.ts";
 import { removeEverything, setUp, tearDown } from "./household.ts";
 import { noteAuditLog } from "./judges/writers.ts";
 import { Operator, StepSkipped } from "./operator.ts";
@@ -79,7 +79,7 @@ export class Episode {
     // Leaving themes out lets the others meet more often than they would among all verbs.
     // Later themes have their own generator, so that a seed draws the same with and without them.
     const isDrawn = (theme: Theme) =>
-      (["projects", "previews"].includes(theme)
+      ([...imageThemes, "previews"].includes(theme)
         ? createRandom(options.seed, theme)
         : this.#random
       ).chance(600);
@@ -90,6 +90,7 @@ export class Episode {
             (theme) => theme !== "edits" && (isDrawn(theme) || theme === options.focus),
           ),
     );
+    if (!site.hasImages) for (const theme of imageThemes) themes.delete(theme);
     if (site.isSimulated || site.isEarlierBuild) themes.delete("projects");
     if (site.isEarlierBuild) themes.delete("previews");
     // An earlier build may accept the labels of routes without serving them.

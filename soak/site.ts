@@ -96,8 +96,10 @@ export interface HostIds {
 }
 
 export interface Site {
-  /** Simulated nodes have no containers, images or certificates. */
+  /** Simulated nodes have no containers or certificates. */
   readonly isSimulated: boolean;
+  /** False if the nodes have no image stores, and can run every image. */
+  readonly hasImages: boolean;
   /** True if the programs are those of an earlier commit, which lack some commands. */
   readonly isEarlierBuild: boolean;
   readonly managers: readonly string[];

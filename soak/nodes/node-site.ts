@@ -79,6 +79,7 @@ const rebootMark = "/run/reboot-ordered";
 
 export class NodeSite implements Site {
   readonly isSimulated = false;
+  readonly hasImages = true;
   readonly isEarlierBuild: boolean;
   readonly managers: string[];
   readonly workers: string[];

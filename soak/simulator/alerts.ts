@@ -11,6 +11,8 @@ import type { Inbox } from "../inbox.ts";
 
 export class SimAlerts implements NodeAlerts {
   readonly send: Send;
+  /** Starts the notifier of a new manager, or stops it at a demotion. */
+  readonly follow: Machine["onManager"];
   readonly #machine: Machine;
   #notifier: Notifier | null = null;
   #outageFile: OutageRecord | null = null;
@@ -30,7 +32,7 @@ export class SimAlerts implements NodeAlerts {
     };
     const ids = random.fork(`alerts of ${machine.host}`);
     let abort = new AbortController();
-    machine.onManager = (manager, process) => {
+    this.follow = (manager, process) => {
       abort.abort();
       if (manager === null) return;
       const { store, raft } = manager;

@@ -1,4 +1,4 @@
-/** Runs the production `shoal` command in simulated time. It also stands in for the Docker CLI. */
+/** Runs the production `shoal` command in simulated time. */
 import type { Agent } from "node:http";
 import { syncBuiltinESMExports } from "node:module";
 import { Readable, Writable } from "node:stream";
@@ -8,6 +8,7 @@ import { EngineClient } from "../../src/cli/client.ts";
 import { runShoal } from "../../src/cli/program.ts";
 import { errorMessage } from "../../src/lib/errors.ts";
 import { type Call, type Outcome, timedOutCode } from "../site.ts";
+import { findDockerCommand } from "./docker.ts";
 
 const host = "unix:///simulated";
 
@@ -75,19 +76,12 @@ export class CommandRunner {
     signal: AbortSignal,
     hasWritten: () => boolean,
   ): Promise<Outcome> {
-    const [kind = "", verb, ...names] = args;
-    if ((kind === "secret" && verb !== "update") || kind === "config") {
-      const client = createClient(agent);
-      try {
-        if (verb === "create")
-          await client.json("POST", `/${kind}s/create`, {
-            body: { Name: names[0], Data: btoa(input) },
-          });
-        else for (const name of names) await client.json("DELETE", `/${kind}s/${name}`);
-        return { code: 0, out: "", err: "" };
-      } catch (error) {
-        return { code: 1, out: "", err: errorMessage(error) };
-      }
+    const dockerCommand = findDockerCommand(args);
+    if (dockerCommand !== null) {
+      return await dockerCommand(createClient(agent), input).then(
+        () => ({ code: 0, out: "", err: "" }),
+        (error: unknown) => ({ code: 1, out: "", err: errorMessage(error) }),
+      );
     }
     const texts = { out: "", err: "" };
     let preamble = "";

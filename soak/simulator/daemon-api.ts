@@ -27,6 +27,7 @@ import { createConnection } from "./connection.ts";
 import { listImageVolumes } from "./containers.ts";
 import { createMembership } from "./membership.ts";
 import type { SimNode } from "./node.ts";
+import { partly } from "./partly.ts";
 import type { SimRepository } from "./repository.ts";
 
 export interface ApiOptions {
@@ -34,14 +35,6 @@ export interface ApiOptions {
   readonly node: SimNode;
   readonly repository: SimRepository;
   readonly findNode: (id: string) => SimNode | undefined;
-}
-
-/** Returns an object whose methods, apart from the given ones, fail as not simulated. */
-function partly<T extends object>(known: object = {}): T {
-  const refuse = (key: string | symbol) => () => {
-    throw failure("not-implemented", `a simulated node does not have the operation ${String(key)}`);
-  };
-  return new Proxy(known, { get: (target, key) => Reflect.get(target, key) ?? refuse(key) }) as T;
 }
 
 /** The objects of a kind that a simulated node does not have. */
@@ -52,7 +45,7 @@ const nothing = {
 
 const toDigest = (text: string) => `sha256:${createHash("sha256").update(text).digest("hex")}`;
 
-/** Every simulated node has every image, also those with the files of a project. */
+/** A node without an image store has every image, also those with the files of a project. */
 const findLocal: Backend["registry"]["findLocal"] = async (name) => ({
   descriptor: { mediaType: "", digest: toDigest(name), size: 0 },
   platforms: [],
@@ -141,6 +134,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
       dashboard: partly(),
       audit: partly({ write: () => {} }),
       listRetainedImages: async () => new Set(),
+      ...node.images?.backend,
       ...rows,
       sourceImages: partly({ find: findSources }),
       swarm: {
@@ -159,7 +153,12 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
   return {
     ...create({}),
     taskContainers: partly({ find: async () => null }),
-    access: new AccessControl({ swarm, clock, createBackend: create }),
+    access: new AccessControl({
+      swarm,
+      clock,
+      createBackend: create,
+      ...(node.images && { imageHost: node.images.host }),
+    }),
   };
 }
 

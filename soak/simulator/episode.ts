@@ -3,6 +3,7 @@ import { Cluster } from "../../sim/cluster.ts";
 import { generateMix } from "../../sim/fault-mix.ts";
 import { createRandom } from "../../sim/random.ts";
 import { Violation } from "../../sim/world.ts";
+import { imageThemes } from "../edits.ts";
 import { Episode, type EpisodeOptions, type EpisodeResult } from "../episode.ts";
 import { generalize } from "../operator.ts";
 import { BrokenPromise } from "../promises.ts";
@@ -20,7 +21,10 @@ export async function runSimulatedEpisode(options: EpisodeOptions): Promise<Epis
     return episode.run();
   };
   try {
-    return await runOnSimulatedSite(options.seed, work, options.onLine);
+    return await runOnSimulatedSite(options.seed, work, {
+      onLine: options.onLine,
+      hasImages: imageThemes.some((theme) => theme === options.focus),
+    });
   } catch (error) {
     const [episode] = started;
     if (!(error instanceof Violation) || episode === undefined) throw error;
@@ -32,7 +36,7 @@ export async function runSimulatedEpisode(options: EpisodeOptions): Promise<Epis
 export async function runOnSimulatedSite<T>(
   seed: number,
   work: (site: Site) => Promise<T>,
-  onLine?: (line: string) => void,
+  { onLine, hasImages = false }: Pick<EpisodeOptions, "onLine"> & { hasImages?: boolean } = {},
 ): Promise<T> {
   const random = createRandom(seed, "soak");
   const mix = {
@@ -49,7 +53,7 @@ export async function runOnSimulatedSite<T>(
     cluster.world.trace = (atMs, label) =>
       label.startsWith("index") && onLine(`#   ${atMs} ms, ${label}`);
   }
-  const site = new SimulatedSite(cluster);
+  const site = new SimulatedSite(cluster, hasImages);
   const onUncaught = (error: unknown) =>
     cluster.world.fail(`uncaught exception: ${error instanceof Error ? error.stack : error}`);
   process.on("uncaughtException", onUncaught).on("unhandledRejection", onUncaught);

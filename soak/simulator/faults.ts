@@ -1,5 +1,6 @@
-/** The faults of `shoal machine fault` that the simulator can cause. */
+/** The faults that the simulator can cause. Most are those of `shoal machine fault`. */
 import type { Cluster } from "../../sim/cluster.ts";
+import { present } from "../../src/lib/assert.ts";
 import type { SimNode } from "./node.ts";
 
 /** Injects a fault, and returns the function that heals it. */
@@ -48,4 +49,15 @@ export const simulatedFaults: Readonly<Record<string, Injector>> = {
   },
   "clock +5m": shiftClock(300_000),
   "clock -1h": shiftClock(-3_600_000),
+};
+
+/** The faults of a node that has an image store. */
+export const imageFaults: Readonly<Record<string, Injector>> = {
+  "low-disk"({ images }) {
+    const store = present(images, "an image store");
+    store.isDiskLow = true;
+    return () => {
+      store.isDiskLow = false;
+    };
+  },
 };

@@ -1,5 +1,6 @@
 /** A simulated machine whose tasks behave like the soak's application, nodes/server.c. */
 
+import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
 import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
@@ -21,6 +22,7 @@ import { SimAlerts } from "./alerts.ts";
 import { SimContainers } from "./containers.ts";
 import { SimDatabase } from "./database.ts";
 import { SimHost } from "./host.ts";
+import { SimImages } from "./images.ts";
 import { SimProxy } from "./proxy.ts";
 import type { Files, SimRepository } from "./repository.ts";
 import { openStackHost } from "./stack-host.ts";
@@ -42,6 +44,16 @@ const readVariable = ({ spec }: AssignedTask, name: string) =>
 
 const listens = (task: AssignedTask) => [undefined, "errors"].includes(readVariable(task, "FLAW"));
 
+export interface NodeEnvironment {
+  readonly cluster: Cluster;
+  readonly repository: SimRepository;
+  readonly findNode: (id: string) => SimNode | undefined;
+  readonly listNodes: () => readonly SimNode[];
+  readonly inbox: Inbox;
+  /** The directory for the nodes' image stores. If it is null, every node has every image. */
+  readonly imageRoot: string | null;
+}
+
 export class SimNode {
   readonly name: string;
   readonly machine: Machine;
@@ -51,17 +63,13 @@ export class SimNode {
   readonly proxy: SimProxy = new SimProxy();
   readonly alerts: SimAlerts;
   readonly host: SimHost = new SimHost();
+  readonly images: SimImages | null;
   readonly #cluster: Cluster;
   readonly #apps = new Map<string, App>();
   readonly #containers: SimContainers;
 
-  constructor(
-    cluster: Cluster,
-    machine: Machine,
-    repository: SimRepository,
-    findNode: (id: string) => SimNode | undefined,
-    inbox: Inbox,
-  ) {
+  constructor(machine: Machine, environment: NodeEnvironment) {
+    const { cluster, repository, findNode, listNodes, inbox, imageRoot } = environment;
     this.name = machine.host;
     this.machine = machine;
     this.#cluster = cluster;
@@ -77,6 +85,22 @@ export class SimNode {
         ? other.alerts
         : null;
     });
+    this.images =
+      imageRoot === null
+        ? null
+        : new SimImages(
+            {
+              cluster,
+              node: this,
+              listNodes,
+              random: cluster.random.fork(`images of ${this.name}`),
+            },
+            join(imageRoot, this.name),
+          );
+    machine.onManager = (manager, process) => {
+      this.alerts.follow(manager, process);
+      void this.images?.follow(manager?.manager ?? null, process);
+    };
     const random = cluster.random.fork(`volumes of ${machine.host}`);
     const rebooter = new Rebooter(this.host, silentLog, () => machine.agent?.describe());
     machine.describeBoot = () => rebooter.describe();
@@ -99,6 +123,7 @@ export class SimNode {
       volumeHost: openVolumeHost({
         volumes: this.volumes,
         admission: this.#containers.admission,
+        images: this.images?.forVolumes,
         repository,
         random,
         clock: cluster.world.clock(process),
@@ -181,10 +206,16 @@ export class SimNode {
     const { world } = this.#cluster;
     const containers = this.#containers;
     containers.restartDaemon();
+    this.images?.start(process);
+    const remove = (taskId: string) => {
+      containers.remove(taskId);
+      this.images?.release(taskId);
+    };
     const later = (work: () => void, owner: Process | null) =>
       world.schedule(world.after(startMs), `${this.name}:app`, work, owner);
     return {
       ...executor,
+      fetch: this.images?.fetchForTask ?? executor.fetch,
       prepare: async (task, signal) => {
         if (task.spec.container.image === images.missing)
           throw failure("not-found", `No such image: ${images.missing}`);
@@ -192,18 +223,19 @@ export class SimNode {
       },
       create: async (task, networking, files) => {
         await containers.create(task);
+        this.images?.claim(task);
         if (!this.#apps.has(task.id)) this.#apps.set(task.id, { task, files: null });
         return await executor.create(task, networking, files);
       },
       // The engine discards a container that has never started when its task is shut down.
       shutdown: async (taskId, ...rest) => {
         const exit = await executor.shutdown(taskId, ...rest);
-        if (exit === null) containers.remove(taskId);
+        if (exit === null) remove(taskId);
         return exit;
       },
       remove: async (taskId, ...rest) => {
         await executor.remove(taskId, ...rest);
-        containers.remove(taskId);
+        remove(taskId);
       },
       watchReadiness: async (taskId, _probe, onChange, signal) => {
         const { task } = this.#apps.get(taskId) ?? {};

@@ -38,12 +38,14 @@ import type {
   Table,
   Visit,
 } from "../site.ts";
+import { images } from "../stack-file.ts";
 import { listBackends } from "./backends.ts";
 import { CommandRunner, createClient } from "./commands.ts";
 import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
-import { simulatedFaults } from "./faults.ts";
+import { imageFaults, simulatedFaults } from "./faults.ts";
 import { SimNode } from "./node.ts";
 import { SimRepository } from "./repository.ts";
+import { simulateRuntime } from "./runtime.ts";
 
 const readMsMax = 10_000;
 const stopMsMax = 30_000;
@@ -59,7 +61,8 @@ export class SimulatedSite implements Site {
   readonly isEarlierBuild = false;
   readonly managers: string[];
   readonly workers: string[];
-  readonly faults: readonly Fault[] = Object.keys(simulatedFaults);
+  readonly hasImages: boolean;
+  readonly faults: readonly Fault[];
   readonly inbox: Inbox = new Inbox(() => this.now());
   readonly receiverUrl = "http://receiver.test";
   readonly journal: JournalEntry[] = [];
@@ -76,9 +79,15 @@ export class SimulatedSite implements Site {
   #openRequestCount = 0;
   #turn = 0;
   #projectsDirectory: string | null = null;
+  readonly #imageRoot: string | null;
+  readonly #restoreRuntime: () => void;
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, hasImages: boolean) {
     this.#cluster = cluster;
+    this.hasImages = hasImages;
+    this.faults = Object.keys({ ...simulatedFaults, ...(hasImages && imageFaults) });
+    this.#imageRoot = hasImages ? mkdtempSync(join(tmpdir(), "shoal-soak-images-")) : null;
+    this.#restoreRuntime = hasImages ? simulateRuntime(cluster.world) : () => {};
     this.#repository = new SimRepository(cluster.random.fork("repository"));
     const names = cluster.machines.map((machine) => this.#addNode(machine));
     this.managers = names.slice(0, cluster.mix.managers);
@@ -95,12 +104,21 @@ export class SimulatedSite implements Site {
   }
 
   async close(): Promise<void> {
-    if (this.#projectsDirectory !== null) rmSync(this.#projectsDirectory, { recursive: true });
+    this.#restoreRuntime();
+    for (const directory of [this.#projectsDirectory, this.#imageRoot])
+      if (directory !== null) rmSync(directory, { recursive: true });
     await Promise.all([...this.#apis.values()].map((api) => api.close()));
   }
 
   #addNode(machine: Machine): string {
-    const node = new SimNode(this.#cluster, machine, this.#repository, this.#findById, this.inbox);
+    const node = new SimNode(machine, {
+      cluster: this.#cluster,
+      repository: this.#repository,
+      findNode: this.#findById,
+      listNodes: () => this.#nodes,
+      inbox: this.inbox,
+      imageRoot: this.#imageRoot,
+    });
     machine.executor.onStart = (taskId) => node.start(taskId, this.journal);
     machine.executor.onComplete = (taskId) => node.complete(taskId, this.journal);
     this.#nodes.push(node);
@@ -210,10 +228,12 @@ export class SimulatedSite implements Site {
     return result;
   }
 
-  /** Every simulated node has the images. */
-  async loadImages(): Promise<void> {}
+  async loadImages(names: readonly string[], node: string = this.managers[0] ?? ""): Promise<void> {
+    for (const name of names) await this.#node(node).images?.load(name);
+  }
 
   async prepare(): Promise<string> {
+    await this.loadImages([images.server, images.job]);
     return "RESTIC_REPOSITORY=/repository\nRESTIC_PASSWORD=password\n";
   }
 
@@ -354,7 +374,7 @@ export class SimulatedSite implements Site {
   }
 
   async inject(name: string, fault: Fault): Promise<void> {
-    const inject = present(simulatedFaults[fault], `the fault ${fault}`);
+    const inject = present(simulatedFaults[fault] ?? imageFaults[fault], `the fault ${fault}`);
     this.#healers.set(name, inject(this.#node(name), this.#cluster));
   }
 

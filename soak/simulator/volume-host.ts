@@ -18,6 +18,7 @@ import type { SimVolumes } from "./volumes.ts";
 export interface VolumeHostOptions {
   readonly volumes: SimVolumes;
   readonly admission: VolumeAdmission;
+  readonly images: VolumeHost["images"];
   readonly repository: SimRepository;
   readonly clock: Clock;
   readonly random: SimRandom;
@@ -36,7 +37,7 @@ const passMsMax = 2_500;
 const readAttemptsMax = 8;
 
 export function openVolumeHost(options: VolumeHostOptions): VolumeHost {
-  const { volumes, repository, clock, random } = options;
+  const { volumes, images, repository, clock, random } = options;
   const step = async <T>(work: () => T, durationMsMax = stepMsMax, signal?: AbortSignal) => {
     await new Promise<void>((resolve) =>
       clock.wakeAt(after(clock.now(), random.between(1, durationMsMax)), resolve),
@@ -125,6 +126,7 @@ export function openVolumeHost(options: VolumeHostOptions): VolumeHost {
   );
   return {
     backups,
+    ...(images && { images }),
     async inventory() {
       const uses = await survey.describeAll();
       const records = list();
@@ -152,6 +154,9 @@ export function openVolumeHost(options: VolumeHostOptions): VolumeHost {
         const { snapshot } = present(restore, "the source of a restore");
         store(assignment, await step(() => repository.read(snapshot), passMsMax, signal));
       } else {
+        if (images !== undefined && !isFinal)
+          for (const pull of assignment.images)
+            await images.fetch(pull, assignment.volumeId, signal);
         const files = await read(assignment, transferId, isFinal, signal);
         onProgress({ pass: 1, bytes: measureFiles(files) });
         if (isFinal) store(assignment, files);

@@ -76,15 +76,14 @@ const doctor: Verb = {
 
 const pruneNode: Verb = {
   name: "prune-node",
-  theme: "chores",
-  needsRealNodes: true,
+  theme: "images",
   weight: (situation) => when(isDeployed(situation) && !situation.operator.isDisturbed, 5),
   async run({ operator, random }) {
     const kind = random.pick([
       "system prune --all",
       "system prune --all --volumes",
       "image prune --all",
-      "container prune",
+      ...(operator.site.isSimulated ? [] : ["container prune"]),
     ]);
     // A prune on a manager removes the swarm's unused networks, as in Docker.
     const filter = kind.startsWith("system") ? " --filter label!=keep" : "";
@@ -102,8 +101,7 @@ const pruneNode: Verb = {
 
 const pruneSwarm: Verb = {
   name: "prune-swarm",
-  theme: "chores",
-  needsRealNodes: true,
+  theme: "images",
   weight: (situation) => when(isDeployed(situation), atRest(situation, 2)),
   async run(first) {
     const { operator } = await settled(first);

@@ -20,8 +20,7 @@ const spellings = [
 
 const archiveImage: Verb = {
   name: "archive-image",
-  theme: "chores",
-  needsRealNodes: true,
+  theme: "images",
   weight: ({ operator }) => when(!operator.isDisturbed, 1),
   async run({ operator, random }) {
     const { add, tag, load, remove } = random.pick(spellings);
@@ -29,7 +28,7 @@ const archiveImage: Verb = {
     const must = (line: string) => outputOf(operator, "root", line, options);
     const [draft, final] = [`${registry}/tool:draft`, `${registry}/tool:final`];
     const inspect = (image: string) => `shoal image inspect --format {{.Id}} ${image}`;
-    const archive = operator.site.provideFile("The saved image replaces this file.");
+    const archive = operator.site.provideFile(`The saved image ${random.id()} replaces this file.`);
     await must(`${add} ${operator.site.provideFile(emptyArchive)} ${draft}`);
     const id = await must(inspect(draft));
     await must(`${tag} ${draft} ${final}`);
