@@ -3,9 +3,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { until } from "../lib/command.ts";
 import { HttpSites } from "../lib/http-site.ts";
+import { fastPolicy } from "../lib/swarm.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
-const swarm = testSwarm("errors", 1, 0);
+const swarm = testSwarm("errors", 1, 0, ...fastPolicy);
 const sites = new HttpSites(swarm);
 const { services } = sites;
 

@@ -7,6 +7,7 @@ import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { copyFile, mkdir, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { policySpeedVariable } from "../../src/daemon/policy-speed.ts";
 import { getReachableAddress } from "../../src/tools/machine/behind.ts";
 import { bridgeName, netnsFile, switchName } from "../../src/tools/machine/netns/network.ts";
 import { MachineStore } from "../../src/tools/machine/store.ts";
@@ -33,6 +34,12 @@ function findFreeSubnet(): string {
   }
   throw new Error("no free subnet in 10.77.0.0/16; remove the machines of earlier test runs");
 }
+
+/**
+ * Flags for `make` that shorten the waits on `policyClock` (src/lib/clock.ts) to a tenth. Heartbeats,
+ * elections, leases and the durations that users set keep their length.
+ */
+export const fastPolicy: readonly string[] = ["--engine-env", `${policySpeedVariable}=10`];
 
 /** What another process needs in order to use an existing swarm. */
 export interface SwarmPlace {

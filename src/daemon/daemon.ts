@@ -89,6 +89,7 @@ import { removeLeftoverMesh } from "./open-mesh.ts";
 import { openRegistry } from "./open-registry.ts";
 import { openSwarmBackups } from "./open-swarm-backups.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
+import { applyPolicySpeed } from "./policy-speed.ts";
 import { serveUsedImages } from "./retained-images.ts";
 
 export interface Daemon {
@@ -120,7 +121,7 @@ export async function startDaemon(
   await makeDirectories(dataRoot, 0o710);
   const unlock = await lockDirectory(dataRoot);
   const [nodeClock, stopRefills, engineId, host] = await Promise.all([
-    openNodeClock(dataRoot, systemClock, log),
+    openNodeClock(dataRoot, applyPolicySpeed(systemClock, process.env), log),
     keepSpareFiles(dataRoot, systemClock),
     loadEngineId(dataRoot),
     hostInfo(dataRoot, config.coreBinary),

@@ -23,6 +23,8 @@ export interface Clock {
   wakeAt(at: InstantMs, callback: () => void): () => void;
   /** A monotonic clock, because timeouts must not change when the wall clock is set. Absent if `now` never jumps. */
   readonly monotonic?: Clock;
+  /** On a monotonic clock, a faster one for `policyClock`. It is absent outside tests. */
+  readonly policy?: Clock;
   /** Returns why the time may be wrong, or null. Absent if the clock is always trusted. */
   readonly findDoubt?: () => ClockDoubt | null;
   /** The same clock without a jump that the other nodes dispute. */
@@ -50,6 +52,25 @@ export function isTrusted(clock: Pick<Clock, "findDoubt">): boolean {
  */
 export function monotonic(clock: Clock): Clock {
   return clock.monotonic ?? clock;
+}
+
+/**
+ * Returns a monotonic clock for the waits that only keep a node calm, which tests may speed up. Never
+ * use it for a wait that safety depends on, that a user sets or that a message states.
+ */
+export function policyClock(clock: Clock): Clock {
+  return monotonic(clock).policy ?? monotonic(clock);
+}
+
+/** Returns the same clock, with a `policyClock` that runs `speed` times as fast. */
+export function withPolicySpeed(clock: Clock, speed: number): Clock {
+  const steady = monotonic(clock);
+  const policy: Clock = {
+    now: () => (steady.now() * speed) as InstantMs,
+    wakeAt: (at, callback) => steady.wakeAt(Math.ceil(at / speed) as InstantMs, callback),
+  };
+  const { now, wakeAt } = steady;
+  return { ...clock, monotonic: { now: now.bind(steady), wakeAt: wakeAt.bind(steady), policy } };
 }
 
 /** Returns the clock for decisions and timestamps that concern the whole swarm. */

@@ -1,7 +1,7 @@
 /** Tests whether the data root accepts a small synchronous write, and how long that takes. */
 import { constants, open } from "node:fs/promises";
 import { join } from "node:path";
-import type { Clock } from "../../lib/clock.ts";
+import { type Clock, policyClock } from "../../lib/clock.ts";
 import { type ProbeResult, slowWriteMs, verySlowWriteMs } from "./assess.ts";
 
 const intervalMs = 10_000;
@@ -36,7 +36,7 @@ export class DiskProbe {
   /** Ticks are counted instead of time, so that a host that was suspended does not blame its disk. */
   tick(tickMs: number): void {
     if (this.#running !== null) this.#pendingMs += tickMs;
-    else if (this.#clock.now() >= this.#nextAt) void this.run();
+    else if (policyClock(this.#clock).now() >= this.#nextAt) void this.run();
   }
 
   /** At most one write is in progress, so a hung disk holds only one thread. It never rejects. */
@@ -60,7 +60,7 @@ export class DiskProbe {
       this.#slow = { durationMs, until: now + slowHoldMs };
     }
     const isSuspicious = this.#errorCode !== null || durationMs >= slowWriteMs;
-    this.#nextAt = isSuspicious ? 0 : now + intervalMs;
+    this.#nextAt = isSuspicious ? 0 : policyClock(this.#clock).now() + intervalMs;
     this.#pendingMs = 0;
     this.#running = null;
   }

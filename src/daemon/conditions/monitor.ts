@@ -2,7 +2,7 @@
 
 import { pollFileSystem } from "../../io/host/load.ts";
 import { listHungMounts } from "../../io/user-paths/user-paths.ts";
-import { after, type Clock, monotonic, wakeAligned } from "../../lib/clock.ts";
+import { after, type Clock, monotonic, policyClock, wakeAligned } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { describeClockDoubt } from "../../model/clock-doubt.ts";
@@ -168,6 +168,7 @@ export class ConditionMonitor implements ConditionSource {
         ...findings.map((finding) => this.#withFiller(this.#withCause(finding))),
         ...this.#finders.flatMap((find) => find()),
       ],
+      policyClock(this.#clock).now(),
       this.#clock.now(),
     );
     const conditions = this.current();
@@ -193,7 +194,8 @@ export class ConditionMonitor implements ConditionSource {
     if (find === undefined) return finding;
     const entry = this.#causes.get(finding.kind) ?? { text: null, searchAt: 0 };
     this.#causes.set(finding.kind, entry);
-    if (this.#clock.now() >= entry.searchAt) {
+    const clock = policyClock(this.#clock);
+    if (clock.now() >= entry.searchAt) {
       entry.searchAt = Number.POSITIVE_INFINITY;
       void find()
         .catch((error: unknown) => {
@@ -202,7 +204,7 @@ export class ConditionMonitor implements ConditionSource {
         })
         .then((text) => {
           entry.text = text?.slice(0, 300) ?? null;
-          entry.searchAt = this.#clock.now() + causeRefreshMs;
+          entry.searchAt = clock.now() + causeRefreshMs;
         });
     }
     return entry.text === null ? finding : { ...finding, cause: entry.text };

@@ -25,25 +25,25 @@ export class ConditionTracker {
     return this.#conditions;
   }
 
-  /** `now` is monotonic. */
-  update(findings: readonly Finding[], now: number): void {
+  /** Both times are monotonic. Onsets use `steadyNow`, because they outlast wrong measurements. */
+  update(findings: readonly Finding[], now: number, steadyNow: number = now): void {
     const found = new Map(findings.map((finding) => [subjectOf(finding), finding]));
     for (const [subject, { shown, confirmedAt }] of this.#tracked) {
       const hasEnded = shown === null || now - confirmedAt >= recoveryMs;
       if (!found.has(subject) && hasEnded) this.#tracked.delete(subject);
     }
-    for (const [subject, finding] of found) this.#note(subject, finding, now);
+    for (const [subject, finding] of found) this.#note(subject, finding, now, steadyNow);
     const next = [...this.#tracked.values()].flatMap(({ shown }) => shown ?? []);
     const isSame = JSON.stringify(next) === JSON.stringify(this.#conditions);
     if (!isSame) this.#conditions = next;
   }
 
-  #note(subject: string, { onsetMs, ...condition }: Finding, now: number): void {
-    const fresh = { firstSeenAt: now, confirmedAt: now, shown: null, shownAt: now };
+  #note(subject: string, { onsetMs, ...condition }: Finding, now: number, steadyNow: number): void {
+    const fresh = { firstSeenAt: steadyNow, confirmedAt: now, shown: null, shownAt: now };
     const entry: Tracked = this.#tracked.get(subject) ?? fresh;
     this.#tracked.set(subject, entry);
     const { shown } = entry;
-    if (shown === null && now - entry.firstSeenAt < onsetMs) return;
+    if (shown === null && steadyNow - entry.firstSeenAt < onsetMs) return;
     const change = shown === null ? 1 : strength(condition) - strength(shown);
     if (change < 0 && now - entry.confirmedAt < recoveryMs) return;
     entry.confirmedAt = now;

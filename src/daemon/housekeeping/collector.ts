@@ -1,5 +1,5 @@
 /** Decides when a node collects garbage, and removes it until the disk has enough free space. */
-import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
+import { after, type Clock, type InstantMs, policyClock } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
@@ -47,7 +47,7 @@ export class GarbageCollector {
 
   constructor(options: CollectorOptions) {
     this.#options = options;
-    this.#clock = monotonic(options.clock);
+    this.#clock = policyClock(options.clock);
   }
 
   start(): void {

@@ -1,5 +1,5 @@
 /** Names the largest use of the node's disk, for the warnings about a disk that is low or full. */
-import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic, policyClock } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { type DiskUsage, describeLargestUse } from "../../model/disk-usage.ts";
@@ -18,17 +18,17 @@ export function createLargestDiskUse(
   log: Log,
   describe: (usage: DiskUsage) => string | null = describeLargestUse,
 ): () => Promise<string | null> {
-  const clock = monotonic(wallClock);
+  const [clock, cacheClock] = [monotonic(wallClock), policyClock(wallClock)];
   let cached: { readonly phrase: string | null; readonly until: InstantMs } | null = null;
   return async () => {
     const startedAt = clock.now();
-    if (cached !== null && startedAt < cached.until) return cached.phrase;
+    if (cached !== null && cacheClock.now() < cached.until) return cached.phrase;
     const phrase = await measure().then(describe, (error: unknown) => {
       log.warn({ error: errorMessage(error) }, "measuring the disk failed");
       return null;
     });
     const cacheMs = Math.max(cacheMsMin, pauseFactor * (clock.now() - startedAt));
-    cached = { phrase, until: after(clock.now(), cacheMs) };
+    cached = { phrase, until: after(cacheClock.now(), cacheMs) };
     return phrase;
   };
 }

@@ -3,7 +3,7 @@
  * verdict on updates that replace tasks. A row is written only when one of these changes.
  */
 
-import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic, policyClock } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { trafficHoldMs } from "../../../manager/common/limits.ts";
@@ -80,7 +80,8 @@ interface ServiceWatch {
 
 export class HttpErrorWatch implements SessionPart {
   readonly #context: SessionContext;
-  readonly #elapsed: Clock;
+  /** The clock of the routes' spells of errors. */
+  readonly #spellClock: Clock;
   readonly #startedAt: InstantMs;
   readonly #services = new Map<string, ServiceWatch>();
   /** The IDs of the services that have failing routes. */
@@ -89,7 +90,7 @@ export class HttpErrorWatch implements SessionPart {
 
   constructor(context: SessionContext) {
     this.#context = context;
-    this.#elapsed = monotonic(context.clock);
+    this.#spellClock = policyClock(context.clock);
     this.#startedAt = context.clock.now();
   }
 
@@ -108,7 +109,7 @@ export class HttpErrorWatch implements SessionPart {
         this.#context.writer.write(`http-election/${id}`, write, () => {});
       }
       for (const { route, requests, errors, ...origin } of failingRoutes) {
-        const spell = beginSpell(this.#elapsed.now());
+        const spell = beginSpell(this.#spellClock.now());
         const trouble = { spell, origin, failure: { requests, errors } };
         this.#getWatch(id).routes.set(route, { workedAt: null, trouble });
         this.#sweepLater(id);
@@ -201,7 +202,7 @@ export class HttpErrorWatch implements SessionPart {
     if (!routes.has(route) && !hasRoute(service, route)) return;
     const watch = routes.get(route) ?? { workedAt: null, trouble: null };
     routes.set(route, watch);
-    const [now, at] = [this.#context.clock.now(), this.#elapsed.now()];
+    const [now, at] = [this.#context.clock.now(), this.#spellClock.now()];
     if (watch.trouble === null && !isCalm(added)) {
       const onset = { now, workedAt: watch.workedAt, watchedSince: this.#startedAt };
       const deployment = findSuspectedDeployment(view, service, onset);
@@ -242,7 +243,7 @@ export class HttpErrorWatch implements SessionPart {
     const before = newShare > 0 ? (update?.trial ?? null) : null;
     const seen = {
       ...added,
-      at: this.#elapsed.now(),
+      at: monotonic(this.#context.clock).now(),
       newShare,
       isExcused,
       isStrict: isAtomicUpdate(service),
@@ -282,7 +283,7 @@ export class HttpErrorWatch implements SessionPart {
 
   #sweepLater(id: string): void {
     this.#failingIds.add(id);
-    this.#cancelSweep ??= this.#elapsed.wakeAt(after(this.#elapsed.now(), sweepMs), () => {
+    this.#cancelSweep ??= this.#spellClock.wakeAt(after(this.#spellClock.now(), sweepMs), () => {
       this.#cancelSweep = null;
       this.#sweep();
     });
@@ -295,7 +296,7 @@ export class HttpErrorWatch implements SessionPart {
       const service = this.#context.store.view().table("services").get(id);
       if (service === undefined) continue;
       for (const watch of this.#getWatch(id).routes.values()) {
-        if (watch.trouble && hasEnded(watch.trouble.spell, this.#elapsed.now()))
+        if (watch.trouble && hasEnded(watch.trouble.spell, this.#spellClock.now()))
           watch.trouble = null;
         if (watch.trouble?.failure) this.#sweepLater(id);
       }
