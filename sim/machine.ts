@@ -49,7 +49,7 @@ export interface MachineOptions {
 }
 
 /** The parts of a node that the agent acts through. */
-export type NodeParts = Pick<AgentOptions, "executor" | "networks"> & FeatureHosts;
+export type NodeParts = Pick<AgentOptions, "executor" | "networks" | "load"> & FeatureHosts;
 
 /** The swarm membership that the daemon persists across restarts. */
 interface SavedMembership {
@@ -283,10 +283,11 @@ export class Machine {
         backends.applied(nodeId, taskIds),
       ),
     };
-    const { executor, networks, ...hosts } = this.adaptParts(parts, process);
+    const { executor, networks, load, ...hosts } = this.adaptParts(parts, process);
     const agent = createAgent({
       executor,
       networks,
+      ...(load && { load }),
       createParts: (context) => createAgentParts(hosts, context),
       nodeId,
       clusterAddress: () => this.clusterAddress,

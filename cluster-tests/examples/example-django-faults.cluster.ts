@@ -1,7 +1,6 @@
 /**
- * Interrupts each kind of release of examples/django, while customers place orders. It needs
- * `script/test --long`. The cases are independent, so Vitest's `-t` can select some by name, such as
- * `-t "good, power cut"` or `-t "Ctrl-C"`.
+ * Interrupts releases of examples/django with each kind of fault, while customers place orders. It
+ * needs `script/test --long`. sim/release-faults.sim.ts has every kind of release in every phase.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -13,13 +12,11 @@ import { parse, stringify } from "yaml";
 import { isLong, until } from "../lib/command.ts";
 import { hasDjango } from "../lib/example-images.ts";
 import { pidsOf } from "../lib/kill.ts";
-import { selectCases } from "../lib/matrix.ts";
 import { hasPostgres } from "../lib/postgres-image.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 import { causes, deploymentMsMax, type ReleaseKind, Shop } from "./django-shop.ts";
 
-type Kind = ReleaseKind | "rollback";
-type Phase = "images" | "backup" | "steps" | "update" | "return";
+type Phase = "backup" | "steps" | "return";
 type Fault = "power cut of the leader" | "loss of the step's node" | "Ctrl-C";
 
 interface Revision {
@@ -28,25 +25,12 @@ interface Revision {
   readonly Rollout?: { readonly Phase: string; readonly Message: string };
 }
 
-const phasesByKind: Readonly<Record<Kind, readonly Phase[]>> = {
-  good: ["images", "backup", "steps", "update"],
-  "failed migration": ["images", "backup", "steps", "return"],
-  "crashing worker": ["images", "backup", "steps", "update", "return"],
-  "status 500": ["images", "backup", "steps", "update", "return"],
-  rollback: ["return"],
-};
-
-const cases = selectCases(
-  (Object.keys(phasesByKind) as Kind[]).flatMap((kind) => {
-    const faults: (readonly [Fault, Phase])[] = [
-      ...phasesByKind[kind].map((phase) => ["power cut of the leader", phase] as const),
-      ["Ctrl-C", kind === "rollback" ? "return" : "steps"],
-      ...(kind === "rollback" ? [] : [["loss of the step's node", "steps"] as const]),
-    ];
-    return faults.map(([fault, phase]) => ({ kind, fault, phase, isShort: false }));
-  }),
-  ({ kind, fault, phase }) => [kind, fault, phase],
-);
+const cases: readonly { kind: ReleaseKind; fault: Fault; phase: Phase }[] = [
+  { kind: "good", fault: "power cut of the leader", phase: "backup" },
+  { kind: "crashing worker", fault: "power cut of the leader", phase: "return" },
+  { kind: "good", fault: "loss of the step's node", phase: "steps" },
+  { kind: "failed migration", fault: "Ctrl-C", phase: "steps" },
+];
 
 /** The proxies may send requests to the tasks of a dead node for this long. */
 const detectionMsMax = 10_000;
@@ -73,14 +57,11 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
   }
 
   /** Returns true once the command that follows revision `before` is in this phase. */
-  async function isInPhase(phase: Phase, kind: Kind, release: string, before: number) {
+  async function isInPhase(phase: Phase, release: string, before: number) {
     const revisions = await readRevisions(before);
-    if (phase === "return") return revisions.length === (kind === "rollback" ? 1 : 2);
+    if (phase === "return") return revisions.length === 2;
     if (revisions[0]?.Rollout?.Phase !== phase) return false;
-    if (phase === "steps") return shop.stepRuns.includes(release);
-    if (phase !== "update") return true;
-    const tasks = await shop.liveTasks("shop_web");
-    return tasks.some(({ Spec }) => Spec.ContainerSpec.Image.split("@")[0] === `shop:${release}`);
+    return phase !== "steps" || shop.stepRuns.includes(release);
   }
 
   async function findStepNode(): Promise<string | null> {
@@ -105,16 +86,14 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
   }, 300_000);
   afterAll(() => shop.close());
 
-  for (const { kind, fault, phase, isSelected } of cases) {
-    test.runIf(isSelected)(`${kind}, ${fault} in the phase ${phase}`, async () => {
+  for (const { kind, fault, phase } of cases) {
+    test(`${kind}, ${fault} in the phase ${phase}`, async () => {
       const leader = (await swarm.leader(shop.manager)) ?? "";
       const follower = swarm.managers.find((name) => name !== leader) ?? "";
       // The client and its image stay on a node that survives.
       shop.manager = fault === "loss of the step's node" ? leader : follower;
-      const release = await shop.build(kind === "rollback" ? "good" : kind);
+      const release = await shop.build(kind);
       const deploy = ["deploy", "--atomic", "--wait", "-c", "stack.yml", "shop"];
-      if (kind === "rollback")
-        await shop.expectExit(0, `TAG=${release} shoal stack ${deploy.join(" ")}`);
       if (phase === "backup") deploy.push("--backup");
 
       // The leader keeps its tasks but does not get the step, so that each fault hits only one of them.
@@ -141,11 +120,8 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
         (name) => shop.addresses.get(name) ?? "",
       );
       const failures = await shop.orders.during(survivors, async () => {
-        const client = startClient(
-          release,
-          kind === "rollback" ? ["rollback", "--wait", "shop"] : deploy,
-        );
-        const hasArrived = async () => (await isInPhase(phase, kind, release, before)) || null;
+        const client = startClient(release, deploy);
+        const hasArrived = async () => (await isInPhase(phase, release, before)) || null;
         await until(`the phase ${phase}`, hasArrived, 90_000);
         if (fault === "Ctrl-C") {
           client.child.kill("SIGINT");
@@ -167,13 +143,13 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
         const result = await client.result;
         output = result.output;
         if (fault !== "Ctrl-C") {
-          expect(result.code, output).toBe(isAccepted || kind === "rollback" ? 0 : 1);
+          expect(result.code, output).toBe(isAccepted ? 0 : 1);
         }
         await until(
           "the last revision to be deployed",
           async () => {
             const revisions = await readRevisions(before);
-            const count = isAccepted || kind === "rollback" ? 1 : 2;
+            const count = isAccepted ? 1 : 2;
             if (revisions.length === count && revisions.at(-1)?.Outcome === "deployed") return true;
             throw new Error(JSON.stringify(revisions));
           },
@@ -182,15 +158,13 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
       });
 
       if (fault === "loss of the step's node") expect(output).toContain("outcome unknown");
-      else if (kind !== "good" && kind !== "rollback") {
+      else if (kind !== "good") {
         const [failed] = await readRevisions(before);
         expect(failed?.Rollout?.Phase).toBe("failed");
         if (fault !== "Ctrl-C") expect(output).toMatch(causes[kind]);
       }
       const unexplained = failures.filter(
-        ({ sentAt, endedAt, reason }) =>
-          !(endedAt >= lostAt && sentAt <= lostAt + detectionMsMax) &&
-          !(kind === "status 500" && reason === "Error: status 500"),
+        ({ sentAt, endedAt }) => !(endedAt >= lostAt && sentAt <= lostAt + detectionMsMax),
       );
       expect(unexplained, `the node was lost at ${lostAt}\n${output}`).toEqual([]);
       const expectGoodRelease = () => shop.expectRelease(goodRelease).then(() => true);

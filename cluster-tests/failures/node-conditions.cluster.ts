@@ -1,32 +1,49 @@
 /**
- * Gives each node of a swarm each condition, under HTTP load and while an update runs. The short
- * form has one manager and one worker, and gives the worker the conditions that are quick to cause.
- * In the long form, three managers and two workers each keep each condition for two minutes.
- * A sample gives each condition to one node, for 20 seconds.
+ * Causes each condition on a real node, under HTTP load and while an update runs. The short form has
+ * one manager and one worker, and the conditions that are quick to cause. The long form has three
+ * managers and two workers, and keeps each condition for two minutes, or for 20 seconds in a sample.
+ * sim/node-conditions.sim.ts gives each condition to a leader, a follower and a worker.
  */
 import { copyFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { isLong, must, until } from "../lib/command.ts";
-import { isSampled, selectCases } from "../lib/matrix.ts";
+import { isSampled } from "../lib/matrix.ts";
 import { SickSwarm } from "../lib/sick-swarm.ts";
-import { webCommand } from "../lib/swarm.ts";
+import { fastPolicy, webCommand } from "../lib/swarm.ts";
 import { Visitors } from "../lib/visitors.ts";
 
 const holdSeconds = Number(process.env["SHOAL_CONDITION_SECONDS"] ?? (isSampled ? 20 : 120));
 const holdMs = isLong ? holdSeconds * 1_000 : 0;
 const port = 8040;
 const replicas = isLong ? 5 : 2;
+/** `node` is the sick machine's index in the long form, in which the first three are managers. */
 const cases = [
-  { kind: "disk-full", fault: ["full-disk"], cause: /largest use is files that do not belong/ },
-  { kind: "inodes", fault: ["no-inodes"], cause: /inodes free.*files that do not belong/ },
-  { kind: "read-only-disk", fault: ["read-only-disk"], cause: /read-only file system/ },
-  { kind: "slow-disk", fault: ["slow-disk"], cause: /takes \d+ s or longer/ },
-  { kind: "memory-pressure", fault: ["memory-pressure"], cause: /processes outside containers/ },
-  { kind: "process-ids", fault: ["no-pids"], cause: /\d+ of \d+ process IDs are free/ },
-  { kind: "clock-offset", fault: ["clock", "+3h"], cause: /3 hours ahead of the other nodes/ },
+  {
+    kind: "disk-full",
+    node: 0,
+    fault: ["full-disk"],
+    cause: /largest use is files that do not belong/,
+  },
+  { kind: "inodes", node: 3, fault: ["no-inodes"], cause: /inodes free.*files that do not belong/ },
+  { kind: "read-only-disk", node: 1, fault: ["read-only-disk"], cause: /read-only file system/ },
+  { kind: "slow-disk", node: 4, fault: ["slow-disk"], cause: /takes \d+ s or longer/ },
+  {
+    kind: "memory-pressure",
+    node: 3,
+    fault: ["memory-pressure"],
+    cause: /processes outside containers/,
+  },
+  { kind: "process-ids", node: 4, fault: ["no-pids"], cause: /\d+ of \d+ process IDs are free/ },
+  {
+    kind: "clock-offset",
+    node: 2,
+    fault: ["clock", "+3h"],
+    cause: /3 hours ahead of the other nodes/,
+  },
 ];
+const shortKinds = ["disk-full", "process-ids"];
 
 const swarm = isLong ? new SickSwarm("sick", 3, 2) : new SickSwarm("sick", 1, 1);
 
@@ -38,6 +55,7 @@ beforeAll(async () => {
     "1g",
     "--engine-opt",
     "metrics-addr=:9323",
+    ...fastPolicy,
     ...(isLong ? ["--fake-clock"] : []),
   );
   await swarm.loadBusybox();
@@ -63,19 +81,9 @@ test("a command on a node without inodes says that the disk is full", async () =
   }
 });
 
-const matrix = cases.flatMap((one) =>
-  (isLong ? swarm.machines : swarm.workers).map((sick) => ({
-    ...one,
-    sick,
-    isShort: !isLong && (one.kind === "disk-full" || one.kind === "process-ids"),
-  })),
-);
-
-for (const { kind, fault, cause, sick, isSelected } of selectCases(matrix, (one) => [
-  one.kind,
-  one.sick,
-])) {
-  test.runIf(isSelected)(
+for (const { kind, fault, cause, node } of cases) {
+  const sick = (isLong ? swarm.machines[node] : swarm.workers[0]) ?? "";
+  test.runIf(isLong || shortKinds.includes(kind))(
     `with ${kind} on ${sick}, an update completes, a killed task is replaced, and docker info names the cause`,
     { timeout: holdMs + 240_000 },
     () =>

@@ -1,48 +1,47 @@
 /**
- * Breaks a node, a daemon, a copy program, a disk or the link in each phase of a move and of a
- * standby update. Afterward, the service runs again without an operator, exactly one copy is writable,
- * and it has every acknowledged write. `script/test --long` runs all combinations.
+ * Causes each kind of real fault once during a move or a standby update. Afterward, the service runs
+ * again without an operator, exactly one copy is writable, and it has every acknowledged write.
+ * sim/volumes/volume-faults.sim.ts has the combinations of faults and phases.
  */
 import { existsSync } from "node:fs";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { must, run, until } from "../lib/command.ts";
+import {
+  downtimeSecondsMax,
+  expectFailure,
+  hasEitherOutcome,
+  type MovePhase,
+  type VolumeFault,
+} from "../../sim/volumes/move-faults.ts";
+import { isLong, must, run, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";
-import { selectCases } from "../lib/matrix.ts";
 import { buildPassGate, PassGate } from "../lib/pass-gate.ts";
 import { Services } from "../lib/services.ts";
 import { Swarm } from "../lib/swarm.ts";
 
-const programFaults = ["source program is killed", "target program is killed"];
-const linkFaults = ["link is cut", "source daemon restarts", "target daemon restarts"];
-const nodeFaults = [
-  "source dies",
-  "target dies",
-  "leader dies",
-  "target is full",
-  "source is full",
+/** `isSlow` marks the cases that need `script/test --long`. */
+const moveCases: readonly { phase: MovePhase; fault: VolumeFault; isSlow?: true }[] = [
+  { phase: "last-pass", fault: "target dies" },
+  { phase: "last-pass", fault: "target is full" },
+  { phase: "last-pass", fault: "link is cut" },
+  { phase: "activating", fault: "operator cancels" },
+  { phase: "copying", fault: "source program is killed", isSlow: true },
+  { phase: "copying", fault: "source daemon restarts", isSlow: true },
+  { phase: "last-pass", fault: "target program is killed", isSlow: true },
+  // The source writes its seal in this phase, and the target renames its copy in the next one.
+  { phase: "stopping", fault: "source is full", isSlow: true },
+  { phase: "activating", fault: "target is full", isSlow: true },
+  { phase: "activating", fault: "target daemon restarts", isSlow: true },
 ];
-const moveFaults = {
-  copying: [...nodeFaults, ...linkFaults, ...programFaults],
-  stopping: [...nodeFaults, ...linkFaults],
-  "last-pass": [...nodeFaults, ...linkFaults, ...programFaults],
-  activating: [...nodeFaults, ...linkFaults, "operator cancels"],
-};
-const standbyFaults = {
-  live: [...linkFaults, ...programFaults],
-  paused: [...linkFaults, ...programFaults],
-};
-const shortForm = [
-  ...["last-pass/target dies", "stopping/leader dies", "last-pass/target is full"],
-  ...["last-pass/link is cut", "activating/operator cancels", "paused/source program is killed"],
+/** Only a real node pauses its containers, and each of these faults ends the pause in another way. */
+const standbyCases: readonly { fault: VolumeFault; isSlow?: true }[] = [
+  { fault: "source program is killed" },
+  { fault: "link is cut", isSlow: true },
+  { fault: "source daemon restarts", isSlow: true },
 ];
-type Phase = keyof typeof moveFaults;
 type Roles = Awaited<ReturnType<typeof findRoles>>;
-
-/** The downtime limit, in seconds. A silent link is noticed before it, and a blocked activation is not. */
-const limitOf = (phase: Phase) => (phase === "activating" ? 15 : 40);
 
 const swarm = new Swarm("vflt", 3, 0);
 const volumes = new ManagedVolumes(swarm);
@@ -88,9 +87,9 @@ async function findRoles() {
 }
 
 /** Starts a writer on the source, and a gate in its volume. */
-async function startWriter(roles: Roles, fault: string, ...labels: readonly string[]) {
+async function startWriter(roles: Roles, ...labels: readonly string[]) {
   const name = `data${++caseCount}`;
-  volumes.manager = fault === "leader dies" ? roles.source : roles.leader;
+  volumes.manager = roles.leader;
   const services = new Services(swarm, volumes.manager);
   await swarm.docker(roles.source, "volume", "create", "--label", "shoal.volume=follow", name);
   await volumes.until(name, ({ State }) => State === "ready");
@@ -107,7 +106,7 @@ async function startWriter(roles: Roles, fault: string, ...labels: readonly stri
 }
 
 async function holdMoveIn(
-  phase: Phase,
+  phase: MovePhase,
   name: string,
   target: string,
   gate: PassGate,
@@ -127,7 +126,11 @@ async function holdMoveIn(
 }
 
 /** Causes a fault, and returns the function that repairs it. */
-async function inject(fault: string, roles: Roles, name: string): Promise<() => Promise<unknown>> {
+async function inject(
+  fault: VolumeFault,
+  roles: Roles,
+  name: string,
+): Promise<() => Promise<unknown>> {
   const victim = roles[fault.split(" ")[0] as keyof Roles];
   if (fault === "link is cut") {
     await swarm.machine("fault", "--between", `${roles.source},${roles.target}`, "partition");
@@ -175,36 +178,12 @@ async function checkRows(name: string, holder: string): Promise<void> {
   expect(stored).toEqual(expect.arrayContaining([...acknowledged]));
 }
 
-function listCases<P extends string>(faults: Record<P, readonly string[]>) {
-  const cases = (Object.keys(faults) as P[])
-    .flatMap((phase) => faults[phase].map((fault) => ({ phase, fault })))
-    .map(({ phase, fault }) => ({
-      phase,
-      fault,
-      isShort: shortForm.includes(`${phase}/${fault}`),
-    }));
-  return selectCases(cases, ({ phase, fault }) => [phase, fault]);
-}
-
-/** Returns the pattern of the reason for which the move fails, or null if it must succeed. */
-function expectFailure(phase: Phase, fault: string): RegExp | null {
-  if (fault === "leader dies" || fault === "source is full") return null;
-  if (phase === "activating") {
-    if (fault === "source dies" || fault === "target is full") return null;
-    return /is down|is disconnected|was canceled|was not activated: container/;
-  }
-  if (fault === "target is full") return /no space left/i;
-  // The live passes begin again after an interruption.
-  if (phase === "copying" && /restarts|source program/.test(fault)) return null;
-  return /is down|connect|has not responded for 20s|it was killed/;
-}
-
-for (const { phase, fault, isSelected } of listCases(moveFaults)) {
-  test.runIf(isSelected)(`${fault} in the phase ${phase}`, { timeout: 180_000 }, async () => {
+for (const { phase, fault, isSlow } of moveCases) {
+  test.runIf(isLong || !isSlow)(`${fault} in the phase ${phase}`, async () => {
     const roles = await findRoles();
     const { source, target } = roles;
-    const limit = `shoal.volume.max-downtime=${limitOf(phase)}s`;
-    const { name, services, gate } = await startWriter(roles, fault, limit);
+    const limit = `shoal.volume.max-downtime=${downtimeSecondsMax(phase)}s`;
+    const { name, services, gate } = await startWriter(roles, limit);
     await holdMoveIn(phase, name, target, gate);
     const repair = await inject(fault, roles, name);
     await Promise.all([gate.close(), rm(stopGate, { force: true })]);
@@ -217,15 +196,15 @@ for (const { phase, fault, isSelected } of listCases(moveFaults)) {
       ({ Transfer, State }) => Transfer === null && State !== "activating",
       120_000,
     );
-    // A daemon may be back before the leader has missed it.
-    const mayEitherHappen = fault.endsWith("restarts") && phase !== "activating";
-    if (!mayEitherHappen) expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
+    if (!hasEitherOutcome(phase, fault))
+      expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
     // A cancellation is recorded, but it is no failure that needs an explanation.
     if (fault === "operator cancels") expect(ended.Failures.at(-1)?.Reason).toBe("it was canceled");
     else if (ended.Node === source)
       expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
-    for (const { Seconds } of ended.Pauses ?? []) expect(Seconds).toBeLessThan(limitOf(phase) + 10);
-    const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");
+    for (const { Seconds } of ended.Pauses ?? [])
+      expect(Seconds).toBeLessThan(downtimeSecondsMax(phase) + 10);
+    const needsRepair = fault.endsWith("full");
     if (needsRepair) await repair();
     await services.placedOn(name, [ended.Node], 60_000);
     await checkRows(name, ended.Node);
@@ -244,48 +223,43 @@ for (const { phase, fault, isSelected } of listCases(moveFaults)) {
   });
 }
 
-for (const { phase, fault, isSelected } of listCases(standbyFaults)) {
-  test.runIf(isSelected)(
-    `${fault} while a standby update is ${phase}`,
-    { timeout: 180_000 },
-    async () => {
-      const roles = await findRoles();
-      const { source, target } = roles;
-      const { name, services, gate } = await startWriter(roles, fault, "shoal.volume.standby=5s");
-      const [task] = await services.settled(name, 1);
-      const isPaused = async () =>
-        (await services.containers(source)).some(({ State }) => State === "paused");
-      await gate.holdWhen(async () => (await isPaused()) === (phase === "paused"));
-      const repair = await inject(fault, roles, name);
-      // A cut link must end the pause even if the pass hangs too.
-      if (phase === "live") await gate.close();
-      await until("the task to be resumed", async () => !(await isPaused()) || null, 35_000);
-      await gate.close();
-      await checkRows(name, source);
-      if (!fault.endsWith("restarts")) {
-        await volumes.until(name, ({ Notice }) =>
-          /was not updated: .*(connect|responded|killed)/.test(Notice),
-        );
-      }
-      await repair();
+for (const { fault, isSlow } of standbyCases) {
+  test.runIf(isLong || !isSlow)(`${fault} while a standby update is paused`, async () => {
+    const roles = await findRoles();
+    const { source, target } = roles;
+    const { name, services, gate } = await startWriter(roles, "shoal.volume.standby=5s");
+    const [task] = await services.settled(name, 1);
+    const isPaused = async () =>
+      (await services.containers(source)).some(({ State }) => State === "paused");
+    await gate.holdWhen(isPaused);
+    const repair = await inject(fault, roles, name);
+    // A cut link must end the pause even if the pass hangs too.
+    await until("the task to be resumed", async () => !(await isPaused()) || null, 35_000);
+    await gate.close();
+    await checkRows(name, source);
+    if (!fault.endsWith("restarts")) {
+      await volumes.until(name, ({ Notice }) =>
+        /was not updated: .*(connect|responded|killed)/.test(Notice),
+      );
+    }
+    await repair();
 
-      const acknowledged = await readLines(join(shared, name));
-      const repairedAt = Date.now();
-      const updated = await volumes.until(
-        name,
-        ({ Standby }) => Date.parse(Standby?.TakenAt ?? "") > repairedAt,
-        90_000,
-      );
-      expect(updated.Pauses?.at(-1)?.Cause).toBe("standby");
-      // Earlier cases have left copies too, so the directories are selected by their records.
-      const records = `grep -lw ${name} ${volumes.directory(target)}/.copies/*/volume.json`;
-      const copies = `for record in $(${records}); do cat $(dirname $record)/_data/rows; done`;
-      expect((await must("sh", ["-c", copies])).split("\n")).toEqual(
-        expect.arrayContaining([...acknowledged]),
-      );
-      expect((await services.settled(name, 1))[0]?.ID).toBe(task?.ID);
-      await services.remove(name);
-      await volumes.shoal("volume", "forget", name);
-    },
-  );
+    const acknowledged = await readLines(join(shared, name));
+    const repairedAt = Date.now();
+    const updated = await volumes.until(
+      name,
+      ({ Standby }) => Date.parse(Standby?.TakenAt ?? "") > repairedAt,
+      90_000,
+    );
+    expect(updated.Pauses?.at(-1)?.Cause).toBe("standby");
+    // Earlier cases have left copies too, so the directories are selected by their records.
+    const records = `grep -lw ${name} ${volumes.directory(target)}/.copies/*/volume.json`;
+    const copies = `for record in $(${records}); do cat $(dirname $record)/_data/rows; done`;
+    expect((await must("sh", ["-c", copies])).split("\n")).toEqual(
+      expect.arrayContaining([...acknowledged]),
+    );
+    expect((await services.settled(name, 1))[0]?.ID).toBe(task?.ID);
+    await services.remove(name);
+    await volumes.shoal("volume", "forget", name);
+  });
 }

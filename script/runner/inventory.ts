@@ -8,7 +8,7 @@ import { findShareOfCommit } from "./rotation.ts";
 import { bootsGuests, type Kind, type TestFile } from "./tiers.ts";
 
 const listingMsMax = 120_000;
-const longTestWords = /\b(isLong|selectCases|isFullSize|SHOAL_LONG_TESTS"\])/;
+const longTestWords = /\b(isLong|isFullSize|SHOAL_LONG_TESTS"\])/;
 const parents = ["src", "src/features", "src/tools", "cluster-tests", "native/crates"];
 
 export function readInventory(): Inventory {

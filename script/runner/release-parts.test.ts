@@ -59,7 +59,7 @@ test("an upgrade is tested from each release that RELEASES.md lists", () => {
 });
 
 test("the report names each skipped test, and a failure before the pass", () => {
-  const skips = [{ name: "moves a database", reason: "sample" } as const];
+  const skips = [{ name: "moves a database", reason: "inapplicable" } as const];
   const result = { file: "a.cluster.ts", seconds: 1, passed: 1, failures: [], skips };
   const { summary } = judge([result], { isStrict: true, excuses: [] });
   const attempt = { seconds: 90, seed: 7, commit: "0123456789", log: "" };
@@ -67,7 +67,7 @@ test("the report names each skipped test, and a failure before the pass", () => 
   expect(reportPart("data", attempts, `output\n${summary}`).split("\n")).toEqual([
     "data: FAILED after 2 min at commit 01234567, with the seed 7",
     "data: passed in 2 min at commit 01234567, with the seed 7",
-    "  Skipped because the sample of this seed leaves them out (1):",
+    "  Skipped because they do not apply to this implementation or client (1):",
     "    a.cluster.ts",
     "      moves a database",
     "",

@@ -19,8 +19,7 @@ test.each([
 
 test.each([
   ["isLong", "short", "long"],
-  ["isSelected", "short", "long"],
-  ["isSelected", "sample", "sample"],
+  ["isLong || !isSlow", "short", "long"],
   ["isLong && hasPostgres", "long", "missing"],
   ["isLong && hasPostgres", "sample", "missing"],
   ["!hasEngineApi", "short", "data"],
@@ -30,7 +29,6 @@ test.each([
   ["not applicable: it keeps nothing on disk", "short", "inapplicable"],
   ["isLong", "long", "unknown"],
   ["isLong", "sample", "unknown"],
-  ["isSelected", "long", "unknown"],
   ['process.env["SHOAL_LONG_TESTS"] === "1"', "long", "unknown"],
   ["!isRoot", "short", "unknown"],
   ["missing !== null", "short", "unknown"],

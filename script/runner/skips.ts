@@ -5,7 +5,6 @@
 
 export const skipReasons = {
   long: "they run only with `script/test --long`",
-  sample: "the sample of this seed leaves them out",
   variable: "they run only if an environment variable asks for it",
   data: "the test data in ../shared (SHOAL_SHARED) is missing",
   inapplicable: "they do not apply to this implementation or client",
@@ -17,14 +16,14 @@ export const skipReasons = {
 /** `unknown`, such as for a missing root user or core, always fails the run. */
 export type SkipReason = keyof typeof skipReasons;
 
-/** Which of the slow tests run: none, a sample of their matrices, or all. */
+/** Which of the slow tests run: none, all with less data, or all at full size. */
 export type Depth = "short" | "sample" | "long";
 
 type Rule = readonly [SkipReason, RegExp];
 
 const rulesByDepth: Readonly<Record<Depth, readonly Rule[]>> = {
-  short: [["long", /\b(isLong|isSelected)\b|SHOAL_LONG_TESTS/]],
-  sample: [["sample", /^isSelected$/]],
+  short: [["long", /\bisLong\b|SHOAL_LONG_TESTS/]],
+  sample: [],
   long: [],
 };
 

@@ -32,11 +32,17 @@ export async function runSimulatedEpisode(options: EpisodeOptions): Promise<Epis
   }
 }
 
+interface SiteOptions extends Pick<EpisodeOptions, "onLine"> {
+  readonly hasImages?: boolean;
+  /** Changes the machines before their daemons start. */
+  readonly prepare?: (cluster: Cluster) => void;
+}
+
 /** Runs `work` on a new swarm, and advances the simulated time until it ends. */
 export async function runOnSimulatedSite<T>(
   seed: number,
-  work: (site: Site) => Promise<T>,
-  { onLine, hasImages = false }: Pick<EpisodeOptions, "onLine"> & { hasImages?: boolean } = {},
+  work: (site: Site, cluster: Cluster) => Promise<T>,
+  { onLine, hasImages = false, prepare }: SiteOptions = {},
 ): Promise<T> {
   const random = createRandom(seed, "soak");
   const mix = {
@@ -54,6 +60,7 @@ export async function runOnSimulatedSite<T>(
       label.startsWith("index") && onLine(`#   ${atMs} ms, ${label}`);
   }
   const site = new SimulatedSite(cluster, hasImages);
+  prepare?.(cluster);
   const onUncaught = (error: unknown) =>
     cluster.world.fail(`uncaught exception: ${error instanceof Error ? error.stack : error}`);
   process.on("uncaughtException", onUncaught).on("unhandledRejection", onUncaught);
@@ -62,7 +69,7 @@ export async function runOnSimulatedSite<T>(
     let isOver = false;
     const result = site
       .sleep(0)
-      .then(() => work(site))
+      .then(() => work(site, cluster))
       .finally(() => {
         isOver = true;
       });
