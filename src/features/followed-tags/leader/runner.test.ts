@@ -27,6 +27,7 @@ class Swarm extends ReleaseFixture {
   /** Null makes lookups fail. */
   tag: string | null = "a";
   readonly lookups: TagRequest[] = [];
+  readonly loggedWarnings: object[] = [];
 
   constructor() {
     super();
@@ -69,7 +70,7 @@ class Swarm extends ReleaseFixture {
       localNetworks: { all: () => [] } as unknown as LocalNetworks,
       clock,
       random: createTestRandom(7),
-      log: silentLog,
+      log: { ...silentLog, warn: (fields) => void this.loggedWarnings.push(fields) },
       signal: term.signal,
     });
   }
@@ -180,6 +181,15 @@ test("the followers of a stack move together, with their steps, and keep their s
   // A publisher may also move the tag back.
   await swarm.publish("a");
   expect(swarm.images("st_worker")).toEqual([image("a")]);
+});
+
+test("a move is recorded with the digest that it has replaced", async () => {
+  const swarm = await deployed();
+  await swarm.pass(1);
+  swarm.tag = "b";
+  await swarm.pass(12);
+  expect(swarm.loggedWarnings).toEqual([]);
+  expect(swarm.service("st_web").followedTag?.move).toEqual({ from: digest("a"), to: digest("b") });
 });
 
 test("a digest that fails is undone and never retried, and the next one is deployed", async () => {

@@ -162,7 +162,8 @@ async function deploy(
   const specs = plan(first);
   if (specs.length === 0) return;
   requireIdle(first);
-  const findRow = ({ name }: ServiceSpec) => findStackService(first, null, name) ?? [];
+  // A view cannot be read after the next write.
+  const rows = specs.flatMap(({ name }) => findStackService(first, null, name) ?? []);
   const deployer = createDeployer(options);
   if (stack === null || listStackRevisions(first, stack).length === 0) {
     // The group is atomic, so the followers move together.
@@ -185,7 +186,7 @@ async function deploy(
     const atomic = { wantsBackup: false };
     await deployer.deploy(stack, select, { ifUnchanged: null, message, atomic });
   }
-  moved.push(...specs.flatMap(findRow));
+  moved.push(...rows);
 }
 
 function toStep(spec: ServiceSpec) {
