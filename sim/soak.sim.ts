@@ -36,7 +36,10 @@ test.each([24, 9, 13])("the edits of seed %i break no promise", async (seed) => 
   expect(result.counts.rows).toBeGreaterThan(0);
 });
 
-test.each([{ focus: "images", seed: 1, verb: "prune-node" }] as const)(
+test.each([
+  { focus: "images", seed: 1, verb: "prune-node" },
+  { focus: "projects", seed: 2, verb: "edit-project" },
+] as const)(
   "the theme $focus breaks no promise on nodes with image stores, and gives the same run twice",
   async ({ focus, seed, verb }) => {
     const run = () =>

@@ -1,5 +1,5 @@
 /** Decides which kind of episode a seed gets. */
-import { allThemes, type Theme } from "./edits.ts";
+import type { Theme } from "./edits.ts";
 import type { EpisodeOptions } from "./episode.ts";
 
 /** One in this many episodes ends with a disaster. It shares no divisor with the number of disasters. */
@@ -7,9 +7,6 @@ const disasterInterval = 5;
 const stepsBeforeDisaster = 4;
 /** Without a focus, one in this many episodes has the theme `edits`. None of them is due for a disaster. */
 const editsInterval = 10;
-
-/** The themes that do not need real nodes. */
-export const simulatedThemes: readonly Theme[] = allThemes.filter((theme) => theme !== "projects");
 
 export interface Wishes {
   readonly focus?: Theme | undefined;

@@ -91,8 +91,8 @@ export class Episode {
           ),
     );
     if (!site.hasImages) for (const theme of imageThemes) themes.delete(theme);
-    if (site.isSimulated || site.isEarlierBuild) themes.delete("projects");
-    if (site.isEarlierBuild) themes.delete("previews");
+    if (site.isEarlierBuild)
+      for (const theme of ["projects", "previews"] as const) themes.delete(theme);
     // An earlier build may accept the labels of routes without serving them.
     if (site.isEarlierBuild && options.focus !== "routes") themes.delete("routes");
     this.#stepBeganAt = site.now();

@@ -7,7 +7,7 @@ import { hasPostgres } from "../cluster-tests/lib/postgres-image.ts";
 import { runMain } from "../cluster-tests/lib/run-main.ts";
 import { allThemes } from "./edits.ts";
 import { type EpisodeOptions, type EpisodeResult, parseSteps, type Step } from "./episode.ts";
-import { planEpisode, simulatedThemes } from "./episode-plan.ts";
+import { planEpisode } from "./episode-plan.ts";
 import { NodeSoak } from "./nodes/soak.ts";
 import { describeFailure, Tally } from "./report.ts";
 import { shrink } from "./shrink.ts";
@@ -74,8 +74,6 @@ function readOptions() {
     throw new Error(`--focus must be one of ${allThemes.join(", ")}, not "${values.focus}"`);
   if (focus === "edits" && values.disasters)
     throw new Error("--focus edits cannot be used with --disasters");
-  if (focus !== undefined && values.simulator && !simulatedThemes.includes(focus))
-    throw new Error(`--focus ${focus} cannot be used with --simulator`);
   if (focus === "projects" && values.build)
     throw new Error("--focus projects cannot be used with --build");
   return {

@@ -1,6 +1,7 @@
 /** Names the simulators, and says how to repeat one run of them. */
+
+import { allThemes } from "../../soak/edits.ts";
 import type { Step } from "../../soak/episode.ts";
-import { simulatedThemes } from "../../soak/episode-plan.ts";
 import { scenarios } from "../scenarios/all.ts";
 import { formatSimCommand, type Reduction } from "./reduction.ts";
 
@@ -9,7 +10,7 @@ export const groups: Readonly<Record<string, readonly string[]>> = {
   raft: ["raft"],
   scenarios: scenarios.map(({ name }) => name),
   soak: ["soak"],
-  themes: [...simulatedThemes, "disasters"].map((theme) => `soak-${theme}`),
+  themes: [...allThemes, "disasters"].map((theme) => `soak-${theme}`),
   predictions: ["predictions"],
 };
 

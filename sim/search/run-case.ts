@@ -1,6 +1,8 @@
 /** Runs one case in any of the simulators. */
+
+import { allThemes } from "../../soak/edits.ts";
 import { formatSteps, parseSteps } from "../../soak/episode.ts";
-import { planEpisode, simulatedThemes } from "../../soak/episode-plan.ts";
+import { planEpisode } from "../../soak/episode-plan.ts";
 import { generalize } from "../../soak/operator.ts";
 import {
   runSimulatedEpisode,
@@ -55,7 +57,7 @@ async function runScenario(one: Case): Promise<Failure | null> {
 }
 
 async function runSoak(one: Case): Promise<Failure | null> {
-  const focus = simulatedThemes.find((theme) => one.simulator === `soak-${theme}`);
+  const focus = allThemes.find((theme) => one.simulator === `soak-${theme}`);
   const wishes = { focus, disasters: one.simulator === "soak-disasters", canEdit: true };
   const plan = planEpisode(one.seed, wishes, { edits: simulatedEdits, others: simulatedSteps });
   const { broken, steps, transcript } = await runSimulatedEpisode(

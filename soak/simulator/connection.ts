@@ -36,8 +36,11 @@ class ConnectionEnd extends Duplex {
     process.nextTick(() => peer?.push(chunk));
   }
 
-  // The agent calls these methods of a socket.
+  // The agent and the client call these methods of a socket.
   setKeepAlive(): void {}
+  setNoDelay(): this {
+    return this;
+  }
   setTimeout(): void {}
   ref(): void {}
   unref(): void {}

@@ -23,6 +23,7 @@ import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
 import { uncoveredServiceWarnings } from "../../src/manager/user-namespace-warnings.ts";
 import type { SwarmNode } from "../../src/membership/swarm-node.ts";
+import { createBuildHost } from "./builds.ts";
 import { createConnection } from "./connection.ts";
 import { listImageVolumes } from "./containers.ts";
 import { createMembership } from "./membership.ts";
@@ -100,6 +101,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
     logs: partly(),
     userListener: partly(),
     alerts: node.alerts,
+    ...(node.images && { buildHost: createBuildHost(node.images, clock) }),
     localNetworks: partly({ all: () => [], listTaskNetworks: async () => [] }),
     listSnapshots: async ({ id }, { volumeName }, operation) =>
       dial(id, operation) && repository.list(volumeName),
@@ -136,7 +138,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
       listRetainedImages: async () => new Set(),
       ...node.images?.backend,
       ...rows,
-      sourceImages: partly({ find: findSources }),
+      sourceImages: node.images === null ? partly({ find: findSources }) : rows.sourceImages,
       swarm: {
         ...rows.swarm,
         // The daemon would open real connections to the other managers.
@@ -180,6 +182,14 @@ export class DaemonApi {
       if (/\/(tasks|services)\/[^/]+\/logs\?/.test(request.url ?? "")) return void response.end();
       api.handle(request, response, this.#callers.get(request.socket) ?? { kind: "unix-socket" });
     });
+    // The API takes over only connections that it has read from the start, so it gets the request again.
+    this.#server.on("upgrade", ({ method, url, headers }, socket, head) => {
+      const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+      socket.unshift(
+        Buffer.concat([Buffer.from(`${method} ${url} HTTP/1.1\r\n${lines.join("")}\r\n`), head]),
+      );
+      api.serveConnection(socket, this.#callers.get(socket) ?? { kind: "unix-socket" });
+    });
     this.close = () => api.close();
   }
 
@@ -204,6 +214,7 @@ export class DaemonApi {
       };
       onWait(1);
       request.once("response", end).once("error", end);
+      request.once("upgrade", (_response, socket) => socket.once("close", end));
       addRequest(request, options);
     };
     return agent;

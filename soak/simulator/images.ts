@@ -19,7 +19,8 @@ import {
   openImageDaemon,
 } from "./image-daemon.ts";
 import { type PeerEnvironment, requireManager } from "./image-peers.ts";
-import { createArchive } from "./layers.ts";
+import { createArchive, readLayers, type Tree } from "./layers.ts";
+import { createTagFollower, type ManagerListener } from "./leader-work.ts";
 import { following, partly } from "./partly.ts";
 
 const diskBytes = 100 * 1024 ** 3;
@@ -32,6 +33,7 @@ export class SimImages {
   readonly #environment: DaemonEnvironment;
   /** The images of each task's container, by their references. */
   readonly #uses = new Map<string, ReadonlyMap<string, Image>>();
+  #managerListeners: readonly ManagerListener[] = [];
   #process: Process;
   #daemon: ImageDaemon | null = null;
 
@@ -61,7 +63,8 @@ export class SimImages {
 
   async follow(manager: Manager | null, process: Process): Promise<void> {
     this.start(process);
-    (await this.opened).housekeeping.follow(manager);
+    await this.opened;
+    for (const listener of this.#managerListeners) listener(manager);
   }
 
   /** Loads an image of the application, unless the node has it. */
@@ -87,15 +90,25 @@ export class SimImages {
   };
 
   /** Gives a new container its images. Throws if the node lacks one. */
-  claim({ id, spec }: AssignedTask): ReadonlyMap<string, Image> {
+  claim({ id, spec }: AssignedTask): void {
     const find = (reference: string) => {
       const image = this.daemon.store.find(reference);
       if (image === null) throw failure("not-found", `No such image: ${reference}`);
       return [reference, image] as const;
     };
-    const images = this.#uses.get(id) ?? new Map(listImages(spec.container).map(find));
-    this.#uses.set(id, images);
-    return images;
+    if (!this.#uses.has(id)) this.#uses.set(id, new Map(listImages(spec.container).map(find)));
+  }
+
+  /** Returns the image that a container runs. */
+  findOwn(taskId: string): Image | undefined {
+    return this.#uses.get(taskId)?.values().next().value;
+  }
+
+  /** Returns the files of a container's images, by their references. */
+  readFiles(taskId: string): ReadonlyMap<string, Tree> {
+    const read = ([reference, image]: [string, Image]) =>
+      [reference, readLayers(this.daemon.store.layerDirectories(image))] as const;
+    return new Map([...(this.#uses.get(taskId) ?? [])].map(read));
   }
 
   release(taskId: string): void {
@@ -143,6 +156,10 @@ export class SimImages {
       ),
     );
     this.#daemon = daemon;
+    this.#managerListeners = [
+      (manager) => daemon.housekeeping.follow(manager),
+      createTagFollower(daemon),
+    ];
     return daemon;
   }
 }

@@ -4,12 +4,14 @@ import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
 import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
+import type { ContainerFile } from "../../src/engine/containers/records.ts";
 import { getStack } from "../../src/features/access/model/user.ts";
 import { Rebooter } from "../../src/features/maintenance/node/rebooter.ts";
 import { findHolder } from "../../src/features/volumes/node/agent-part.ts";
 import { present } from "../../src/lib/assert.ts";
 import { errorMessage, failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
+import { taskContainerId } from "../../src/model/task-container-id.ts";
 import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
@@ -23,6 +25,7 @@ import { SimContainers } from "./containers.ts";
 import { SimDatabase } from "./database.ts";
 import { SimHost } from "./host.ts";
 import { SimImages } from "./images.ts";
+import { ProjectTask } from "./project-task.ts";
 import { SimProxy } from "./proxy.ts";
 import type { Files, SimRepository } from "./repository.ts";
 import { openStackHost } from "./stack-host.ts";
@@ -34,6 +37,7 @@ interface App {
   /** The directory that the task has mounted writable. It stays the same if it is renamed. */
   files: Files | null;
   database?: SimDatabase;
+  readonly project?: ProjectTask;
 }
 
 /** How long the application takes to listen, or to crash. */
@@ -202,6 +206,43 @@ export class SimNode {
     );
   }
 
+  /** Stands in for `docker exec`. */
+  execute(containerId: string, script: string): Outcome {
+    const taskId = this.#findTask(containerId);
+    const project = this.#apps.get(taskId)?.project;
+    const isRunning = this.machine.isUp && this.machine.executor.isRunning(taskId);
+    if (project !== undefined && isRunning) return project.execute(script);
+    return { code: 1, out: "", err: `container ${containerId} is not running` };
+  }
+
+  /** Stands in for `docker inspect`. It shows only the labels that a container has from its image. */
+  inspect(containerId: string): object {
+    return {
+      Config: { Labels: this.images?.findOwn(this.#findTask(containerId))?.config.labels ?? {} },
+    };
+  }
+
+  /** The simulated executor and the agent each have their own form of a container's ID. */
+  #findTask(containerId: string): string {
+    return [...this.#apps.keys()].find((id) => [`container-${id}`, taskContainerId(id)].includes(containerId)) ?? "";
+  }
+
+  /** Only the images of projects have an entrypoint. Its script crashes, or starts the application. */
+  #createApp(task: AssignedTask, listSecrets: () => readonly ContainerFile[]): App {
+    if (!this.images?.findOwn(task.id)?.config.entrypoint.length) return { task, files: null };
+    const project = new ProjectTask(task, {
+      images: this.images.readFiles(task.id),
+      secrets: listSecrets(),
+      findVolume: (name) => this.volumes.volumes.get(name)?.files ?? null,
+    });
+    project.placeFiles();
+    const { container } = task.spec;
+    const args = project.command.split(" ");
+    const env = args[0] === "exit" ? [...container.env, "FLAW=crash"] : container.env;
+    const spec = { ...task.spec, container: { ...container, args, env } };
+    return { task: { ...task, spec }, files: null, project };
+  }
+
   #wrapExecutor(executor: Executor, process: Process): Executor {
     const { world } = this.#cluster;
     const containers = this.#containers;
@@ -224,7 +265,7 @@ export class SimNode {
       create: async (task, networking, files) => {
         await containers.create(task);
         this.images?.claim(task);
-        if (!this.#apps.has(task.id)) this.#apps.set(task.id, { task, files: null });
+        if (!this.#apps.has(task.id)) this.#apps.set(task.id, this.#createApp(task, files));
         return await executor.create(task, networking, files);
       },
       // The engine discards a container that has never started when its task is shut down.
@@ -247,7 +288,8 @@ export class SimNode {
 
   /** Ends the work of a job or a release step, and returns its exit code. */
   complete(taskId: string, journal: JournalEntry[]): number {
-    const { task } = this.#apps.get(taskId) ?? {};
+    const { task, project } = this.#apps.get(taskId) ?? {};
+    if (project !== undefined) return project.complete();
     if (task === undefined || !task.spec.container.args.includes("once")) return 0;
     if (readVariable(task, "MIGRATION") === "broken") return 1;
     journal.push(toJournalEntry("end", taskId, task.spec.container.env));
@@ -284,7 +326,8 @@ export class SimNode {
     else if (readVariable(app.task, "SCHEMA") ?? readVariable(app.task, "STEPS"))
       journal.push(toJournalEntry("serve", taskId, env));
     if (!args.includes("database") && !(args.includes("once") && mounts.length > 0)) return;
-    const volume = this.volumes.volumes.get(mounts[0]?.source ?? "");
+    const mount = mounts.find(({ target }) => target === "/data") ?? mounts[0];
+    const volume = this.volumes.volumes.get(mount?.source ?? "");
     if (volume === undefined)
       world.fail(`task ${taskId} starts on ${this.name} without its volume`);
     app.files = volume?.files ?? { rows: [], writers: [] };

@@ -12,15 +12,21 @@ import type { InstantMs } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
 import type { Random } from "../../src/lib/random.ts";
 import type { DataFile } from "../site.ts";
+import type { Tree } from "./layers.ts";
 
 /** The content of a volume, as the lines of its files. */
-export type Files = Readonly<Record<DataFile, string[]>>;
+export interface Files extends Readonly<Record<DataFile, string[]>> {
+  /** The other files of a project's volume. */
+  others?: Tree;
+}
 
-export const copyFiles = ({ rows, writers }: Files): Files => ({
+export const copyFiles = ({ rows, writers, others }: Files): Files => ({
+  ...(others && { others }),
   rows: [...rows],
   writers: [...writers],
 });
-export const measureFiles = ({ rows, writers }: Files): number => rows.length + writers.length;
+export const measureFiles = ({ rows, writers, others = {} }: Files): number =>
+  rows.length + writers.length + Object.keys(others).length;
 
 export class SimRepository {
   readonly #random: Random;

@@ -178,6 +178,8 @@ export class SimulatedSite implements Site {
       return this.#removeVolume(call.node, rest.at(-1) ?? "");
     if (program === "docker" && kind === "run")
       return this.#node(call.node).runContainer(call.words);
+    if (program === "docker" && kind === "exec")
+      return this.#node(call.node).execute(verb ?? "", rest.at(-1) ?? "");
     if ((program === "docker" && kind === "rm") || (kind === "service" && verb === "logs"))
       return { code: 0, out: "", err: "" };
     const caller = this.#callers.get(call.user) ?? { kind: "unix-socket" };
@@ -207,6 +209,8 @@ export class SimulatedSite implements Site {
 
   /** Most of an episode's time would go into reading lists again that have not changed. */
   async get<T>(node: string, path: string): Promise<T> {
+    const [, containerId] = /^\/containers\/(.+)\/json$/.exec(path) ?? [];
+    if (containerId !== undefined) return this.#node(node).inspect(containerId) as T;
     const readView = () => this.#cluster.leader()?.store.view();
     const view = readView();
     const known = this.#lists.get(path);

@@ -23,7 +23,7 @@ import { replicasOf, type SwarmState } from "../state.ts";
 import { injectFault } from "./faults.ts";
 import { atRest, pickOne, type Situation, settled, type Turn, type Verb, when } from "./verb.ts";
 
-const common = { theme: "projects", needsRealNodes: true } as const;
+const common = { theme: "projects" } as const;
 
 /** The steps of the admins' stack work on the admins' project, and all others on the deployer's. */
 function projectOf({ operator, book }: Situation): ProjectBook {
