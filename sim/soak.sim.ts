@@ -50,3 +50,16 @@ test.each([
     expect(await run()).toEqual(result);
   },
 );
+
+test("a simulated swarm is restored from its repository after the loss of all nodes", async () => {
+  const steps = { ...simulatedSteps, countMax: 5 };
+  const result = await runSimulatedEpisode({
+    seed: 11,
+    focus: "swarm-backups",
+    steps,
+    hasDisaster: true,
+  });
+  expect(describeFailure(result, "script/soak --simulator --focus swarm-backups")).toBe("");
+  expect(result.steps.map(({ verb }) => verb)).toContain("schedule-swarm-backups");
+  expect(result.transcript.join("\n")).toContain("shoal swarm create --restore");
+});

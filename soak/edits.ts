@@ -25,11 +25,12 @@ export const allThemes = [
   "projects",
   "previews",
   "images",
+  "swarm-backups",
   "edits",
 ] as const;
 export type Theme = (typeof allThemes)[number];
 /** The themes that need image stores. Simulated nodes have them only if one of these is in focus. */
-export const imageThemes: readonly Theme[] = ["images", "projects"];
+export const imageThemes: readonly Theme[] = ["images", "projects", "swarm-backups"];
 
 export interface EditContext {
   readonly random: SimRandom;

@@ -30,6 +30,9 @@ export function planEpisode(
     seed,
     focus,
     steps: disasters ? { ...steps, countMax: stepsBeforeDisaster } : steps,
-    hasDisaster: disasters || (seed % disasterInterval === 0 && focus !== "edits"),
+    hasDisaster:
+      disasters ||
+      focus === "swarm-backups" ||
+      (seed % disasterInterval === 0 && focus !== "edits"),
   };
 }

@@ -12,7 +12,7 @@ import { BrokenPromise, type PromiseName } from "./promises.ts";
 import type { Site } from "./site.ts";
 import type { SwarmState } from "./state.ts";
 import { verbs } from "./verbs/all.ts";
-import { disasterVerbs } from "./verbs/disasters.ts";
+import { disasterVerbs, loseEverything } from "./verbs/disasters.ts";
 import { checkAllDatabases, deployFirstVersion } from "./verbs/edits.ts";
 import type { Situation, Verb } from "./verbs/verb.ts";
 
@@ -173,7 +173,8 @@ export class Episode {
       await this.#take(step, situation.state);
     }
     if (!hasDisaster) return;
-    const verb = disasterVerbs[seed % disasterVerbs.length]?.name ?? "";
+    const disasters = focus === "swarm-backups" ? [loseEverything] : disasterVerbs;
+    const verb = disasters[seed % disasters.length]?.name ?? "";
     const step = { verb, stack: favorite.team.stack, seed: random.below(1_000_000) };
     await this.#take(step, await operator.look());
   }

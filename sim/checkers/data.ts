@@ -45,7 +45,8 @@ export class DataChecker {
     for (const change of changes) {
       if (change.table !== "tasks" || change.after === null) continue;
       const { before, after: task } = change;
-      if (task.slot === 0 || task.spec.container.mounts.every(({ kind }) => kind === "image")) continue;
+      if (task.slot === 0 || task.spec.container.mounts.every(({ kind }) => kind === "image"))
+        continue;
       if (before === null) this.#createdAt.set(task.id, this.#world.now());
       // The volume checker covers managed volumes.
       if (task.nodeId === null || task.volumes !== undefined) continue;

@@ -4,11 +4,20 @@ import { syncBuiltinESMExports } from "node:module";
 import { Readable, Writable } from "node:stream";
 import timers from "node:timers/promises";
 import type { World } from "../../sim/world.ts";
+import type { Terminal } from "../../src/cli/cli.ts";
 import { EngineClient } from "../../src/cli/client.ts";
 import { runShoal } from "../../src/cli/program.ts";
 import { errorMessage } from "../../src/lib/errors.ts";
 import { type Call, type Outcome, timedOutCode } from "../site.ts";
 import { findDockerCommand } from "./docker.ts";
+
+/** Runs a command and returns its exit code. Work that needs simulated time passes through `waitFor`. */
+export type Program = (
+  args: readonly string[],
+  terminal: Terminal & { readonly agent: Agent },
+  signal: AbortSignal,
+  waitFor: <T>(work: Promise<T>) => Promise<T>,
+) => Promise<number>;
 
 const host = "unix:///simulated";
 
@@ -44,12 +53,19 @@ export class CommandRunner {
     call: Call,
     connect: (onWait: (change: number) => void) => Agent,
     hasWritten: () => boolean,
+    program: Program = runShoal,
   ): Promise<Outcome> {
     const world = this.#world;
     const current = { waitCount: 0 };
     const agent = connect((change) => {
       current.waitCount += change;
     });
+    const waitFor = <T>(work: Promise<T>) => {
+      current.waitCount += 1;
+      return work.finally(() => {
+        current.waitCount -= 1;
+      });
+    };
     const abort = new AbortController();
     const cancelLimit = world.schedule(world.after(call.timeoutMs), "command limit", () => {
       abort.abort();
@@ -59,7 +75,9 @@ export class CommandRunner {
     const leave = call.directory === undefined ? () => {} : enterProject(call.directory);
     this.#current = current;
     try {
-      const outcome = await this.#execute(call, agent, abort.signal, hasWritten);
+      const outcome = await this.#execute(call, agent, hasWritten, (args, terminal) =>
+        program(args, terminal, abort.signal, waitFor),
+      );
       return abort.signal.aborted ? { ...outcome, code: timedOutCode } : outcome;
     } finally {
       this.#current = null;
@@ -73,8 +91,8 @@ export class CommandRunner {
   async #execute(
     { words: [, ...args], input = "", wantsPreamble }: Call,
     agent: Agent,
-    signal: AbortSignal,
     hasWritten: () => boolean,
+    start: (args: readonly string[], terminal: Parameters<Program>[1]) => Promise<number>,
   ): Promise<Outcome> {
     const dockerCommand = findDockerCommand(args);
     if (dockerCommand !== null) {
@@ -101,7 +119,7 @@ export class CommandRunner {
       now: () => this.#world.now(),
       agent,
     };
-    const code = await runShoal(args, terminal, signal);
+    const code = await start(args, terminal);
     return { code, ...texts, ...(wantsPreamble && { preamble }) };
   }
 

@@ -101,7 +101,10 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
     logs: partly(),
     userListener: partly(),
     alerts: node.alerts,
-    ...(node.images && { buildHost: createBuildHost(node.images, clock) }),
+    ...(node.images && {
+      buildHost: createBuildHost(node.images, clock),
+      restoreHost: node.images.restoreHost,
+    }),
     localNetworks: partly({ all: () => [], listTaskNetworks: async () => [] }),
     listSnapshots: async ({ id }, { volumeName }, operation) =>
       dial(id, operation) && repository.list(volumeName),

@@ -10,6 +10,7 @@ import { GarbageCollector } from "../../src/daemon/housekeeping/collector.ts";
 import { Housekeeping } from "../../src/daemon/housekeeping/housekeeping.ts";
 import { imageGarbage } from "../../src/daemon/housekeeping/image-garbage.ts";
 import { listRetainedImages, serveUsedImages } from "../../src/daemon/retained-images.ts";
+import type { OpenRepository } from "../../src/features/swarm-backups/repository/swarm-repository.ts";
 import { listStandbyImages } from "../../src/features/volumes/node/agent-part.ts";
 import { createTaskImages } from "../../src/image/distribution/task-images.ts";
 import { RegistryClient } from "../../src/image/registry-client/client.ts";
@@ -26,6 +27,7 @@ import type { TaskImages } from "../../src/specs/image/task-images.ts";
 import { ImagePeers, type PeerEnvironment } from "./image-peers.ts";
 import { pack, unpack } from "./layers.ts";
 import { partly } from "./partly.ts";
+import { createRepositoryOpener } from "./swarm-repository.ts";
 
 const platform = "linux/amd64";
 
@@ -46,6 +48,7 @@ export interface ImageDaemon extends DaemonEnvironment {
   readonly forTasks: TaskImages;
   readonly housekeeping: Housekeeping;
   readonly collector: GarbageCollector;
+  readonly openRepository: OpenRepository;
 }
 
 class RefusedClient extends RegistryClient {
@@ -113,6 +116,7 @@ export async function openImageDaemon(
   return {
     ...environment,
     ...{ process, clock, store, client, blobs, peers, resolver, housekeeping, collector },
+    openRepository: createRepositoryOpener(environment.repository, clock, random),
     registry: createRegistryBackend(resolver),
     forTasks: housekeeping.withCollection(taskImages),
   };

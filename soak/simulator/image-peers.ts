@@ -17,6 +17,7 @@ import type { NamedImage } from "../../src/wire/session.ts";
 import type { ImageNeed } from "../../src/wire/used-images.ts";
 import type { ImageDaemon } from "./image-daemon.ts";
 import type { SimNode } from "./node.ts";
+import type { SimRepository } from "./repository.ts";
 
 const requestMsMax = 20;
 const blobMsMax = 600;
@@ -28,6 +29,7 @@ export interface PeerEnvironment {
   readonly node: SimNode;
   readonly listNodes: () => readonly SimNode[];
   readonly random: SimRandom;
+  readonly repository: SimRepository;
 }
 
 /** Turns a failure of the swarm into null. */

@@ -3,6 +3,8 @@ import type { Process } from "../../sim/world.ts";
 import type { Backend } from "../../src/backend/backend.ts";
 import type { NodeDiskBackend } from "../../src/backend/nodes.ts";
 import type { ImageHost } from "../../src/features/access/backend/image-host.ts";
+import { controlFeatures } from "../../src/features/control-features.ts";
+import type { RestoreHost } from "../../src/features/swarm-backups/backend/swarm-backups.ts";
 import type { VolumeHost } from "../../src/features/volumes/node/volume-host.ts";
 import { present } from "../../src/lib/assert.ts";
 import { errorMessage, failure } from "../../src/lib/errors.ts";
@@ -20,7 +22,7 @@ import {
 } from "./image-daemon.ts";
 import { type PeerEnvironment, requireManager } from "./image-peers.ts";
 import { createArchive, readLayers, type Tree } from "./layers.ts";
-import { createTagFollower, type ManagerListener } from "./leader-work.ts";
+import { createSwarmBackups, createTagFollower, type ManagerListener } from "./leader-work.ts";
 import { following, partly } from "./partly.ts";
 
 const diskBytes = 100 * 1024 ** 3;
@@ -122,6 +124,12 @@ export class SimImages {
     markCollectable: (tag) => this.daemon.store.collection.noteUse(tag),
   };
 
+  readonly restoreHost: RestoreHost = {
+    images: following(() => this.daemon.store),
+    openRepository: (...args) => this.daemon.openRepository(...args),
+    features: controlFeatures,
+  };
+
   readonly backend: Pick<Backend, "images" | "registry" | "nodeDisks" | "listRetainedImages"> = {
     images: following(() => this.daemon.store),
     registry: following(() => this.daemon.registry),
@@ -159,6 +167,7 @@ export class SimImages {
     this.#managerListeners = [
       (manager) => daemon.housekeeping.follow(manager),
       createTagFollower(daemon),
+      createSwarmBackups(daemon),
     ];
     return daemon;
   }

@@ -41,9 +41,10 @@ export function createMembership(
       const log = await machine.disk.open(process).load();
       return await becomeOnlyManager(replayManagerLog(log, controlFeatures), machine.nodeId);
     },
-    restore(backup) {
-      const hosts = { isReplaced: (id: string) => id === backup.nodeId, hasVolume: () => false };
-      return becomeOnlyManager({ ...backup, hosts }, backup.nodeId);
+    restore(backup, _addresses, rebuild) {
+      const isReplaced = (id: string) => rebuild !== undefined || id === backup.nodeId;
+      const saved = { ...backup, rebuild, hosts: { isReplaced, hasVolume: () => false } };
+      return becomeOnlyManager(saved, rebuild === undefined ? backup.nodeId : machine.nodeId);
     },
     async join({ remoteAddresses }) {
       const { raft, store } = present(cluster.leader(), "a leader");

@@ -97,6 +97,7 @@ export class SimNode {
               cluster,
               node: this,
               listNodes,
+              repository,
               random: cluster.random.fork(`images of ${this.name}`),
             },
             join(imageRoot, this.name),
@@ -224,7 +225,11 @@ export class SimNode {
 
   /** The simulated executor and the agent each have their own form of a container's ID. */
   #findTask(containerId: string): string {
-    return [...this.#apps.keys()].find((id) => [`container-${id}`, taskContainerId(id)].includes(containerId)) ?? "";
+    return (
+      [...this.#apps.keys()].find((id) =>
+        [`container-${id}`, taskContainerId(id)].includes(containerId),
+      ) ?? ""
+    );
   }
 
   /** Only the images of projects have an entrypoint. Its script crashes, or starts the application. */

@@ -28,7 +28,16 @@ export const copyFiles = ({ rows, writers, others }: Files): Files => ({
 export const measureFiles = ({ rows, writers, others = {} }: Files): number =>
   rows.length + writers.length + Object.keys(others).length;
 
+interface StreamSnapshot {
+  readonly id: string;
+  readonly time: string;
+  readonly tags: readonly string[];
+  readonly content: Uint8Array;
+}
+
 export class SimRepository {
+  /** The snapshots of the swarm's state and images, by their IDs. */
+  readonly streams: Map<string, StreamSnapshot> = new Map();
   readonly #random: Random;
   #entries: {
     readonly volume: string;
@@ -45,13 +54,22 @@ export class SimRepository {
     return sortSnapshots(entries.map(({ snapshot }) => snapshot));
   }
 
+  /** Returns the snapshots of all volumes, by name. */
+  listAll(): ReadonlyMap<string, readonly BackupSnapshot[]> {
+    return new Map(this.#entries.map(({ volume }) => [volume, this.list(volume)]));
+  }
+
+  drawId(): string {
+    return Array.from({ length: 64 }, () => this.#random.below(16).toString(16)).join("");
+  }
+
   add(
     { volumeName, owner, mode, retention }: BackupRequest,
     files: Files,
     now: InstantMs,
   ): BackupSnapshot {
     if (typeof owner === "string") throw new Error("the simulated leader runs this release");
-    const id = Array.from({ length: 64 }, () => this.#random.below(16).toString(16)).join("");
+    const id = this.drawId();
     const tags = [
       ...writeOriginTags(owner, this.list(volumeName)),
       `shoal-mode=${mode}`,

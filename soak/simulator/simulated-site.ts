@@ -40,11 +40,12 @@ import type {
 } from "../site.ts";
 import { images } from "../stack-file.ts";
 import { listBackends } from "./backends.ts";
-import { CommandRunner, createClient } from "./commands.ts";
+import { CommandRunner, createClient, type Program } from "./commands.ts";
 import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
 import { imageFaults, simulatedFaults } from "./faults.ts";
 import { SimNode } from "./node.ts";
 import { SimRepository } from "./repository.ts";
+import { createRestoreProgram, createSurveyProgram } from "./restore.ts";
 import { simulateRuntime } from "./runtime.ts";
 
 const readMsMax = 10_000;
@@ -128,6 +129,7 @@ export class SimulatedSite implements Site {
   async addServer(role: Role): Promise<string> {
     const name = this.#addNode(this.#cluster.addMachine(`192.0.2.${150 + this.#nodes.length}`));
     (role === "manager" ? this.managers : this.workers).push(name);
+    await this.#node(name).images?.opened;
     return name;
   }
 
@@ -135,8 +137,8 @@ export class SimulatedSite implements Site {
     return Promise.reject(new Error("a simulated node reaches no provider"));
   }
 
-  runOnServer(): Promise<Outcome> {
-    return Promise.reject(new Error("a simulated node has no shell"));
+  runOnServer(node: string, line: string, timeoutMs: number): Promise<Outcome> {
+    return this.run({ user: "root", node, words: line.split(" "), timeoutMs });
   }
 
   /** A restored manager has the ID of a lost one. */
@@ -188,7 +190,15 @@ export class SimulatedSite implements Site {
       call,
       (onWait) => this.#connect(call.node, caller, onWait),
       () => this.#listRevisions() !== revisions,
+      this.#findProgram(call),
     );
+  }
+
+  /** Returns the stand-in for a command that `shoal` cannot run in the simulator. */
+  #findProgram({ node, words }: Call): Program | undefined {
+    const findDaemon = () => present(this.#node(node).images, `the images of ${node}`).daemon;
+    if (words.includes("survey-backup")) return createSurveyProgram(findDaemon());
+    return words.includes("--restore") ? createRestoreProgram(findDaemon()) : undefined;
   }
 
   /** A deployment, a rollback and an abort first write a revision. */

@@ -179,10 +179,10 @@ async function restoreRepository({ operator, random }: Turn): Promise<string> {
 }
 
 /** No node is left to give advice, so the first steps are those of docs/operate/swarm-backups.md. */
-const loseEverything = disaster("lose-everything", async (turn, { holder }) => {
+export const loseEverything: Verb = disaster("lose-everything", async (turn, { holder }) => {
   const { operator, random } = turn;
-  const { isSimulated, isEarlierBuild } = operator.site;
-  const usesFile = isSimulated || isEarlierBuild || random.chance(250);
+  const { hasImages, isEarlierBuild } = operator.site;
+  const usesFile = !hasImages || isEarlierBuild || random.chance(250);
   await joinWorker(
     operator,
     await (usesFile ? restoreFile(turn, holder) : restoreRepository(turn)),

@@ -70,8 +70,7 @@ export async function restoreSwarm(operator: Operator, node: string): Promise<vo
 
 const scheduleBackups: Verb = {
   name: "schedule-swarm-backups",
-  theme: "backups",
-  needsRealNodes: true,
+  theme: "swarm-backups",
   weight: ({ operator: { isDisturbed, hasSwarmBackups, site } }) =>
     when(!isDisturbed && !site.isEarlierBuild, hasSwarmBackups ? 2 : 6),
   async run({ operator }) {
