@@ -37,17 +37,16 @@ test.each([24, 9, 13])("the edits of seed %i break no promise", async (seed) => 
 });
 
 test.each([
-  { focus: "images", seed: 1, verb: "prune-node" },
-  { focus: "projects", seed: 2, verb: "edit-project" },
+  { focus: "images", verbs: ["deploy", "prune-node", "prune-swarm", "archive-image"] },
+  { focus: "projects", verbs: ["start-project", "edit-project", "follow-tag"] },
 ] as const)(
   "the theme $focus breaks no promise on nodes with image stores, and gives the same run twice",
-  async ({ focus, seed, verb }) => {
-    const run = () =>
-      runSimulatedEpisode({ seed, focus, steps: { ...simulatedSteps, countMax: 10 } });
-    const result = await run();
+  async ({ focus, verbs }) => {
+    const steps = verbs.map((verb) => ({ verb, stack: "blog", seed: 1 }));
+    const result = await runSimulatedEpisode({ seed: 1, focus, steps });
     expect(describeFailure(result, `script/soak --simulator --focus ${focus}`)).toBe("");
-    expect(result.steps.map((step) => step.verb)).toContain(verb);
-    expect(await run()).toEqual(result);
+    expect(result.steps).toEqual(steps);
+    expect(await runSimulatedEpisode({ seed: 1, focus, steps })).toEqual(result);
   },
 );
 

@@ -50,7 +50,11 @@ export function createBuilder({ store, clock, random }: ImageDaemon): Pick<Build
               platform: null,
             })
           : store.commit(toTar(layer), {
-              ...{ parentId: base.id, reference: null, author: "", comment: "", createdBy: "" },
+              parentId: base.id,
+              reference: null,
+              author: "",
+              comment: "",
+              createdBy: "",
               run: { ...base.config, entrypoint, labels: { ...base.config.labels, ...labels } },
             }));
         workspace.retainImage(id);

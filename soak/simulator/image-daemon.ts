@@ -115,7 +115,15 @@ export async function openImageDaemon(
   });
   return {
     ...environment,
-    ...{ process, clock, store, client, blobs, peers, resolver, housekeeping, collector },
+    process,
+    clock,
+    store,
+    client,
+    blobs,
+    peers,
+    resolver,
+    housekeeping,
+    collector,
     openRepository: createRepositoryOpener(environment.repository, clock, random),
     registry: createRegistryBackend(resolver),
     forTasks: housekeeping.withCollection(taskImages),

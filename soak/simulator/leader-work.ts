@@ -54,7 +54,9 @@ export function createTagFollower({
         listRegistryHosts: () => [],
         localNetworks: partly({ all: () => [] }),
         log: { ...log, warn },
-        ...{ clock, random, signal },
+        clock,
+        random,
+        signal,
       }),
     onError: (error) => cluster.world.fail(`following the tags of images failed: ${error}`),
   });
@@ -73,7 +75,11 @@ export function createSwarmBackups(daemon: ImageDaemon): ManagerListener {
       ...findImageHolders(store.view(), reference, nodeId),
     ];
     return runSwarmBackups({
-      ...{ store, clock, random, signal, openRepository },
+      store,
+      clock,
+      random,
+      signal,
+      openRepository,
       log: { ...log, error: (fields) => fail((fields as { error?: Error }).error?.stack) },
       images: {
         find: (reference) => peers.findByName(reference, ""),
