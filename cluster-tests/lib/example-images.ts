@@ -3,7 +3,7 @@
  * programs, because tests cannot reach a registry.
  */
 import { existsSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
+import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { buildOnce } from "./build-once.ts";
 import { checkout, must } from "./command.ts";
@@ -104,6 +104,8 @@ chmod 1777 tmp`;
 /** Archives the files that a bash script creates in its working directory, and returns the path. */
 async function buildArchive(directory: string, script: string): Promise<string> {
   const folder = await mkdtemp(join(directory, "image-"));
+  // The tutorial imports the archive as a user who is not root.
+  await chmod(folder, 0o755);
   await buildOnce(script, folder, async (into) => {
     const root = await mkdtemp(join(into, "root-"));
     const archive = "chmod 755 .; tar -cf ../image.tar .";

@@ -14,11 +14,14 @@ const recordedSecondsMin: Readonly<Partial<Record<Kind | "check", number>>> = { 
 const quickSeconds = 3;
 
 export function expectSeconds(
-  { kind, path, depth }: Pick<Selection, "kind" | "path" | "depth">,
+  { kind, path, depth, hasLongTests }: Selection,
   { short, sample }: Durations,
 ): number {
-  const seconds = short[path] ?? defaultSeconds[kind] ?? quickSeconds;
-  return depth === "short" ? seconds : (sample[path] ?? 4 * seconds);
+  const unknownSeconds = defaultSeconds[kind] ?? quickSeconds;
+  const seconds = short[path] ?? unknownSeconds;
+  return depth === "short" || !hasLongTests
+    ? seconds
+    : (sample[path] ?? 2 * seconds + 4 * unknownSeconds);
 }
 
 export interface Measurement {
