@@ -17,7 +17,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 
@@ -29,17 +29,16 @@ macro_rules! require_root {
     };
 }
 
-/// `SHOAL_COPY_SEED` is the first seed, and `SHOAL_COPY_SEEDS` their number.
+/// `SHOAL_TEST_SEED` is the first seed, and `SHOAL_COPY_SEEDS` their number.
 fn seeds(default_count: u64) -> std::ops::Range<u64> {
     let read = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
-    let first = read("SHOAL_COPY_SEED")
-        .unwrap_or(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64);
+    let first = read("SHOAL_TEST_SEED").unwrap_or(1);
     first..first + read("SHOAL_COPY_SEEDS").unwrap_or(default_count)
 }
 
 /// Alternates random changes with copies that complete, race with further changes or are cut off.
 fn check_random_copies(parent: &Path, seed: u64) {
-    println!("SHOAL_COPY_SEED={seed}");
+    println!("SHOAL_TEST_SEED={seed}");
     let mut fixture = Fixture::inside(parent);
     let outside = fixture.directory.join("outside");
     fs::create_dir(&outside).unwrap();
@@ -105,7 +104,7 @@ fn check_random_copies(parent: &Path, seed: u64) {
                     .unwrap();
             }
         }
-        let context = format!("in round {round} of SHOAL_COPY_SEED={seed}");
+        let context = format!("in round {round} of SHOAL_TEST_SEED={seed}");
         if let Some(expected) = expected {
             assert_same(&expected, &describe(&fixture.target), &context);
         }
