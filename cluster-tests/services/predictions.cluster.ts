@@ -5,10 +5,10 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { isLong, programs, run } from "../lib/command.ts";
-import { sharedSwarm } from "../lib/shared-swarm.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
 
 describe.runIf(isLong)("a dry run", () => {
-  const swarm = sharedSwarm(2);
+  const swarm = testSwarm("predict", 1, 2);
   const manager = () => swarm.managers[0] ?? "";
   const shoal = (line: string) =>
     run(join(programs, "shoal"), line.split(" "), { env: swarm.dockerEnvironment(manager()) });

@@ -263,6 +263,13 @@ test("a deployer removes its own volumes, and cannot mount those of a removed st
   await services.settled("shop_admin_x", 1);
   await services.docker("stack", "rm", "shop_admin");
   await services.containersGone("shop_admin_x");
+  // A node announces a new volume after a short delay. Until then, only the node can refuse it.
+  await until("the managers to know the ordinary volume", async () => {
+    const flags = ["--replicas", "0", ...managedMount("shop_admin_plain")];
+    const isAccepted = (await create("shop_probe", ...flags)).code === 0;
+    if (isAccepted) await services.remove("shop_probe");
+    return !isAccepted;
+  });
 
   for (const name of ["shop_admin_plain", "shop_admin_managed"]) {
     expect((await create("shop_x", ...managedMount(name))).err).toContain(

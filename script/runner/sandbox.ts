@@ -13,6 +13,8 @@ export interface SandboxOptions extends CommandOptions {
 
 const scratchParent = "/var/tmp";
 const cgroupRoot = "/sys/fs/cgroup";
+/** All swarms of the host share this parent. */
+const machinesCgroup = "shoal-machines";
 
 /**
  * The shell stays, as PID 1, to reap orphans. Its first argument is the directory that replaces
@@ -63,7 +65,7 @@ export async function runInSandbox(
       },
     },
   );
-  for (const cgroup of cgroups) removeCgroup(cgroup);
+  for (const cgroup of cgroups) removeCgroups(cgroup);
   if (scratch !== "") await runCommand(["rm", "-rf", "--one-file-system", scratch]);
   return outcome;
 }
@@ -117,7 +119,18 @@ function thaw(cgroup: string): void {
   }
 }
 
-/** The kernel keeps an ancestor that another job still uses. */
-function removeCgroup(cgroup: string): void {
-  for (const one of listAncestry(cgroup)) unlessGone(() => fs.rmdirSync(one), undefined);
+/** Removes the cgroups of the node or swarm that `cgroup` belongs to. The kernel keeps those in use. */
+function removeCgroups(cgroup: string): void {
+  const ancestry = listAncestry(cgroup);
+  const own = ancestry.findLast((one) => !one.endsWith(`/${machinesCgroup}`));
+  for (const one of [...(own === undefined ? [] : listTree(own)), ...ancestry]) {
+    unlessGone(() => fs.rmdirSync(one), undefined);
+  }
+}
+
+/** Lists each directory after its children. */
+function listTree(directory: string): readonly string[] {
+  const entries = unlessGone(() => fs.readdirSync(directory, { withFileTypes: true }), []);
+  const children = entries.filter((entry) => entry.isDirectory());
+  return [...children.flatMap(({ name }) => listTree(join(directory, name))), directory];
 }

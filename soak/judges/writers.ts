@@ -1,4 +1,4 @@
-/** Collects the swarm's evidence of who has written what. */
+/** Finds the writer of each change to a service. */
 import { auditPath } from "../../src/backend/access.ts";
 import type { AuditEntry, AuditPage } from "../../src/features/access/model/audit.ts";
 import type { RevisionJson } from "../../src/features/stacks/model/stack-plan.ts";

@@ -16,7 +16,7 @@ const latencyMs = 2;
 /** After a loss, data is sent again for longer than a build waits for a silent peer. */
 const retransmission = { intervalMs: 1_000, countMax: 30 } as const;
 
-/** `clock` goes on after a crash of the daemon. */
+/** `clock` keeps running after a crash of the daemon. */
 export function createBuildHost(images: SimImages, clock: Clock): BuildHost {
   const { cluster, node, dataRoot } = images.daemon;
   const fail = (fields: object, text: string) =>

@@ -20,7 +20,7 @@ export interface VolumeInventory {
   readonly hasCopies: boolean;
   /** The volumes that have the label of a managed volume, but were never registered. */
   readonly unregistered: readonly UnregisteredVolume[];
-  /** Absent in a simulated node. */
+  /** Absent in a simulated node without images. */
   readonly list?: VolumeList;
 }
 
