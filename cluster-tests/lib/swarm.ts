@@ -213,12 +213,15 @@ export class Swarm {
     return nodes.find((node) => node.ManagerStatus?.Leader === true)?.Description.Hostname ?? null;
   }
 
-  /** Imports `busybox:latest` on every machine. */
+  /**
+   * Imports `busybox:latest` on every machine. The workers come last, because a worker replaces its
+   * image with a manager's newer one.
+   */
   async loadBusybox(): Promise<void> {
     const tar = await busyboxTar(this.storage);
-    await Promise.all(
-      this.machines.map((machine) => this.node(machine).importImage(tar, "busybox:latest")),
-    );
+    const load = (machine: string) => this.node(machine).importImage(tar, "busybox:latest");
+    await Promise.all(this.managers.map(load));
+    await Promise.all(this.workers.map(load));
   }
 
   /** Returns the last log lines of every machine's daemon and core, for diagnosing failures. */
