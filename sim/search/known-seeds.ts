@@ -67,4 +67,10 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
       "deploy:shop_ops:891903,deploy:blog:268355,start-atomic-release:shop_ops:962742,roll-back-stack:blog:576402,roll-back-stack:blog:123680",
     fault: "the judge blamed a deployer for a job that the leader restored",
   },
+  {
+    simulator: "soak",
+    seed: 890115,
+    steps: "deploy:blog:708610,release:blog:162427,lose-everything:blog:21996",
+    fault: "the operator added a backup in a deployment that had to be aborted",
+  },
 ];

@@ -9,7 +9,13 @@ import { ObedientOperator } from "../judges/obedience.ts";
 import { settle } from "../judges/settle.ts";
 import type { Operator } from "../operator.ts";
 import { recoveryMs } from "../promises.ts";
-import { backupSecret, images, listRouteLabels, renderStackFile } from "../stack-file.ts";
+import {
+  backupSecret,
+  images,
+  listFlawed,
+  listRouteLabels,
+  renderStackFile,
+} from "../stack-file.ts";
 import { injectFault } from "./faults.ts";
 import { removeProjects } from "./projects.ts";
 import { backUpSwarm, restoreSwarm } from "./swarm-backups.ts";
@@ -35,8 +41,8 @@ async function protectDatabase(first: Turn): Promise<Copies> {
     release: operator.nextRelease(),
     hasSteps: !site.isEarlierBuild,
   };
-  // The abort of a failed migration would also take back the labels of the volume.
-  if (book.file?.migration?.isBroken) book.file = releaseAll(book.file, context);
+  // The abort of a failed deployment would also take back the labels of the volume.
+  if (book.file && listFlawed(book.file).length > 0) book.file = releaseAll(book.file, context);
   const file = book.file ?? drawStackFile(context);
   const database = file.database ?? drawDatabase(context);
   const volumeLabels = {
