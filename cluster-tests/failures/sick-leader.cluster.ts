@@ -81,8 +81,8 @@ for (const fault of ["full-disk", "no-inodes"]) {
       const { leader: sick } = await findRoles();
       const next = await replaceLeader(fault, false);
       const root = await swarm.docker(sick, "info", "-f", "{{.DockerRootDir}}");
-      // The node can still free a few blocks after the fault has filled its disk.
-      const write = `dd if=/dev/zero of=${root}/check bs=1M count=1 conv=fsync || echo refused`;
+      // The node can still free a few blocks and inodes after the fault has filled its disk.
+      const write = `head -c 1M /dev/zero | split -b 2k - ${root}/check- || echo refused; rm -f ${root}/check-*`;
       expect(await swarm.machine("ssh", sick, write)).toContain("refused");
       await expectTaskReplaced(next);
       // The sick manager forwards writes to the healthy majority.

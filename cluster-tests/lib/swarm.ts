@@ -214,14 +214,16 @@ export class Swarm {
   }
 
   /**
-   * Imports `busybox:latest` on every machine. The workers come last, because a worker replaces its
-   * image with a manager's newer one.
+   * Gives every machine the same `busybox:latest`. Separate imports would differ in their time, and
+   * a node would replace its image with a newer one in the middle of a test.
    */
   async loadBusybox(): Promise<void> {
-    const tar = await busyboxTar(this.storage);
-    const load = (machine: string) => this.node(machine).importImage(tar, "busybox:latest");
-    await Promise.all(this.managers.map(load));
-    await Promise.all(this.workers.map(load));
+    const [first = "", ...others] = this.machines;
+    await this.node(first).importImage(await busyboxTar(this.storage), "busybox:latest");
+    if (others.length === 0) return;
+    const archive = join(this.storage, "busybox-image.tar");
+    await this.docker(first, "save", "--output", archive, "busybox:latest");
+    await Promise.all(others.map((machine) => this.docker(machine, "load", "--input", archive)));
   }
 
   /** Returns the last log lines of every machine's daemon and core, for diagnosing failures. */
