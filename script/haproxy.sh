@@ -10,7 +10,8 @@ provide_haproxy() {
   local name suites mirror
   IFS=: read -r name suites <<<"$1"
   local root=$haproxy_cache/$name
-  if [ -e "$root/.unpacked" ]; then return; fi
+  # The program names its loader by the full path, so it stops working if the checkout is moved.
+  if [ -e "$root/.unpacked" ] && "$root/usr/sbin/haproxy" -v >/dev/null 2>&1; then return; fi
   install_programs patchelf:patchelf || return
   mirror=$(find_debian_mirror) || { say "shoal: apt has no source for Debian's packages"; return 1; }
   say "setup: unpacking the HAProxy of Debian ${suites%%:*} in $root"
