@@ -51,6 +51,11 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
   "20 seconds or more": [
     "/orchestrator/converge.test.ts",
     "/docker-import/silence.test.ts",
+    "/adapters/haproxy.test.ts",
+    "/login/pipelines.test.ts",
+    "/membership/swarm-node.test.ts",
+    "/stacks/cli/project-deploy.test.ts",
+    "/stacks/cli/wait.test.ts",
     "/runner/sandbox.test.ts",
     "/runner/scripts.test.ts",
   ],
