@@ -1,9 +1,10 @@
 /** Decides which spec a service keeps for a rollback when its spec changes. */
 
 import { readCanaryPolicy } from "../../model/canary.ts";
-import type { Service, ServiceSpec } from "../../model/service.ts";
+import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { View } from "../../store/types.ts";
+import { isVersionAdmitted } from "../common/dependencies.ts";
 import { isDirty } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { isLive } from "../common/slots.ts";
@@ -19,6 +20,7 @@ export function selectRollbackSpec(view: View, service: Service, next: ServiceSp
   const rollsBackItself = next.update?.failureAction === "rollback";
   const isSkipped =
     isUnaccepted(view, service) ||
+    awaitsAdmission(view, service) ||
     (rollsBackItself && isUpdating(view, service)) ||
     findOpenErrors(service) !== undefined;
   if (previousSpec === null || !isSkipped) return spec;
@@ -34,6 +36,18 @@ export function isUnaccepted(view: View, service: Service): boolean {
   if (updateStatus?.state === "paused" || isOnTrial(service) || isHeld(service, view)) return true;
   const expectsCanaries = updateStatus === null && readCanaryPolicy(spec) !== null;
   return canary === null && expectsCanaries && hasOutdatedTasks(view, service);
+}
+
+/**
+ * Returns whether the tasks of the current spec still wait for their first migration. Without old
+ * tasks, they are created at once, so the update is not held.
+ */
+export function awaitsAdmission(view: View, service: Service): boolean {
+  if (isJob(service.spec) || isVersionAdmitted(service, view)) return false;
+  for (const task of view.table("tasks").by("service", service.id)) {
+    if (isLive(task) && task.specVersion === service.specVersion) return true;
+  }
+  return false;
 }
 
 /** Returns true until the first version of a service has passed its release. No rollback may select such a version. */

@@ -33,6 +33,7 @@ import { checkJobLabels } from "./job-labels.ts";
 import { checkReleaseSteps, nextRelease } from "./next-release.ts";
 import { restoredJobStatus, restoreSpec } from "./restored-spec.ts";
 import {
+  awaitsAdmission,
   differsOnlyInScale,
   hasNeverStarted,
   hasOutdatedTasks,
@@ -282,7 +283,7 @@ function beginRollback(
   now: InstantMs,
   details: Pick<UpdateStatus, "message" | "restoresRevision">,
 ): Partial<Service> {
-  const isKept = !isUnaccepted(view, service);
+  const isKept = !isUnaccepted(view, service) && !awaitsAdmission(view, service);
   const status = updateInProgress({ view, now }, details.message);
   return {
     previousSpec: isKept ? service.spec : null,

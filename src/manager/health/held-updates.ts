@@ -27,10 +27,13 @@ export function judgeFailedRelease({ spec, release }: Service, count: string): V
   };
 }
 
-/** Returns the release step that has not been placed for a stated reason, or null. */
+/** Returns the release step that cannot be placed or prepared for a stated reason, or null. */
 export function findBlockedStep({ release }: Service, view: View): Task | null {
   const task = view.table("tasks").get(release?.task?.id ?? "");
-  return task?.status.state === "pending" && task.status.error !== null ? task : null;
+  if (task === undefined || task.status.error === null) return null;
+  const { state } = task.status;
+  const isOnNode = state === "preparing" && taskWaitReason(task, view) === null;
+  return state === "pending" || isOnNode ? task : null;
 }
 
 export function judgeWaitingUpdate(
@@ -50,7 +53,7 @@ export function judgeWaitingUpdate(
   if (blocked !== undefined && Math.abs(now - blocked.at) >= dependencyToleranceMs) {
     return {
       state: "waiting",
-      summary: `a release step cannot be placed, ${count}`,
+      summary: `a release step cannot ${blocked.state === "pending" ? "be placed" : "start"}, ${count}`,
       error: blocked.error,
       advice: `The step continues when the cause of its wait is removed. "shoal service abort ${spec.name}" ends the update.`,
     };

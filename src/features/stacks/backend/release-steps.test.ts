@@ -1,13 +1,14 @@
 /** Release steps, with the real controllers. */
 
 import { describe, expect, test } from "vitest";
+import { present } from "../../../lib/assert.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { dependencyWaitReason } from "../../../manager/common/dependencies.ts";
 import { controlRollout } from "../../../manager/control/rollouts.ts";
 import { taskPeers } from "../../../manager/dispatcher/assignments-peers.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
-import { insertRow, removeRow } from "../../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
 import { noOptions } from "./testing/stack-fixture.ts";
@@ -177,6 +178,30 @@ describe("steps", () => {
     expect(stack.runs).toEqual([]);
   });
 
+  test("that wait on their node are explained with its reason", async () => {
+    const stack = await deployed();
+    const { cluster } = stack;
+    for (const nodeId of ["n1", "n2", "n3"]) cluster.offlineNodes.add(nodeId);
+    await stack.deploy(file("app:2", ["migrate"]));
+    const step = present(
+      cluster.store
+        .view()
+        .table("tasks")
+        .get(stack.service("st_web").release?.task?.id ?? ""),
+      "a step",
+    );
+    const error = "volume st_data is missing";
+    const status = { ...step.status, state: "preparing", error } as const;
+    cluster.proposer.commit([updateRow("tasks", step, { status })]);
+    await stack.settle();
+    const [view, now] = [cluster.store.view(), cluster.clock.now()];
+    expect(runToCompletion(assessService(stack.service("st_web"), view, now))).toMatchObject({
+      state: "waiting",
+      summary: "a release step cannot start, 2 of 2 tasks running",
+      error,
+    });
+  });
+
   test("precede the canaries", async () => {
     const extras = { labels: "shoal.canary: '1'" };
     const stack = await deployed(extras);
@@ -296,6 +321,22 @@ describe("a failed step", () => {
     await stack.deploy(file("app:2", ["broken"], others("app:2")));
     await stack.update("st_worker", scaleTo(1));
     expect(stack.images("st_worker")).toEqual(["app:1"]);
+  });
+
+  test("takes a service without old tasks back past a version that was still waiting", async () => {
+    const others = (image: string) => ({
+      rest: `  worker: {image: '${image}', depends_on: [web]}`,
+    });
+    const stack = await deployed(others("app:1"));
+    await stack.update("st_worker", scaleTo(0));
+    await stack.deploy(file("app:2", ["slow", "migrate"], others("app:2")));
+    await stack.deploy(file("app:3", ["broken"], others("app:3")));
+    await stack.cluster.clock.advance(600_000);
+    await stack.update("st_worker", scaleTo(1));
+    expect(stack.events.filter((event) => event.includes("st_worker"))).toEqual([
+      "stop st_worker app:1",
+      "start st_worker app:1",
+    ]);
   });
 
   test("is not waited for once a user has set the earlier image again", async () => {
