@@ -73,4 +73,24 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
     steps: "deploy:blog:708610,release:blog:162427,lose-everything:blog:21996",
     fault: "the operator added a backup in a deployment that had to be aborted",
   },
+  {
+    simulator: "soak",
+    seed: 891014,
+    steps:
+      "deploy-as-planned:shop_ops:491787,destroy-directory:shop_ops:562943,start-atomic-release:shop_ops:369482",
+    fault: "no verdict named the missing volume for which a release step waited",
+  },
+  {
+    simulator: "soak",
+    seed: 891084,
+    steps: "deploy:shop:645323,scale:shop:44843,release:shop:929438,release:shop:205914",
+    fault: "a rollback started a version whose migration a later deployment had replaced",
+  },
+  {
+    simulator: "soak",
+    seed: 891120,
+    steps:
+      "deploy-as-planned:shop_ops:977202,destroy-directory:shop_ops:788509,deploy-as-planned:shop_ops:928214",
+    fault: "the judge expected another spec from an update that only repeats steps",
+  },
 ];

@@ -23,9 +23,13 @@ export function comparePlan(
       stopped: oldIds.filter((id) => !ids.includes(id)).sort(),
       started: ids.filter((id) => !oldIds.includes(id)).length,
     };
-    const { Action = "none", Tasks = [] } = plan.Services.find(({ Name }) => Name === name) ?? {};
+    const planned = plan.Services.find(({ Name }) => Name === name);
+    const { Action = "none", Tasks = [] } = planned ?? {};
+    // Steps that the data lacks run again with the same spec. The judge of runs checks them.
+    const repeatsSteps =
+      planned?.Changes?.length === 0 && planned.Warnings.some(({ Kind }) => Kind === "job");
     const prediction = {
-      action: Action,
+      action: Action === "update" && repeatsSteps ? "none" : Action,
       stopped: Tasks.flatMap(({ ID }) => ID ?? []).sort(),
       started: Tasks.filter((task) => task.Action !== "remove").length,
     };
