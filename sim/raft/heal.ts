@@ -27,7 +27,7 @@ export interface HealOptions {
 
 /**
  * Returns the number of ticks in which the healed quorum must make progress. It allows for
- * elections, catching up, and a lost snapshot, which is detected only after ten election timeouts.
+ * elections, catching up, and the late report of a lost snapshot.
  */
 function healTicksMax(mix: FaultMix): number {
   return 40 * mix.electionTicks + 1_000;

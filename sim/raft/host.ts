@@ -130,7 +130,16 @@ export class Host implements Endpoint {
     for (const closed of this.running?.closed ?? []) closed(peer);
   }
   snapshotEnded(to: PeerId, ok: boolean): void {
-    for (const ended of this.running?.snapshotEnded ?? []) ended(to, ok);
+    const { running } = this;
+    for (const ended of running?.snapshotEnded ?? []) {
+      ended(to, ok);
+      // The leader also gives up after many election timeouts, which few runs would notice.
+      const peer = running?.core.status().progress.find(({ id }) => id === to);
+      if (peer?.state !== "snapshot" || !running?.process.alive) continue;
+      this.#context.checker.reportViolation(
+        `${this.peer} still waits for a snapshot to ${to} whose end was reported`,
+      );
+    }
   }
 
   /**
