@@ -93,4 +93,11 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
       "deploy-as-planned:shop_ops:977202,destroy-directory:shop_ops:788509,deploy-as-planned:shop_ops:928214",
     fault: "the judge expected another spec from an update that only repeats steps",
   },
+  {
+    simulator: "soak",
+    seed: 891248,
+    steps:
+      "deploy:blog:114051,require-user-namespace:blog:983575,deploy:blog:331485,set-quota:blog:724042",
+    fault: "the operator did not lift a quota that refused the advised abort",
+  },
 ];

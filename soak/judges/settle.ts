@@ -330,7 +330,7 @@ class Recovery {
         book.mayReplaceData();
         book.isDataDestroyed = false;
       }
-      await followAdvice(this.#operator, remedy);
+      await followAdvice(this.#operator, remedy, book);
     } else {
       actions.push("a correction");
       await correct(this.#operator, service, book, state);
@@ -353,12 +353,27 @@ class Recovery {
   }
 }
 
-/** A restore that could mean several snapshots prints a command for each. The operator takes the first. */
-async function followAdvice(operator: Operator, remedy: string): Promise<void> {
+/**
+ * A restore that could mean several snapshots prints a command for each, and the operator takes the
+ * first. If a lowered quota refuses the earlier version, the operator lifts it.
+ */
+async function followAdvice(
+  operator: Operator,
+  remedy: string,
+  book: StackBook | undefined,
+): Promise<void> {
   const line = remedy.replace(/^docker service (update|rollback|scale)/, "$& -d");
   const { code, err } = await operator.run("root", line);
   const choice = /"(shoal volume restore \S+ --at \w+)"/.exec(err)?.[1];
   if (code !== 0 && choice !== undefined) await operator.run("root", choice);
+  if (code !== 0 && book !== undefined && /shoal quota set/.test(err))
+    await liftQuota(operator, book);
+}
+
+async function liftQuota(operator: Operator, book: StackBook): Promise<void> {
+  if (book.tasksMax === null) return;
+  const removal = await operator.run("root", `shoal quota rm ${book.team.stack}`);
+  if (removal.code === 0) book.tasksMax = null;
 }
 
 /** Returns the quoted commands of a verdict that have no placeholder. */
@@ -396,10 +411,7 @@ async function correct(
     return void (await operator.run("root", `docker service scale -d ${name}=1`));
   }
   const { team } = book;
-  if (book.tasksMax !== null) {
-    const removal = await operator.run("root", `shoal quota rm ${team.stack}`);
-    if (removal.code === 0) book.tasksMax = null;
-  }
+  await liftQuota(operator, book);
   const release = operator.nextRelease();
   if (book.file.migration?.isBroken) book.file = releaseAll(book.file, { release });
   book.file = repairStackFile(book.file, release, ({ flaw }, short) => {
