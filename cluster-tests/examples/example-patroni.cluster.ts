@@ -1,5 +1,5 @@
 /**
- * Runs examples/patroni under pgbench through a power cut of the primary's node. The long tests add
+ * Runs examples/patroni under pgbench through a power cut of the primary's node,
  * a partition, a rolling update, a power cut of all members, a drain and the loss of a node.
  */
 import { join } from "node:path";
@@ -33,7 +33,7 @@ interface Member {
   readonly Role: string;
 }
 
-describe.skipIf(!hasEtcd || !hasPatroni)("Patroni", { timeout: 600_000 }, () => {
+describe.runIf(isLong && hasEtcd && hasPatroni)("Patroni", { timeout: 600_000 }, () => {
   // The members run on the managers. The worker runs the client, and is the target of the drain.
   const swarm = testSwarm("patroni", 3, 1);
   const [first = ""] = swarm.managers;
@@ -133,7 +133,7 @@ describe.skipIf(!hasEtcd || !hasPatroni)("Patroni", { timeout: 600_000 }, () => 
     expect((await volumes.get(name)).Node).toBe(node);
   });
 
-  test.runIf(isLong)("it survives a partition of the primary's node", async () => {
+  test("it survives a partition of the primary's node", async () => {
     const { name, node } = await findPrimary();
     await expectNoLoss("partition", async () => {
       await swarm.machine("fault", node, "partition");
@@ -143,21 +143,21 @@ describe.skipIf(!hasEtcd || !hasPatroni)("Patroni", { timeout: 600_000 }, () => 
     expect((await findPrimary()).name).not.toBe(name);
   });
 
-  test.runIf(isLong)("it survives a rolling update", async () => {
+  test("it survives a rolling update", async () => {
     await expectNoLoss("rolling update", async () => {
       await services.update("pg_db", "--force");
       await services.updated("pg_db", "completed", 2 * recoveryMsMax);
     });
   });
 
-  test.runIf(isLong)("it survives a power cut of all members", async () => {
+  test("it survives a power cut of all members", async () => {
     await expectNoLoss("power cut of all members", async () => {
       await swarm.machine("kill", ...swarm.managers);
       await swarm.machine("start", ...swarm.managers);
     });
   });
 
-  test.runIf(isLong)("it survives a drain of the primary's node", async () => {
+  test("it survives a drain of the primary's node", async () => {
     const { name, node } = await findPrimary();
     await services.docker("node", "update", "--availability", "active", worker);
     await expectNoLoss("drain", async () => {
@@ -167,7 +167,7 @@ describe.skipIf(!hasEtcd || !hasPatroni)("Patroni", { timeout: 600_000 }, () => 
     await services.docker("node", "update", "--availability", "active", node);
   });
 
-  test.runIf(isLong)("a member whose node is lost starts again from the primary", async () => {
+  test("a member whose node is lost starts again from the primary", async () => {
     const members = await Promise.all([1, 2, 3].map((slot) => volumes.get(`pg_db-${slot}`)));
     const { Name: name = "", Node: node = "" } = members.find(({ Node }) => Node !== worker) ?? {};
     volumes.manager = swarm.managers.find((machine) => machine !== node) ?? "";

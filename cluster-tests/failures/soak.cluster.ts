@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { NodeSoak } from "../../soak/nodes/soak.ts";
 import { describeFailure } from "../../soak/report.ts";
+import { isLong } from "../lib/command.ts";
 
 /** This seed selects all themes except routes and releases, so it also builds projects. */
 const seed = 7;
@@ -12,7 +13,7 @@ const soak = new NodeSoak({ earlierPrograms: null });
 
 afterAll(() => soak.close());
 
-test("a generated operator breaks no promise", { timeout: 900_000 }, async () => {
+test.runIf(isLong)("a generated operator breaks no promise", { timeout: 900_000 }, async () => {
   const result = await soak.run({ seed, steps }, join(tmpdir(), `shoal-soak-${seed}-nodes.log`));
 
   expect(describeFailure(result, "script/soak")).toBe("");

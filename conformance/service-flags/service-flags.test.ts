@@ -13,7 +13,8 @@ import { Pair } from "./pair.ts";
 
 const isLong = process.env["SHOAL_LONG_TESTS"] === "1";
 const firstSeed = Number(process.env["SERVICE_FLAGS_SEED"] ?? process.env["SHOAL_TEST_SEED"] ?? 1);
-const caseCount = Number(process.env["SERVICE_FLAGS_CASES"] ?? (isLong ? 3_000 : 60));
+const longCaseCount = process.env["SHOAL_SAMPLED_TESTS"] === "1" ? 300 : 3_000;
+const caseCount = Number(process.env["SERVICE_FLAGS_CASES"] ?? (isLong ? longCaseCount : 60));
 const longTimeoutMs = 3_600_000;
 const dockerVersion = dockerMajorVersion();
 /** The comparison uses API 1.50, for which the Docker CLI does not offer these flags. */
