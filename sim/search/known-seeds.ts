@@ -100,4 +100,25 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
       "deploy:blog:114051,require-user-namespace:blog:983575,deploy:blog:331485,set-quota:blog:724042",
     fault: "the operator did not lift a quota that refused the advised abort",
   },
+  {
+    simulator: "soak",
+    seed: 891464,
+    steps:
+      "deploy:blog:869804,deploy:blog:323766,abort:blog:495256,abort:blog:432045,update-as-predicted:blog:571304",
+    fault: "the judge expected an update that the operator had aborted",
+  },
+  {
+    simulator: "soak",
+    seed: 891486,
+    steps:
+      "deploy:shop_ops:609623,release:shop_ops:74274,deploy:shop_ops:229271,settle:shop_ops:156365,roll-back-stack:shop_ops:239694",
+    fault: "the judge took a renamed secret for an update",
+  },
+  {
+    simulator: "soak",
+    seed: 891535,
+    steps:
+      "deploy:shop:644497,release:shop:448252,deploy-as-planned:shop:115522,run-one-off-job:shop:277957",
+    fault: "the operator did not prune a renamed service that still had its port",
+  },
 ];

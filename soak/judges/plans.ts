@@ -1,7 +1,7 @@
 /** Compares the plan of a deployment with what the deployment did. */
 import type { PlanJson } from "../../src/features/stacks/model/stack-plan.ts";
 import { BrokenPromise } from "../promises.ts";
-import { isJob, type SwarmState } from "../state.ts";
+import { isJob, type Service, type SwarmState } from "../state.ts";
 
 /** Both states are those of a swarm at rest. Jobs are left out, because their tasks end by themselves. */
 export function comparePlan(
@@ -17,7 +17,7 @@ export function comparePlan(
     const [old, current] = [before.service(name), after.service(name)];
     const oldIds = old === undefined ? [] : before.runningTasks(old).map(({ ID }) => ID);
     const ids = current === undefined ? [] : after.runningTasks(current).map(({ ID }) => ID);
-    const isSame = JSON.stringify(old?.Spec) === JSON.stringify(current?.Spec);
+    const isSame = formatSpec(old) === formatSpec(current);
     const outcome = {
       action: !old ? "create" : !current ? "remove" : isSame ? "none" : "update",
       stopped: oldIds.filter((id) => !ids.includes(id)).sort(),
@@ -42,6 +42,13 @@ export function comparePlan(
     const details = `${name}\nplanned:  ${JSON.stringify(prediction)}\nhappened: ${JSON.stringify(outcome)}`;
     throw new BrokenPromise("predictions", "a deployment did not follow its plan", details);
   }
+}
+
+/** A renewal or a rollback can rename a secret or a config, which changes no service. */
+function formatSpec(service: Service | undefined): string | undefined {
+  return JSON.stringify(service?.Spec, (key, value) =>
+    key === "SecretName" || key === "ConfigName" ? undefined : value,
+  );
 }
 
 function countMoves({ Warnings }: PlanJson, name: string): number {

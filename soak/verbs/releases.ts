@@ -48,6 +48,8 @@ export async function deployDraft(
   const line = `shoal stack deploy --detach ${flags} --resolve-image never --message 'release ${release}' -c - ${stack}`;
   const excuses = [
     atomicExcuses,
+    // Without --prune, a renamed service that an abort has brought back keeps its port.
+    ...(flags.includes("--prune=false") ? [`already in use by service '${stack}_`] : []),
     ...(book.wasRemoved ? ["network|secret|config"] : []),
     ...(operator.isSettled ? [] : ["cannot back up volume \\S+ before the deployment"]),
   ];

@@ -45,7 +45,11 @@ const updateAsPredicted: Verb = {
         dryRun.err,
       );
     }
-    comparePlan(readPlan(name, dryRun.out), stack, state, await settle(operator));
+    const lineCount = operator.transcript.length;
+    const after = await settle(operator);
+    // The advice for held canaries can be to abort an earlier deployment, which undoes this update too.
+    if (operator.transcript.slice(lineCount).some((line) => line.includes("stack abort"))) return;
+    comparePlan(readPlan(name, dryRun.out), stack, state, after);
   },
 };
 
