@@ -75,7 +75,7 @@ export function describeFinding(failure: Failure, original: Case): string {
   return [
     `${simulator}, seed ${seed}: ${failure.summary}`,
     ...[...commands].map((line, at) => `${at === 0 ? "Replay it" : "Before shrinking"}: ${line}`),
-    "With the fix, add this line to sim/search/known-seeds.ts:",
+    "With the fix, add this entry to sim/search/known-seeds.ts, reword its fault and format the file:",
     `  { ${entry.join(", ")} },`,
   ].join("\n");
 }

@@ -115,7 +115,7 @@ describe("a search", () => {
     expect(read(12)).toBe(`raft, seed 12: two leaders
 Replay it: script/sim --scenario raft --from 12 --seeds 1 --faults kill,rot --fault-ms 3000
 Before shrinking: script/sim --scenario raft --from 12 --seeds 1
-With the fix, add this line to sim/search/known-seeds.ts:
+With the fix, add this entry to sim/search/known-seeds.ts, reword its fault and format the file:
   { simulator: "raft", seed: 12, fault: "two leaders" },
 
 the details

@@ -1,5 +1,6 @@
 /** Keeps the workers busy with the seeds of a schedule, and records and shrinks what they find. */
-import { type Case, describeFinding, type Failure } from "./cases.ts";
+import { generalize } from "../../soak/operator.ts";
+import { type Case, describeFinding, type Failure, formatCommand } from "./cases.ts";
 import type { Journal } from "./journal.ts";
 import type { Schedule } from "./schedule.ts";
 import { shrinkFailure } from "./shrink.ts";
@@ -7,6 +8,8 @@ import type { Worker } from "./worker.ts";
 
 /** The time for shrinking one finding. */
 const shrinkMsMax = 5 * 60_000;
+/** A seed that runs longer is named, because the search may be stopped before its deadline. */
+const slowSeedMs = 60_000;
 
 export interface Search {
   readonly schedule: Schedule;
@@ -27,7 +30,10 @@ export async function work(search: Search, worker: Pick<Worker, "start" | "run">
     const one = schedule.take();
     await worker.start();
     const beganAt = now();
+    const notice = `A seed is still running after a minute. Replay it: ${formatCommand(one)}`;
+    const timer = setTimeout(say, slowSeedMs, notice).unref();
     const failure = signal.aborted ? null : await worker.run(one);
+    clearTimeout(timer);
     if (signal.aborted) return;
     const isNew = schedule.findings.every(({ finding }) => finding !== failure?.summary);
     // The file is written first, so that no kill leaves a finding without one.
@@ -37,7 +43,7 @@ export async function work(search: Search, worker: Pick<Worker, "start" | "run">
     journal.add(result);
     schedule.finish(result);
     if (failure === null) continue;
-    say(`FOUND in ${one.simulator}, seed ${one.seed}: ${failure.summary}`);
+    say(`FOUND in ${one.simulator}, seed ${one.seed}: ${findMessage(failure)}`);
     if (!isNew) continue;
     const shrinksUntil = now() + shrinkMsMax;
     const mayContinue = () => !signal.aborted && now() < shrinksUntil;
@@ -45,6 +51,12 @@ export async function work(search: Search, worker: Pick<Worker, "start" | "run">
     keepFinding(journal, smallest, one);
     say(`\n${describeFinding(smallest, one)}\nThe details are in ${journal.findingPath(one)}.\n`);
   }
+}
+
+/** Returns the summary with the names and numbers that it leaves out, if the details have them. */
+function findMessage({ summary, details }: Failure): string {
+  const [first = ""] = details.split("\n");
+  return generalize(first) === summary ? first : summary;
 }
 
 function keepFinding(journal: Journal, failure: Failure, original: Case): void {
