@@ -49,9 +49,15 @@ export async function run(
       cwd: options.cwd,
       stdio: [options.input === undefined ? "ignore" : "pipe", "pipe", "pipe"],
     });
-    const timer = setTimeout(() => child.kill("SIGKILL"), options.timeoutMs ?? 60_000);
     let out = "";
     let err = "";
+    const { timeoutMs = 60_000 } = options;
+    const timer = setTimeout(() => {
+      // An assertion on the exit code alone would show only 137.
+      const line = [command, ...args].join(" ").slice(0, 500);
+      process.stderr.write(`Killed after ${timeoutMs} ms: ${line}\n${(out + err).slice(-2_000)}\n`);
+      child.kill("SIGKILL");
+    }, timeoutMs);
     child.stdout?.on("data", (chunk) => {
       out += String(chunk);
     });

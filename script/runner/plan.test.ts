@@ -63,7 +63,7 @@ describe("tiers", () => {
     expect(plan(line).setup.toSorted()).toEqual(extras);
   });
 
-  test.each(["--long", "--sample", "all"])("%s alone means the full tier", (line) => {
+  test.each(["--long", "--sample", "all", "--share 3"])("%s alone means the full tier", (line) => {
     expect(listPaths(line)).toEqual(listPaths("--all"));
   });
 });
@@ -146,6 +146,19 @@ describe("names", () => {
     ]);
   });
 
+  test.each([
+    ["canary", "src/manager/orchestrator/canary.test.ts"],
+    ["volume", "cluster-tests/volumes/plugins.cluster.ts"],
+    ["./src/scheduler/", "src/scheduler/heap.test.ts"],
+  ])("%s selects %s", (name, path) => {
+    expect(listPaths(name)).toContain(path);
+  });
+
+  test.each(["src/scheduler/heap.test.ts", "native/crates/net/src/lib.rs"])(
+    "the path %s selects only its file",
+    (path) => expect(listPaths(path)).toEqual([path]),
+  );
+
   test("a kind selects folders or parts", () => {
     const folders = listPaths("cluster logs mesh").map((path) => path.split("/")[1]);
     expect(new Set(folders)).toEqual(new Set(["logs", "mesh"]));
@@ -154,7 +167,8 @@ describe("names", () => {
 });
 
 test.each([
-  ["volume", /no tests named "volume".\nNames: access, .* volumes, /],
+  ["volmues", /no tests named "volmues".*\nFolders: access, .* volumes, /],
+  ["src/(", /no tests named "src\/\("/],
   ["cluster nothing", /no part "nothing": use access, /],
   ["hosts nothing", /no part "nothing": use .*https/],
   ["unit raft", /have no parts/],

@@ -82,11 +82,10 @@ function selectTier(tier: Request["tier"], { tests }: Inventory): readonly Filte
 function selectWords(words: readonly string[], inventory: Inventory): readonly FilteredFile[] {
   const kind = kinds.find((name) => name === words[0]);
   if (kind !== undefined) return selectKind(kind, words.slice(1), inventory);
-  const known = listNames(inventory);
-  const unknown = words.find((word) => !known.includes(word));
+  const unknown = words.find((word) => selectNames([word], inventory).length === 0);
   if (unknown === undefined) return selectNames(words, inventory);
   throw new UsageError(
-    `there are no tests named "${unknown}".\nNames: ${known.join(", ")}\nKinds: ${kinds.join(", ")}`,
+    `there are no tests named "${unknown}". Give a path, or a word of a path.\nFolders: ${listNames(inventory).join(", ")}\nKinds: ${kinds.join(", ")}`,
   );
 }
 
@@ -120,12 +119,14 @@ export function listNames(inventory: Inventory): readonly string[] {
 
 /**
  * Selects the files whose path has one of the names as a word, in the singular or the plural. It
- * adds the Rust modules and the simulator's scenarios that have such a name.
+ * adds the Rust modules and the simulator's scenarios that have such a name. A path of a file or a
+ * directory is also a name.
  */
 function selectNames(names: readonly string[], inventory: Inventory): readonly FilteredFile[] {
   const stems = names
     .flatMap((name) => [name, ...(synonyms[name] ?? [])])
-    .map((name) => name.replace(/(?<!s)s$/, ""));
+    .map((name) => name.replace(/^\.\/|\/$/g, "").replace(/(?<!\.t|\.r|s)s$/, ""))
+    .map((name) => name.replace(/[^\w/-]/g, "\\$&"));
   const pattern = new RegExp(`(^|[/._-])(${stems.join("|")})s?($|[/._-])`);
   const listFilters = ({ kind, path }: TestFile): readonly string[] => {
     if (path === "sim/scenarios.sim.ts") {
@@ -140,7 +141,8 @@ function selectNames(names: readonly string[], inventory: Inventory): readonly F
   };
   return inventory.tests.flatMap((file) => {
     if (bootsGuests(file.kind)) return [];
-    if (pattern.test(file.path.replace(/\/lib\.rs$/, ""))) return [file];
+    if (names.includes(file.path) || pattern.test(file.path.replace(/\/lib\.rs$/, "")))
+      return [file];
     const filters = listFilters(file);
     return filters.length > 0 ? [{ ...file, filters }] : [];
   });

@@ -79,7 +79,11 @@ export function parseRequest(args: readonly string[], seedVariable?: string): Re
   if (share !== null && depth !== "short") {
     throw new UsageError("--share adds a part of what --long or --sample adds: give one of them");
   }
-  const tier = values.rest ? "rest" : isAll || depth !== "short" ? "all" : "quick";
+  const tier = values.rest
+    ? "rest"
+    : isAll || depth !== "short" || share !== null
+      ? "all"
+      : "quick";
   return {
     tier: words.length > 0 ? null : tier,
     words,
