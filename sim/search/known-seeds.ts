@@ -121,4 +121,18 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
       "deploy:shop:644497,release:shop:448252,deploy-as-planned:shop:115522,run-one-off-job:shop:277957",
     fault: "the operator did not prune a renamed service that still had its port",
   },
+  {
+    simulator: "soak",
+    seed: 891891,
+    steps:
+      "deploy:shop_ops:727072,scale:shop_ops:511659,deploy:shop_ops:384770,abort-release:shop_ops:334801",
+    fault: "a service that was only scaled waited for ever for aborted steps",
+  },
+  {
+    simulator: "soak",
+    seed: 891907,
+    steps:
+      "deploy:blog:218052,release:blog:625639,scale:blog:421046,follow-atomic-release:blog:952068",
+    fault: "a failed deployment took a service that it had only scaled back by one version",
+  },
 ];

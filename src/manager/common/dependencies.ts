@@ -5,6 +5,7 @@ import { labelText, shoalLabels } from "../../model/labels.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import { isAsleep } from "../../model/sleep.ts";
+import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -149,10 +150,19 @@ function isRestoredFor(job: Service, service: Service, view: View): boolean {
 export function hasFailedSteps(dependency: Service, service: Service): boolean {
   const { failedSteps: steps } = dependency;
   if (steps == null || service.specVersion > steps.endedVersion) return false;
+  // The steps are no reason to hold back a version that is older than they are.
+  const isOlder =
+    (service.previousSpecVersion ?? Number.POSITIVE_INFINITY) <= steps.requestedVersion;
+  if (isOlder && !isJob(service.spec) && isOnlyScaled(service)) return false;
   // A version that a rollback has restored meanwhile is older than the steps, and may have no task left.
   const isRolledBack = service.updateStatus?.state.startsWith("rollback") === true;
   if (isRolledBack && service.specVersion > steps.requestedVersion) return false;
   return mayAwaitSteps(service, steps.requestedVersion);
+}
+
+/** Returns whether the service's last change has left everything but its scale as it was. */
+export function isOnlyScaled({ spec, previousSpec }: Service): boolean {
+  return previousSpec !== null && isEquivalentSpec(withScale(previousSpec, spec), spec);
 }
 
 /** No task shows whether a job's spec is new, so only a job that was written after the request waits. */

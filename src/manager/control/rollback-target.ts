@@ -4,7 +4,7 @@ import { readCanaryPolicy } from "../../model/canary.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { View } from "../../store/types.ts";
-import { isVersionAdmitted } from "../common/dependencies.ts";
+import { isOnlyScaled, isVersionAdmitted } from "../common/dependencies.ts";
 import { isDirty } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { isLive } from "../common/slots.ts";
@@ -43,7 +43,8 @@ export function isUnaccepted(view: View, service: Service): boolean {
  * tasks, they are created at once, so the update is not held.
  */
 export function awaitsAdmission(view: View, service: Service): boolean {
-  if (isJob(service.spec) || isVersionAdmitted(service, view)) return false;
+  if (isJob(service.spec) || isOnlyScaled(service) || isVersionAdmitted(service, view))
+    return false;
   for (const task of view.table("tasks").by("service", service.id)) {
     if (isLive(task) && task.specVersion === service.specVersion) return true;
   }

@@ -212,3 +212,47 @@ services:
   await stack.deployAtomically(text("app:2-broken", 0));
   expect([stack.images("st_web"), stack.images("st_worker")]).toEqual([["app:1"], ["worker:1"]]);
 });
+
+describe("a service that a failed deployment only scales", () => {
+  const text = (step: string, image: string, replicas: number, more = "") => `
+services:
+  web: {image: 'app:${step}', pre_start: [{command: [${step}]}]}
+  db: {image: '${image}', deploy: {replicas: ${replicas}}, ${more}}`;
+
+  test.each([0, 1])("keeps its version (from %i replicas)", async (replicas) => {
+    const stack = new ReleaseFixture();
+    await stack.deploy(text("one", "db:1", 1));
+    await stack.deploy(text("one", "db:2", 1));
+    await stack.update("st_db", (spec) => ({ ...spec, mode: { kind: "replicated", replicas } }));
+    await stack.deployAtomically(text("broken", "db:2", 2));
+    expect(stack.images("st_db")).toEqual(["db:2"]);
+  });
+
+  test("keeps its version if a second deployment changes it meanwhile", async () => {
+    const stack = new ReleaseFixture();
+    await stack.deploy(text("one", "db:1", 1));
+    await stack.deploy(text("one", "db:2", 1));
+    await stack.deployAtomically(text("slow", "db:2", 2));
+    await stack.deployAtomically(text("broken", "db:3", 2));
+    await stack.cluster.clock.advance(600_000);
+    expect(stack.images("st_db")).toEqual(["db:2"]);
+  });
+
+  test("keeps its version in an abort while its first task waits", async () => {
+    const stack = new ReleaseFixture();
+    await stack.deploy(text("one", "db:1", 1, "depends_on: [web]"));
+    await stack.deploy(text("one", "db:2", 1, "depends_on: [web]"));
+    await stack.update("st_db", (spec) => ({ ...spec, mode: { kind: "replicated", replicas: 0 } }));
+    await stack.deploy(text("slow", "db:2", 1, "depends_on: [web]"));
+    await stack.backend.stacks.abort("st", noOptions);
+    await stack.settle();
+    expect(stack.images("st_db")).toEqual(["db:2"]);
+  });
+
+  test("starts although the steps of its dependency have failed", async () => {
+    const stack = new ReleaseFixture();
+    await stack.deploy(text("one", "db:1", 0, "depends_on: [web]"));
+    await stack.deploy(text("broken", "db:1", 1, "depends_on: [web]"));
+    expect(stack.images("st_db")).toEqual(["db:1"]);
+  });
+});

@@ -2,10 +2,12 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { isOnlyScaled } from "../../../manager/common/dependencies.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findRemovedFile, withCurrentFileNames } from "../../../manager/common/file-names.ts";
 import { withKeptState, withRecordedHostname } from "../../../manager/common/kept-state.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
+import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
@@ -96,9 +98,7 @@ function appendRevision(
   }
   const isRollback = updateStatus?.state === "rollback_started";
   const outcome =
-    before &&
-    previous &&
-    (isRollback ? "rolled back" : computeOutcome(view, before, previous, now));
+    before && previous && (isRollback ? "rolled back" : judgeVersion(view, before, previous, now));
   return [
     ...actions,
     insert((latest?.number ?? actions.length) + 1, {
@@ -120,6 +120,18 @@ export function computeOutcome(
   // The orchestrator's automatic rollback changes the spec without a revision.
   if (!matchesRevision(view, service, archived)) return "rolled back";
   return judgeCurrentSpec(view, service, now);
+}
+
+/** Like `computeOutcome`, but a later change of the scale that still waits does not count against the version. */
+export function judgeVersion(
+  view: View,
+  service: Service,
+  archived: ArchivedSpec,
+  now: InstantMs,
+): RevisionOutcome {
+  const outcome = computeOutcome(view, service, archived, now);
+  const isRolledOut = () => isOnlyScaled(service) && !hasOutdatedTasks(view, service);
+  return outcome === "updating" && isRolledOut() ? "deployed" : outcome;
 }
 
 /** Returns whether the service has the archived spec, apart from its scale and updates of its secrets. */

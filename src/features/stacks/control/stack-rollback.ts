@@ -13,7 +13,7 @@ import type { SnapshotJson } from "../model/stack-plan.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
 import {
   archiveSpec,
-  computeOutcome,
+  judgeVersion,
   listServiceRevisions,
   readArchivedSpec,
   requireRevision,
@@ -198,7 +198,7 @@ function findRevisionAfterEdit(
   const history = listServiceRevisions(view, service.id);
   const edits = history.filter(({ spec }, index) => {
     const previous = history[index - 1];
-    const outcome = history[index + 1]?.previousOutcome ?? computeOutcome(view, service, spec, now);
+    const outcome = history[index + 1]?.previousOutcome ?? judgeVersion(view, service, spec, now);
     return previous !== undefined && isEdit(previous.spec, spec) && outcome === "deployed";
   });
   const followsEdit = (revision: StackRevision, index: number) => {
@@ -320,7 +320,7 @@ function findSpecBefore(
   const isEarlier = ({ meta, number }: ServiceRevision) => meta.version < version || number === 1;
   const found = history.findLast((revision, index) => {
     const outcome =
-      history[index + 1]?.previousOutcome ?? computeOutcome(view, service, revision.spec, now);
+      history[index + 1]?.previousOutcome ?? judgeVersion(view, service, revision.spec, now);
     return isEarlier(revision) && (outcome === "deployed" || outcome === "failed");
   });
   return found?.spec ?? findStableSpec(view, service);
