@@ -2,9 +2,11 @@
  * Verifies that exec, attach and log streams close when dockerd's do, and lose no data. Uses one
  * node, the Docker CLI and raw requests.
  */
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect } from "node:net";
+import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { must, until } from "../lib/command.ts";
@@ -68,10 +70,20 @@ test("other clients can attach to a container after one client's input ends", as
 });
 
 test("logs -f follows to the last line when the only file is replaced", async () => {
-  const script = "for i in $(seq 40); do echo line $i; usleep 20000; done";
+  // A file holds 13 lines. Each line waits for the reader, which could otherwise miss a whole file.
+  const script = "for i in $(seq 39); do echo line $i; read next; done; echo line 40";
   const limit = ["--log-opt", "max-size=1k"];
-  const id = await node.docker("run", "-d", ...isolated, ...limit, "busybox", "sh", "-c", script);
-  expect(await node.docker("logs", "-f", id)).toMatch(/line 39\nline 40$/);
+  const id = await node.docker("run", "-di", ...isolated, ...limit, "busybox", "sh", "-c", script);
+  const input = connect(node.socket);
+  input.write(`POST /containers/${id}/attach?stream=1&stdin=1 HTTP/1.1\r\nHost: x\r\n\r\n`);
+  await once(input, "data");
+  const reader = spawn("docker", ["-H", `unix://${node.socket}`, "logs", "-f", id]);
+  const lines: string[] = [];
+  for await (const line of createInterface({ input: reader.stdout })) {
+    if (lines.push(line) < 40) input.write("\n");
+  }
+  input.destroy();
+  expect(lines).toEqual(Array.from({ length: 40 }, (_, index) => `line ${index + 1}`));
 });
 
 test("logs -f of a container that never ran returns immediately", async () => {

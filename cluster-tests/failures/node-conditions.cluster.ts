@@ -286,9 +286,9 @@ test(
       const before = await container();
       await swarm.machine("fault", sick, "full-disk");
       onTestFinished(async () => void (await swarm.machine("heal")));
-      // The node can still free a few blocks of an earlier task.
+      // While the disk is filling, the node is only avoided.
       await swarm.warning(sick, "This node has the condition disk-full", /B of \d+ MB free/);
-      await swarm.warning(manager, `Node ${sick} has the condition disk-full`, /free/);
+      await swarm.warning(manager, `Node ${sick} has the condition disk-full`, /gets no new tasks/);
       const { err } = await swarm.dockerRun(manager, [
         "service",
         "update",

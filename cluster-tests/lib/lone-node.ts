@@ -215,7 +215,9 @@ export class LoneNode extends TestNode {
   async everything(): Promise<string> {
     const paths = ["/swarm", "/nodes", "/services", "/networks", "/images/json?all=1"];
     const answers = await Promise.all(paths.map((path) => this.call("GET", path)));
-    return answers.map(({ text }, at) => `${paths[at]} ${text}`).join("\n");
+    return answers
+      .map(({ text }, at) => `${paths[at]} ${paths[at] === "/nodes" ? omitMeasured(text) : text}`)
+      .join("\n");
   }
 
   /**
@@ -264,6 +266,14 @@ export class LoneNode extends TestNode {
       return true;
     });
   }
+}
+
+/** On a busy machine, a node's row is rewritten with a longer round trip or a condition. */
+function omitMeasured(nodesJson: string): string {
+  const keys = ["Distance", "Conditions", "Message", "Version", "UpdatedAt"];
+  return JSON.stringify(JSON.parse(nodesJson), (key, value) =>
+    keys.includes(key) ? undefined : value,
+  );
 }
 
 function removeTree(path: string): void {

@@ -29,7 +29,8 @@ test("a larger ingress network has room for the tasks that got no address", asyn
   await docker(`service create -d --name web --replicas 4 --init -p 8080:80 ${command}`);
   await reaches(/no free IP in network ingress/, "service ps --no-trunc --format {{.Error}} web");
 
-  await docker("service update -d --update-parallelism 0 --publish-rm 80 web");
+  // The network is in use until the update has released the addresses of the service and its tasks.
+  await docker("service update -q --update-parallelism 0 --publish-rm 80 web");
   await replaceIngress("10.128.0.0/20");
   await docker("service update -d --publish-add 8080:80 web");
   await reaches(/^4\/4$/, "service ls --format {{.Replicas}}");

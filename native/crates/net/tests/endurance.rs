@@ -80,7 +80,8 @@ fn two_hundred_backends_are_as_fast_as_two() {
     if !can_run("two_hundred_backends_are_as_fast_as_two") {
         return;
     }
-    const CONNECTIONS: usize = 600;
+    const ROUNDS: usize = 20;
+    const CONNECTIONS: usize = 50;
     let network = Network::new(false);
     let backends: Vec<String> = (10..100)
         .chain(110..220)
@@ -99,22 +100,28 @@ fn two_hundred_backends_are_as_fast_as_two() {
     let time = |count: usize| {
         let some: Vec<&str> = backends.iter().take(count).map(String::as_str).collect();
         network.serve(&some);
-        // The first round only warms up the ARP caches.
-        for _ in 0..count {
-            ask(client, SERVICE).unwrap();
-        }
-        let start = Instant::now();
-        for _ in 0..CONNECTIONS {
-            ask(client, SERVICE).unwrap();
-        }
-        start.elapsed()
+        let mut times: Vec<Duration> = (0..CONNECTIONS)
+            .map(|_| {
+                let start = Instant::now();
+                ask(client, SERVICE).unwrap();
+                start.elapsed()
+            })
+            .collect();
+        times.sort();
+        times[CONNECTIONS / 2]
     };
-    let mut ratios: Vec<f64> = (0..3)
+    // The first connection to each backend waits for ARP.
+    network.serve(&backends.iter().map(String::as_str).collect::<Vec<_>>());
+    for _ in &backends {
+        ask(client, SERVICE).unwrap();
+    }
+    // Other tests share the CPUs, so the median times of two adjacent short rounds are compared.
+    let mut ratios: Vec<f64> = (0..ROUNDS)
         .map(|_| time(2).as_secs_f64() / time(200).as_secs_f64())
         .collect();
     ratios.sort_by(f64::total_cmp);
     eprintln!("speed with 200 backends over speed with 2: {ratios:.2?}");
-    assert!(ratios[1] > 0.7, "{ratios:?}");
+    assert!(ratios[ROUNDS / 2] > 0.7, "{ratios:?}");
 }
 
 #[test]
