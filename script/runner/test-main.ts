@@ -49,13 +49,16 @@ await runMain(async () => {
   env["NODE_COMPILE_CACHE"] ??= resolve("node_modules/.cache/compiled");
   if (plan.share !== null)
     print(`This run has share ${plan.share} of ${shareCount} of the long tests.`);
-  const machine = { cpus: Math.min(availableParallelism(), cpusMax), calibrationMs: calibrate() };
+  const cpus = Math.min(availableParallelism(), cpusMax);
+  const firstCalibrationMs = calibrate();
   const interruption = new AbortController();
   for (const name of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(name, () => interruption.abort());
   // The reader of the output may end first, and the jobs must still be removed.
   process.stdout.on("error", () => interruption.abort());
   const { signal } = interruption;
-  const run = await runPlan(plan, inventory.durations, { cpus: machine.cpus, signal });
+  const run = await runPlan(plan, inventory.durations, { cpus, signal });
+  // A virtual CPU can be slow for a moment, so the machine is measured twice.
+  const machine = { cpus, calibrationMs: Math.min(firstCalibrationMs, calibrate()) };
   if (request.isRecording) recordDurations(run.measurements);
 
   const isStrict = env["SHOAL_STRICT"] === "1";
