@@ -436,3 +436,11 @@ test("autolock: a restarted manager needs the key, adopts a new key, and can lea
   await again.leave(true);
   expect(again.local().state).toBe("inactive");
 }, 60_000);
+
+test("a node is pending while it creates a swarm, so that it is not taken for a worker", async () => {
+  const node = open(await tempDirectory());
+  const states: string[] = [];
+  node.onManager(() => states.push(node.local().state));
+  await init(node);
+  expect([...states, node.local().state]).toEqual(["pending", "active"]);
+});

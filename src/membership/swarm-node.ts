@@ -145,7 +145,8 @@ class DefaultSwarmNode implements SwarmNode {
   readonly #changes = new SerialQueue();
   readonly #managerObservers: ((manager: Manager | null) => void)[] = [];
   #membership: SwarmMembership | null = null;
-  #joining = false;
+  /** Whether this node is creating or joining a swarm. */
+  #isPending = false;
   #hasResumed = false;
   #unwatchEventLoop: () => void = () => {};
 
@@ -242,7 +243,9 @@ class DefaultSwarmNode implements SwarmNode {
         return await this.#forceNewCluster(membership, request);
       }
       const { state, identity, rows } = await prepareNewCluster(request, this.#options);
-      await this.#startMembership(state, identity, (membership) => membership.createCluster(rows));
+      await this.#whilePending(() =>
+        this.#startMembership(state, identity, (membership) => membership.createCluster(rows)),
+      );
       return state.nodeId;
     });
   }
@@ -316,14 +319,20 @@ class DefaultSwarmNode implements SwarmNode {
     return this.#changes.run(async () => {
       const membership = this.#membership;
       if (membership !== null) return await this.#reconnectToManagers(membership, request);
-      this.#joining = true;
-      try {
+      await this.#whilePending(async () => {
         const { state, identity } = await joinCluster(request, this.#options.timeouts);
         await this.#startMembership(state, identity, (membership) => membership.startAfterJoin());
-      } finally {
-        this.#joining = false;
-      }
+      });
     });
+  }
+
+  async #whilePending(enter: () => Promise<void>): Promise<void> {
+    this.#isPending = true;
+    try {
+      await enter();
+    } finally {
+      this.#isPending = false;
+    }
   }
 
   /**
@@ -463,7 +472,7 @@ class DefaultSwarmNode implements SwarmNode {
   }
 
   #stateName(): LocalSwarm["state"] {
-    if (this.#joining) return "pending";
+    if (this.#isPending) return "pending";
     if (this.#membership === null) return "inactive";
     if (this.#membership.isLocked) return "locked";
     return this.#membership.refusal === null ? "active" : "error";

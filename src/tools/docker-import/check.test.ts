@@ -1,5 +1,6 @@
 /** Checks a scripted host whose dockerd answers as Docker 29 does. */
 import { expect, type TestContext, test } from "vitest";
+import { takeInventory } from "./inventory.ts";
 import { check } from "./steps.ts";
 import { createScriptedSwarm, runContainer } from "./testing/scripted-swarm.ts";
 import type { EndpointJson, Labels } from "./types.ts";
@@ -50,4 +51,23 @@ test("a container whose image was replaced by a build is an obstacle", async (co
   expect((await checkGroup())?.obstacles).toEqual([
     expect.stringContaining("container app on a: dockerd no longer has its image"),
   ]);
+});
+
+test("the check waits for a node that a killed command has asked to enter the swarm", async (context) => {
+  const { session, a } = await createScriptedSwarm(context);
+  const states = ["pending", "inactive"];
+  a.shoal.intercept = (request) =>
+    request.endsWith("/info") && states.length > 0
+      ? { body: { Name: "a", Swarm: { LocalNodeState: states.shift() } } }
+      : undefined;
+  const { hosts } = await takeInventory(session);
+  expect(hosts.map(({ shoal }) => shoal?.info.Swarm?.LocalNodeState)).toEqual(["inactive"]);
+});
+
+test("a node that stays pending ends the check", async (context) => {
+  const { session, a } = await createScriptedSwarm(context);
+  a.shoal.documents.set("/info", { Name: "a", Swarm: { LocalNodeState: "pending" } });
+  await expect(takeInventory(session)).rejects.toThrow(
+    "timed out after 0.3 s: shoald on a is still creating or joining a swarm",
+  );
 });

@@ -178,7 +178,13 @@ async function readHost(
   const docker = await readDocker(session, name).catch(record(""));
   if (docker === null) return { name, node, docker, shoal: null, errors };
   const advice = "; install Shoal on the node and start its daemon";
-  const shoal = await readEngine(session.shoal(name), "shoal").catch(record(advice));
+  let shoal: EngineState | null = null;
+  // The request of a killed command may still be in progress.
+  await session.waitUntil(async () => {
+    shoal = await readEngine(session.shoal(name), "shoal").catch(record(advice));
+    const isPending = shoal?.info.Swarm?.LocalNodeState === "pending";
+    return isPending ? `shoald on ${name} is still creating or joining a swarm` : null;
+  });
   return { name, node, docker, shoal, errors };
 }
 
