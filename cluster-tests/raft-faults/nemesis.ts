@@ -31,6 +31,8 @@ const syncWaitMs = 3_000;
 const settleMs = 8_000;
 /** How long a kill waits for a write to be acknowledged, so that it can strike right afterward. */
 const writeWaitMs = 1_500;
+/** How long the faults continue past the planned time for a history that is too short to judge. */
+const overtimeMsMax = 60_000;
 
 export const processFaults = ["kill", "kill-all", "stop", "disk-full", "sync-fails"] as const;
 export const networkFaults = ["split", "isolate", "one-way", "half-open", "bridge"] as const;
@@ -45,6 +47,8 @@ export interface NemesisOptions {
   readonly leader: () => FaultyManager | null;
   /** Resolves when the next write is acknowledged, or after `ms` milliseconds. */
   readonly nextAcknowledged: (ms: number) => Promise<void>;
+  /** Returns true once the clients have recorded enough operations to judge. */
+  readonly hasEnoughHistory: () => boolean;
   readonly say: (line: string) => void;
   readonly violation: (text: string) => void;
 }
@@ -62,8 +66,8 @@ export class Nemesis {
   }
 
   /**
-   * Injects faults until the time is up and every kind has occurred. All faults are healed when it
-   * resolves.
+   * Injects faults until the time is up, every kind has occurred, and the history is long enough.
+   * All faults are healed when it resolves.
    */
   async run(): Promise<void> {
     const { managers, random } = this.#options;
@@ -93,15 +97,20 @@ export class Nemesis {
     await until("all managers to be up", areUp, settleMs).catch(() => null);
   }
 
+  #isOver(): boolean {
+    const overtimeMs = this.#options.hasEnoughHistory() ? 0 : overtimeMsMax;
+    return performance.now() >= this.#deadline + overtimeMs;
+  }
+
   async #lane(
     kinds: readonly FaultKind[],
     random: SimRandom,
     before: () => Promise<void>,
   ): Promise<void> {
     try {
-      for (let deal = 0; deal === 0 || performance.now() < this.#deadline; deal += 1) {
+      for (let deal = 0; deal === 0 || !this.#isOver(); deal += 1) {
         for (const kind of shuffled(kinds, random)) {
-          if (this.#failed || (deal > 0 && performance.now() >= this.#deadline)) return;
+          if (this.#failed || (deal > 0 && this.#isOver())) return;
           // Skip some of these faults, so that a manager is usually available for writes.
           if (kind === "kill-all" && deal > 0 && random.chance(600)) continue;
           await before();

@@ -10,7 +10,7 @@ import { isLong } from "../lib/command.ts";
 import { type Holdings, holdings, leaked } from "../lib/leaks.ts";
 import { buildFailingSync } from "./failing-sync.ts";
 import { networkFaults, processFaults } from "./nemesis.ts";
-import { runFaults } from "./run.ts";
+import { historyMin, runFaults } from "./run.ts";
 
 const seconds = 20;
 let root: string;
@@ -44,11 +44,10 @@ for (const managers of [3, 5] as const) {
         (kind) => kind !== "bridge" || managers === 5,
       );
       expect([...report.faults.keys()].sort()).toEqual(kinds.sort());
-      // The history must be long enough to judge. Its length depends on the load of the host.
-      expect(report.operations.ok).toBeGreaterThan(100);
+      expect(report.operations.ok).toBeGreaterThanOrEqual(historyMin.operations);
       expect(report.elections).toBeGreaterThan(1);
       expect(report.registers).toEqual({ fine: report.registers.all, all: report.registers.all });
-      expect(report.ledger.acknowledged).toBeGreaterThan(5);
+      expect(report.ledger.acknowledged).toBeGreaterThanOrEqual(historyMin.ledgerEntries);
       expect(report.ledger.lost).toBe(0);
     },
   );

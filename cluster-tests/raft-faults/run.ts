@@ -9,7 +9,7 @@ import { until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 import { bodyOf } from "./answer.ts";
 import { objections } from "./checker.ts";
-import { History, jepsenText, Order } from "./history.ts";
+import { History, jepsenText, Order, type Outcome } from "./history.ts";
 import { Leadership } from "./leadership.ts";
 import { type End, FaultyManager } from "./manager.ts";
 import { type FaultKind, Nemesis } from "./nemesis.ts";
@@ -39,6 +39,8 @@ const entriesKept = 10;
 const recoveryMsMax = 30_000;
 /** How long the clients continue after the cluster has recovered, in milliseconds. */
 const calmMs = 1_500;
+/** The successful operations that a history needs. A busy host takes longer to record them. */
+export const historyMin = { operations: 100, ledgerEntries: 5 } as const;
 
 export interface RunOptions {
   readonly managers: 3 | 5;
@@ -109,7 +111,7 @@ class Run {
     this.#workload = workload;
     workload.start();
     const from = performance.now();
-    const faults = await this.#faults(workload);
+    const faults = await this.#faults(workload, registers);
     const to = performance.now();
     const recoveryMs = await this.#recover(registers);
     await pause(calmMs);
@@ -142,7 +144,7 @@ class Run {
       elections: this.#leadership?.terms ?? 0,
       registers: { fine: registers.length - wrong.length, all: registers.length },
       ledger: {
-        acknowledged: workload.ledger.filter(({ outcome }) => outcome === "ok").length,
+        acknowledged: countSuccesses(workload.ledger),
         lost,
       },
       longestGapMs: gap.ms,
@@ -235,7 +237,10 @@ class Run {
     return registers;
   }
 
-  async #faults(workload: Workload): Promise<ReadonlyMap<FaultKind, number>> {
+  async #faults(
+    workload: Workload,
+    registers: readonly Register[],
+  ): Promise<ReadonlyMap<FaultKind, number>> {
     const nemesis = new Nemesis({
       managers: this.#managers,
       network: new FaultyNetwork(this.#managers.map(({ node }) => node)),
@@ -243,6 +248,9 @@ class Run {
       seconds: this.#options.seconds,
       leader: () => this.#leadership?.current() ?? null,
       nextAcknowledged: async (ms) => await workload.nextAcknowledged(ms),
+      hasEnoughHistory: () =>
+        countSuccesses(registers.flatMap(({ history }) => history.ops)) >= historyMin.operations &&
+        countSuccesses(workload.ledger) >= historyMin.ledgerEntries,
       say: (line) => this.#say(line),
       violation: (text) => this.#violate(text),
     });
@@ -388,6 +396,10 @@ class Run {
     const seconds = ((performance.now() - this.#startedAt) / 1_000).toFixed(2).padStart(6);
     this.#options.say(`${seconds} ${line}`);
   }
+}
+
+function countSuccesses(operations: readonly { readonly outcome: Outcome | null }[]): number {
+  return operations.filter(({ outcome }) => outcome === "ok").length;
 }
 
 /** Returns the longest gap between consecutive `times` within [from, to], and its start. */

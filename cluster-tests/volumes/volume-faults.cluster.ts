@@ -11,6 +11,7 @@ import {
   downtimeSecondsMax,
   expectFailure,
   hasEitherOutcome,
+  interruptionPattern,
   type MovePhase,
   type VolumeFault,
 } from "../../sim/volumes/move-faults.ts";
@@ -201,7 +202,9 @@ for (const { phase, fault, isSlow } of moveCases) {
     // A cancellation is recorded, but it is no failure that needs an explanation.
     if (fault === "operator cancels") expect(ended.Failures.at(-1)?.Reason).toBe("it was canceled");
     else if (ended.Node === source)
-      expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
+      expect(await volumes.shoal("service", "explain", name)).toMatch(
+        reason ?? interruptionPattern,
+      );
     for (const { Seconds } of ended.Pauses ?? [])
       expect(Seconds).toBeLessThan(downtimeSecondsMax(phase) + 10);
     const needsRepair = fault.endsWith("full");

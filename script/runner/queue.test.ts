@@ -14,9 +14,9 @@ const pending = [job("nodes", "waiting", 90), job("unit", "computing", 60)];
 
 test.each([
   ["the longest job starts first, whatever its kind", [], "nodes"],
-  ["a computing job joins four waiting ones", waiting(4), "unit"],
+  ["a computing job joins three waiting ones", waiting(3), "unit"],
   ["a waiting job joins two computing ones", computing(2), "nodes"],
-  ["nothing joins four waiting jobs and a computing one", [...waiting(4), ...computing(1)], null],
+  ["nothing joins three waiting jobs and a computing one", [...waiting(3), ...computing(1)], null],
   ["nothing joins guests", [job("vm", "exclusive", 1)], null],
 ])("with two CPUs, %s", (_, running, name) => {
   expect(pickJob(pending, running, 2)?.name ?? null).toBe(name);

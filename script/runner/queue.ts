@@ -12,12 +12,15 @@ export interface Job {
   readonly after?: string;
 }
 
-/** With more than two waiting jobs for each CPU, their daemons would miss heartbeats. */
+/**
+ * A waiting job needs about half a CPU, in bursts. With more than three of them on two CPUs, their
+ * daemons take several times as long to start, and the tests miss their deadlines.
+ */
 function fits(jobs: readonly Job[], cpus: number): boolean {
   const count = (load: Load) => jobs.filter((job) => job.load === load).length;
   if (count("exclusive") > 0) return jobs.length === 1;
   const [computing, waiting] = [count("computing"), count("waiting")];
-  return computing <= cpus && waiting <= 2 * cpus && 2 * computing + waiting <= 3 * cpus;
+  return computing <= cpus && 2 * waiting <= 3 * cpus && 2 * computing + waiting <= 3 * cpus;
 }
 
 /** Returns the job to start now: of those that fit, the one that begins the longest chain. */

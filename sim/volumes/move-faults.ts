@@ -26,6 +26,10 @@ export function downtimeSecondsMax(phase: MovePhase): number {
   return phase === "activating" ? 15 : 40;
 }
 
+/** The reasons of an interrupted move. Which one is recorded depends on who notices the fault first. */
+export const interruptionPattern: RegExp =
+  /is down|connect|has not responded for 20s|it was killed/;
+
 /** Returns the pattern of the reason for which the move fails, or null if it must succeed. */
 export function expectFailure(phase: MovePhase, fault: VolumeFault): RegExp | null {
   if (fault === "leader dies" || fault === "source is full") return null;
@@ -36,7 +40,7 @@ export function expectFailure(phase: MovePhase, fault: VolumeFault): RegExp | nu
   if (fault === "target is full") return /no space left/i;
   // The live passes begin again after an interruption.
   if (phase === "copying" && /restarts|source program/.test(fault)) return null;
-  return /is down|connect|has not responded for 20s|it was killed/;
+  return interruptionPattern;
 }
 
 /** A daemon may be back before the leader has missed it, and the move may then succeed too. */

@@ -16,6 +16,7 @@ import {
   downtimeSecondsMax,
   expectFailure,
   hasEitherOutcome,
+  interruptionPattern,
   linkFaults,
   type MovePhase,
   movePhases,
@@ -181,7 +182,7 @@ for (const [seed, { phase, fault }] of moveCases.entries()) {
       if (fault === "operator cancels")
         expect(ended.Failures.at(-1)?.Reason).toBe("it was canceled");
       else if (ended.Node === source)
-        expect(await swarm.shoal("service explain db")).toMatch(reason ?? /connect/);
+        expect(await swarm.shoal("service explain db")).toMatch(reason ?? interruptionPattern);
       for (const { Seconds } of ended.Pauses ?? []) expect(Seconds).toBeLessThan(limit + 10);
       const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");
       if (needsRepair) await repair();
