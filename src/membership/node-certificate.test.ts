@@ -102,6 +102,17 @@ test("an immediate renewal is not postponed by the regular schedule", async () =
   expect(given).toHaveLength(1);
 });
 
+test.each(["renewSoon", "startAutoRenewal"] as const)(
+  "%s does nothing after close, because the key file may belong to another membership",
+  async (request) => {
+    const { certificate, state, pass } = await node(hour);
+    certificate.close();
+    certificate[request]();
+    await pass(hour);
+    expect(state.asked).toBe(0);
+  },
+);
+
 test("renewal is retried while no manager responds, and expiry is reported until one does", async () => {
   const { certificate, given, state, pass } = await node(hour);
   state.answers = false;

@@ -57,6 +57,7 @@ export class NodeCertificate {
   #isRenewalRequested = false;
   /** Whether the last renewal failed because a manager does not accept this node's key. */
   #isRenewalRefused = false;
+  #isClosed = false;
   #retryMs = retryMsMin;
   #cancelCheck: () => void = () => {};
   #digests: CertificateDigests | null = null;
@@ -149,7 +150,9 @@ export class NodeCertificate {
     this.#scheduleCheck(this.#options.clock.now());
   }
 
+  /** Ends the automatic renewals, also those that a stopping manager or agent requests later. */
   close(): void {
+    this.#isClosed = true;
     this.#cancelCheck();
   }
 
@@ -197,6 +200,7 @@ export class NodeCertificate {
   #scheduleCheck(checkTime: InstantMs): void {
     const { clock, changes, log } = this.#options;
     this.#cancelCheck();
+    if (this.#isClosed) return;
     this.#cancelCheck = clock.wakeAt(checkTime, () => {
       if (!this.#isDue()) {
         this.#scheduleCheck(this.#nextCheckTime());
