@@ -169,7 +169,6 @@ async function* toRecords(search: SwarmSearch, view: () => View): AsyncIterable<
     if (event.kind === "warning") yield { Type: "warning", Message: event.message };
     if (event.kind === "truncated") return yield truncate(event.limit, event.reached);
     isFinished ||= event.kind === "finished";
-    const nodes = view().table("nodes");
     for (const line of event.kind === "lines" ? event.lines : []) {
       // Lines with the same time stay together, so that the next search repeats none.
       if (!isFinished && line.time !== lastTime) {
@@ -179,7 +178,9 @@ async function* toRecords(search: SwarmSearch, view: () => View): AsyncIterable<
       }
       [count, bytes, lastTime] = [count + 1, bytes + line.text.length, line.time];
       const task = search.getTask(line);
-      yield toRecord(line, task, nodes.get(task.nodeId)?.description?.hostname ?? task.nodeName);
+      // Each line needs a new view, because an entry can be applied while the previous one is sent.
+      const node = view().table("nodes").get(task.nodeId);
+      yield toRecord(line, task, node?.description?.hostname ?? task.nodeName);
       if (slices.isExpired()) await slices.next();
     }
     if (event.kind === "finished" && !search.follows) yield { Type: "end", Truncated: "" };

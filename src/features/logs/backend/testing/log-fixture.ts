@@ -7,6 +7,7 @@ import { Duplex, PassThrough } from "node:stream";
 import { onTestFinished } from "vitest";
 import type { LogBackend, LogSearchQuery } from "../../../../backend/logs.ts";
 import { systemClock } from "../../../../io/host/system-clock.ts";
+import { assert } from "../../../../lib/assert.ts";
 import type { ClockDoubt, InstantMs } from "../../../../lib/clock.ts";
 import { silentLog } from "../../../../lib/log.ts";
 import type { Manager } from "../../../../manager/manager.ts";
@@ -148,13 +149,13 @@ export class TestNode {
 export class TestSwarm {
   readonly nodes: TestNode[] = [];
   readonly #abort = new AbortController();
-  readonly #view = { table: (name: string) => this.#table(name) } as unknown as View;
-  readonly #manager = { store: { view: () => this.#view } } as Manager;
+  #appliedIndex = 0;
+  readonly #manager = { store: { view: () => this.#createView() } } as Manager;
   readonly backend: LogBackend = createLogBackend({
     swarm: { manager: () => this.#manager, state: () => null, identity: () => ({}) as never },
     store: {
       restrictedUser: null,
-      linearizedState: async () => ({ manager: this.#manager, view: this.#view }),
+      linearizedState: async () => ({ manager: this.#manager, view: this.#createView() }),
     },
     clock: systemClock,
     connectToArchive: async ({ id }) =>
@@ -198,18 +199,32 @@ export class TestSwarm {
 
   async search(query: Partial<LogSearchQuery> = {}): Promise<readonly string[]> {
     const texts: string[] = [];
-    for await (const record of await this.open(query)) texts.push(...toTexts(record));
+    for await (const record of await this.open(query)) {
+      texts.push(...toTexts(record));
+      // A swarm can apply an entry whenever the search waits for its client.
+      this.#appliedIndex++;
+    }
     return texts;
   }
 
-  #table(name: string) {
+  /** Like a view of the real store, it cannot be read after the next entry. */
+  #createView(): View {
+    const index = this.#appliedIndex;
+    return { table: (name: string) => this.#table(name, index) } as unknown as View;
+  }
+
+  #table(name: string, index: number) {
     const rows = (name === "nodes" ? this.nodes : []).map(({ id, state, level }) => ({
       id,
       state,
       description: { hostname: id, featureLevel: level },
     }));
-    const get = (id: string) => rows.find((row) => row.id === id);
-    return { all: () => rows, get, by: () => [].values(), withIdPrefix: () => [] };
+    const all = () => {
+      assert(index === this.#appliedIndex, "a view is read before the next entry is applied");
+      return rows;
+    };
+    const get = (id: string) => all().find((row) => row.id === id);
+    return { all, get, by: () => [].values(), withIdPrefix: () => [] };
   }
 }
 
