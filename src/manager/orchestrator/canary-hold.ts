@@ -12,11 +12,11 @@ import {
   heldWithoutCheck,
   type UpdateMessage,
 } from "../../model/update-reason.ts";
-import { isFailure } from "../../scheduler/node-view.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { progressDeadlineMs } from "../common/limits.ts";
 import { isInFuture, isLive, type Slot } from "../common/slots.ts";
+import { hasFailedByExit, hasSucceeded } from "../common/task-outcome.ts";
 import type { ReconcileContext } from "./context.ts";
 import { isInterrupted, isOwnFailure } from "./restart.ts";
 
@@ -63,8 +63,7 @@ export function decideHold(
   const current = slots.flatMap((slot) =>
     slot.tasks.filter((task) => !isDirty(task) && !isInterrupted(task, slot)),
   );
-  const hasExited = (task: Task) => isFailure(task) || task.status.state === "complete";
-  const failed = current.find(hasExited);
+  const failed = current.find((task) => hasFailedByExit(task) || hasEndedWithNode(task));
   if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
     const { error } = failed.status;
     const detailed = error === null ? state : { ...state, abortError: abbreviate(error, 2_000) };
@@ -73,9 +72,10 @@ export function decideHold(
   }
   const traffic = currentTraffic(service);
   if (traffic?.verdict === "bad") return abort(state, traffic.comparison, now);
-  const running = current.filter((task) => isLive(task) && task.status.state === "running").length;
+  const isWorking = (task: Task) =>
+    hasSucceeded(task) || (isLive(task) && task.status.state === "running");
   const isClockBack = isInFuture(state.phaseStartedAt, now);
-  if (running < policy.count) {
+  if (current.filter(isWorking).length < policy.count) {
     const message = `starting ${countCanaries(policy)}`;
     // A wait for a blocked node is no fault of the canaries, so their deadline starts again.
     const renewAt = after(state.phaseStartedAt, progressDeadlineMs / 2);

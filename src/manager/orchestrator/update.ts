@@ -32,6 +32,7 @@ import { findDiskHold } from "../common/disk-hold.ts";
 import { blockedSlotPollMs, progressDeadlineMs, trafficHoldMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
+import { hasSucceeded } from "../common/task-outcome.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import { rollBackAutomatically, type UpdateFailure } from "./automatic-rollback.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
@@ -143,7 +144,8 @@ export function* planUpdate(
 
   let inProgressCount = -countNonBlockingSlots(tried, unread);
   let monitorEndsAt = now;
-  for (const { settledAt, deadline } of tried) {
+  for (const { slot, settledAt, deadline } of tried) {
+    stopPredecessorsOfCompleted(context, slot);
     if (settledAt !== null && isInFuture(settledAt, now)) continue;
     const freeAt = settledAt === null ? null : after(settledAt, delayMs);
     if (freeAt === null || freeAt > now) inProgressCount += 1;
@@ -167,6 +169,16 @@ export function* planUpdate(
   const state = isRollback ? "rollback_completed" : "completed";
   const message = isRollback ? describeRollbackEnd(status) : describeCompletion(service);
   return { ...emptyPlan, service: setUpdateState(service, status, state, message, now) };
+}
+
+/** A task that starts first can complete before it is seen running, and has then replaced the old one. */
+function stopPredecessorsOfCompleted(
+  { builder, isDirty, now }: ReconcileContext,
+  slot: Slot,
+): void {
+  const { newest, live } = slot;
+  if (newest === null || isDirty(newest) || !hasSucceeded(newest)) return;
+  builder.add(live.filter(isDirty).map((task) => setDesiredState(task, "shutdown", now)));
 }
 
 /** Returns true while the update is held because the error rate of its routes has risen. */
@@ -389,8 +401,9 @@ function endedOnItsOwn({ status }: Task): boolean {
   return status.state === "failed" || status.state === "rejected" || status.state === "complete";
 }
 
-/** Returns whether the task ended on its own before its monitoring period was over. */
+/** Returns whether the task ended without success before its monitoring period was over. */
 function hasEndedEarly(task: Task, config: UpdateConfig): boolean {
+  if (hasSucceeded(task)) return false;
   const ranAt = runningAt(task);
   return (
     endedOnItsOwn(task) && (ranAt === null || endedAt(task) <= after(ranAt, monitorMs(config)))

@@ -1,0 +1,19 @@
+/** Decides whether a task speaks against its version. */
+import { defaultRestart } from "../../model/defaults.ts";
+import { hasEndedWithNode, type Task } from "../../model/task.ts";
+import { isFailure } from "../../scheduler/node-view.ts";
+
+/**
+ * Returns true if the task has failed, and not with its node, or has exited with 0 although it is
+ * meant to keep running.
+ */
+export function hasFailedByExit(task: Task): boolean {
+  if (task.status.state !== "complete") return isFailure(task) && !hasEndedWithNode(task);
+  if (task.jobIteration !== undefined || task.oneOff !== undefined) return false;
+  return (task.spec.restart ?? defaultRestart).condition === "any";
+}
+
+/** Returns true if the task has exited with 0, and that is a success. */
+export function hasSucceeded(task: Task): boolean {
+  return task.status.state === "complete" && !hasFailedByExit(task);
+}
