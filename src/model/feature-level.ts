@@ -66,7 +66,7 @@ export const featureLevels = {
   userNamespaces: 16,
   /** Snapshots and backups in which the tasks are packed. */
   packedSnapshots: 16,
-  /** One writer for a database, and the data and records that outlive the edits of a project. */
+  /** One writer for a database, the data that outlives the edits of a project, and records of deployments. */
   safeEdits: 17,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];

@@ -72,6 +72,15 @@ export interface ServiceHealth {
   readonly advice: string | null;
   /** Set while the managers' disks restrict the swarm's state, in which case the verdict may be outdated. */
   readonly warning?: string;
+  /** The last deployment that has changed the service. Only the verdict on a single service has it. */
+  readonly deployment?: {
+    /** Null if the revision is the service's own. */
+    readonly stack: string | null;
+    readonly revision: number;
+    readonly outcome: string;
+    /** The name of the service that has failed it, or null. */
+    readonly failedService: string | null;
+  };
   readonly running: number;
   /** The number of tasks that should be running now. It is 0 for a job between its runs. */
   readonly wanted: number;

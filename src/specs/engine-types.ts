@@ -390,6 +390,12 @@ export interface ServiceHealthJson {
   readonly Error: string;
   readonly Advice: string;
   readonly Warning?: string;
+  readonly Deployment?: {
+    readonly Stack: string;
+    readonly Revision: number;
+    readonly Outcome: string;
+    readonly FailedService: string;
+  };
   readonly Running: number;
   readonly Wanted: number;
 }

@@ -127,6 +127,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.stackRevisions,
     name: (row) => row.id,
   },
+  deployments: {
+    noun: "deployment",
+    level: featureLevels.safeEdits,
+    feature: "the records of deployments",
+    indexes: tableIndexes.deployments,
+    name: (row) => row.id,
+  },
   stackLifetimes: {
     noun: "stack",
     level: featureLevels.previews,

@@ -4,6 +4,7 @@ import { getStack } from "../features/access/model/user.ts";
 import { isCurrent } from "../features/expiry/model/lifetime.ts";
 import { listRestorableHosts } from "../features/http/model/restorable-hosts.ts";
 import { listHttpSecrets } from "../features/http/model/secrets.ts";
+import { toSubjectKey } from "../features/stacks/model/deployment.ts";
 import { isActivePhase } from "../features/stacks/model/rollout.ts";
 import { involvedNodeIds, type ManagedVolume } from "../features/volumes/model/managed-volume.ts";
 import type { Cluster } from "../model/cluster.ts";
@@ -284,12 +285,29 @@ export const tableIndexes: TableIndexes = {
     service: { unique: null, indexValues: ({ serviceId }) => [serviceId] },
   },
   stackRevisions: {
-    // The only value is "yes", for the atomic deployments that the leader is driving.
+    // The name of the stack, for an atomic deployment in the form of earlier releases.
     active: {
       unique: null,
-      indexValues: ({ rollout }) => (isActivePhase(rollout?.phase) ? ["yes"] : []),
+      indexValues: ({ rollout, stack }) => (isActivePhase(rollout?.phase) ? [stack] : []),
     },
     stack: { unique: null, indexValues: ({ stack }) => [stack] },
+  },
+  deployments: {
+    subject: { unique: null, indexValues: ({ subject }) => [toSubjectKey(subject)] },
+    // The key of the subject, and also "atomic", for a deployment without a result.
+    open: {
+      unique: null,
+      indexValues: ({ subject, atomic, result }) =>
+        result === null ? [toSubjectKey(subject), ...(atomic ? ["atomic"] : [])] : [],
+    },
+    // The revisions of services whose outcome it has, or will have.
+    judges: {
+      unique: null,
+      indexValues: ({ members, result }) =>
+        members.flatMap(({ revisionId, outcome }) =>
+          result && !outcome ? [] : (revisionId ?? []),
+        ),
+    },
   },
   stackLifetimes: {
     // The name of a stack that expires or is being removed.

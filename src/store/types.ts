@@ -9,6 +9,7 @@ import type { HttpState } from "../features/http/model/settings.ts";
 import type { Issuer } from "../features/login/model/issuer.ts";
 import type { Login } from "../features/login/model/login.ts";
 import type { RebootState } from "../features/maintenance/model/reboots.ts";
+import type { Deployment } from "../features/stacks/model/deployment.ts";
 import type { ServiceRevision, StackRevision } from "../features/stacks/model/revision.ts";
 import type { SwarmBackupState } from "../features/swarm-backups/model/state.ts";
 import type { ManagedVolume } from "../features/volumes/model/managed-volume.ts";
@@ -40,6 +41,7 @@ export interface Tables {
   quotas: Quota;
   serviceRevisions: ServiceRevision;
   stackRevisions: StackRevision;
+  deployments: Deployment;
   stackLifetimes: StackLifetime;
   registryLogins: RegistryLogin;
   reboots: RebootState;
@@ -146,6 +148,7 @@ export interface Indexes {
   quotas: "stack";
   serviceRevisions: "service";
   stackRevisions: "stack" | "active";
+  deployments: "subject" | "open" | "judges";
   stackLifetimes: "current" | "stack" | "node";
   /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
   registryLogins: "key" | "host" | "stack";

@@ -3,6 +3,7 @@ import { healthStates, type ServiceHealth } from "../../model/service-health.ts"
 import { formatTime } from "./time.ts";
 
 export function writeServiceHealth(health: ServiceHealth): object {
+  const { deployment } = health;
   return {
     State: health.state,
     Severity: healthStates[health.state],
@@ -10,6 +11,14 @@ export function writeServiceHealth(health: ServiceHealth): object {
     Error: health.error ?? "",
     Advice: health.advice ?? "",
     ...(health.warning !== undefined && { Warning: health.warning }),
+    ...(deployment && {
+      Deployment: {
+        Stack: deployment.stack ?? "",
+        Revision: deployment.revision,
+        Outcome: deployment.outcome,
+        FailedService: deployment.failedService ?? "",
+      },
+    }),
     Running: health.running,
     Wanted: health.wanted,
     RecentFailures: health.recentFailures,

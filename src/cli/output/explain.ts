@@ -14,10 +14,21 @@ export function verdictText(name: string, health: ServiceHealthJson): string {
     ...(error === ""
       ? []
       : [`${["waiting", "not-ready"].includes(State) ? "Reason" : "Last error"}: ${error}`]),
+    ...describeDeployment(name, health),
     ...(Advice === "" ? [] : [`Next step: ${Advice}`]),
     ...(health.Warning === undefined ? [] : [`Warning: ${health.Warning}`]),
   ];
   return lines.map((line) => `${escapeLine(line)}\n`).join("");
+}
+
+/** A deployment that has succeeded, or that the summary describes as an update, needs no line. */
+function describeDeployment(name: string, { Deployment }: ServiceHealthJson): string[] {
+  if (Deployment === undefined || ["deployed", "updating"].includes(Deployment.Outcome)) return [];
+  const { Stack, Revision, Outcome, FailedService } = Deployment;
+  const cause = ["", name].includes(FailedService) ? "" : `, because of service ${FailedService}`;
+  return [
+    `Last deployment: revision ${Revision}${Stack && ` of stack ${Stack}`}: ${Outcome}${cause}`,
+  ];
 }
 
 /** Formats one line for each node that has conditions. */

@@ -5,6 +5,7 @@ import { warnAboutEndDate } from "../../features/expiry/control/guard.ts";
 import { policyWarnings } from "../../features/policy/control/refused-clients.ts";
 import { ignoredCountWarnings } from "../../features/scaling/model/count.ts";
 import { requestWake } from "../../features/sleep/control/wake.ts";
+import { describeLastDeployment } from "../../features/stacks/control/deployment/history.ts";
 import { describeInitialCopies } from "../../features/volumes/control/initial-copies/admission.ts";
 import {
   labelChangeWarnings,
@@ -26,13 +27,14 @@ import {
   updateService,
 } from "../../manager/control/services.ts";
 import { countTasksInSteps } from "../../manager/control/task-counts.ts";
-import { assessServices } from "../../manager/health/service-health.ts";
+import { assessService, assessServices } from "../../manager/health/service-health.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
 import { specWarnings } from "../../manager/spec-warnings.ts";
 import { userNamespaceWarnings } from "../../manager/user-namespace-warnings.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import type { ServiceSpec } from "../../model/service.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
+import type { ServiceHealth } from "../../model/service-health.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -69,11 +71,9 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
     counts: (serviceIds) => read((view) => countTasksInSteps(view, serviceIds)),
     async health(reference) {
       const verdicts = await read((view) =>
-        assessServices(
-          reference === null ? view.table("services").all() : [lookUp(view, "services", reference)],
-          view,
-          clock.now(),
-        ),
+        reference === null
+          ? assessServices(view.table("services").all(), view, clock.now())
+          : assessWithDeployment(lookUp(view, "services", reference), view, clock.now()),
       );
       const warning = restrictionText(swarm.manager().raft.diskStatus());
       if (warning === null) return verdicts;
@@ -164,6 +164,16 @@ export function decideCreation(
     ...describeInitialCopies(spec, view, clock.now()),
   ];
   return { ...created, warnings };
+}
+
+function* assessWithDeployment(
+  service: Service,
+  view: View,
+  now: InstantMs,
+): Steps<ReadonlyMap<string, ServiceHealth>> {
+  const health = yield* assessService(service, view, now);
+  const deployment = describeLastDeployment(view.unrestricted ?? view, service, now);
+  return new Map([[service.id, { ...health, ...(deployment && { deployment }) }]]);
 }
 
 function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanation {

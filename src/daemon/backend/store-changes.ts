@@ -61,9 +61,9 @@ export function createStoreAccess(
           const view = manager.store.view();
           const decision = buildActions(view, manager);
           const group = withAccessRecords(view, decision.group, restrictedUser);
-          // The stack backend has checked that the user owns the stack of a revision or a lifetime.
+          // The stack backend has checked that the user owns the stack of these rows.
           const reviewed = group.filter(
-            ({ table }) => table !== "stackRevisions" && table !== "stackLifetimes",
+            ({ table }) => !["stackRevisions", "deployments", "stackLifetimes"].includes(table),
           );
           const checks = review?.(view, reviewed) ?? [];
           const history = updateHistory(view, decision, author, clock.now());

@@ -97,6 +97,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "alertSilences":
     case "serviceRevisions":
     case "stackRevisions":
+    case "deployments":
     case "stackLifetimes":
     case "registryLogins":
     case "reboots":

@@ -83,6 +83,7 @@ export function subjectLink({ Subject }: AlertJson, overview: Overview): Compone
   const href = {
     swarm: "#/nodes",
     host: "#/routes",
+    stack: `#/stacks/${encodeURIComponent(Name)}`,
     receiver: "#/alerts/receivers",
     node: Object.hasOwn(overview.nodes, ID) && `#/nodes/${ID}`,
     service: Object.hasOwn(overview.services, ID) && `#/services/${ID}`,

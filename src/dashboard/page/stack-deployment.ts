@@ -2,11 +2,7 @@
 import { type ComponentChild, h } from "preact";
 import { isImageOf } from "../../features/builds/model/build-log.ts";
 import { formatUser } from "../../features/login/model/identity.ts";
-import type {
-  RevisionDetailsJson,
-  RevisionJson,
-  RolloutJson,
-} from "../../features/stacks/model/stack-plan.ts";
+import type { RevisionDetailsJson, RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
 import { formatAge, plural, withoutDigest } from "./format.ts";
@@ -56,10 +52,10 @@ function renderRevision(
   revisions: readonly RevisionJson[],
 ): ComponentChild {
   const { name } = props;
-  const { Revision, Outcome, Details, Rollout, RollbackTo, Services } = revision;
+  const { Revision, Outcome, Details, Rollout, Deployment, RollbackTo, Services } = revision;
   const start = getStart(revision);
   const around = toUrlRange({ since: start - periodSeconds, until: start + periodSeconds });
-  const failedTask = hasRole("operator") && Rollout?.Task;
+  const failedTask = hasRole("operator") && (Deployment?.Failure ?? Rollout)?.Task;
   return [
     h("h2", null, `Revision ${Revision}`),
     factList({
@@ -85,10 +81,11 @@ function renderRevision(
         [...new Set(Services.map(({ Image }) => withoutDigest(Image)))].join(", "),
       ),
     }),
-    Rollout && phaseList(Rollout),
+    phaseList(revision),
     revision === revisions.at(-1) && canariesSection(props, listServices(props)),
     rollbackControl(props, Revision, revisions),
     hasRole("operator") &&
+      !revision.IsSummary &&
       loader("details", {
         load: () =>
           apiRequest<RevisionDetailsJson>("GET", `${stackApiPath(name)}/history/${Revision}`),
@@ -103,11 +100,11 @@ function renderRevision(
   ];
 }
 
-function phaseList(rollout: RolloutJson): ComponentChild {
-  const items = listPhases(rollout).map(({ text, state }) =>
+function phaseList(revision: RevisionJson): ComponentChild {
+  const items = listPhases(revision).map(({ text, state, seconds }) =>
     h("li", { "data-state": state, "aria-current": state === "running" ? "step" : undefined }, [
       `${text} `,
-      h("span", { class: "why" }, state),
+      h("span", { class: "why" }, seconds === null ? state : `${state}, ${seconds.toFixed(1)} s`),
     ]),
   );
   return items.length > 0 && h("ol", { class: "phases", "aria-label": "Phases" }, items);

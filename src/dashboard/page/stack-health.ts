@@ -88,6 +88,8 @@ function judgeDeployment(revisions: readonly RevisionJson[]): StackHealth[] {
       return finding(Advice === "" ? "notice" : "problem", Outcome, describe("was rolled back"));
     case "partly rolled back":
       return finding("problem", Outcome, describe("has failed and was only partly rolled back"));
+    case "failing":
+      return finding("problem", "deployment failing", describe("is failing"));
     case "paused":
       return finding("problem", "deployment paused", describe("is paused"));
     case "failed":

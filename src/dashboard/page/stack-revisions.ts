@@ -1,6 +1,6 @@
 /** Decides what the page shows and offers for a revision. `revisions` is a stack's history, oldest first. */
 import { phaseTexts } from "../../features/stacks/model/rollout-text.ts";
-import type { RevisionJson, RolloutJson } from "../../features/stacks/model/stack-plan.ts";
+import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 
 /** The time of an event may differ this much from that of its revision. */
 const eventToleranceSeconds = 60;
@@ -28,10 +28,12 @@ export function findRollbackTarget(
   number: number,
 ): number | null {
   const isUndone = revisions.some(
-    ({ Revision, Outcome }) => Revision === number && Outcome === "rolled back",
+    ({ Revision, Outcome, UndoneBy }) =>
+      Revision === number && (Outcome === "rolled back" || UndoneBy !== undefined),
   );
   const target = revisions.findLast(
-    ({ Revision, Outcome }) => Revision < number && Outcome === "deployed",
+    ({ Revision, Outcome, UndoneBy, IsSummary }) =>
+      Revision < number && Outcome === "deployed" && !UndoneBy && !IsSummary,
   );
   const restored = revisions.find(({ Revision }) => Revision === number)?.RollbackTo;
   return isUndone || target === undefined || target.Revision === restored ? null : target.Revision;
@@ -46,16 +48,27 @@ export function canAbort(revisions: readonly RevisionJson[]): boolean {
 
 export interface Phase {
   readonly text: string;
-  readonly state: "done" | "skipped" | "running" | "waiting";
+  readonly state: "done" | "skipped" | "running" | "waiting" | "failed" | "stopped";
+  /** It is null until the phase has ended. */
+  readonly seconds: number | null;
 }
 
-/** The list is empty after a failure, because a revision does not record in which phase it failed. */
-export function listPhases({ Phase, IsRestoration, Snapshots }: RolloutJson): readonly Phase[] {
-  const current =
-    Phase === "succeeded" ? phaseTexts.length : phaseTexts.findIndex(([phase]) => phase === Phase);
-  if (IsRestoration || (current < 0 && Phase !== "writing")) return [];
-  return phaseTexts.map(([phase, text], index) => {
-    if (index >= current) return { text, state: index === current ? "running" : "waiting" };
-    return { text, state: phase === "backup" && Snapshots.length === 0 ? "skipped" : "done" };
+/** Lists the phases of an atomic deployment. The list is empty for any other. */
+export function listPhases({ Rollout, Deployment }: RevisionJson): readonly Phase[] {
+  if (Rollout === undefined || Rollout.IsRestoration || Deployment === undefined) return [];
+  const { Phases, Result, Failure } = Deployment;
+  const last = phaseTexts.findLastIndex(([phase]) => Phases.some(({ Name }) => Name === phase));
+  const isOver = Result !== null || Failure !== null;
+  return phaseTexts.map(([phase, text], position) => {
+    const index = Phases.findIndex(({ Name }) => Name === phase);
+    const start = Phases[index]?.StartedAt;
+    if (start === undefined) {
+      return { text, state: isOver || position < last ? "skipped" : "waiting", seconds: null };
+    }
+    const end = Phases[index + 1]?.StartedAt ?? Result?.EndedAt;
+    if (end === undefined) return { text, state: "running", seconds: null };
+    const isDone = position < last || Result?.Outcome === "deployed";
+    const state = isDone ? "done" : Failure === null ? "stopped" : "failed";
+    return { text, state, seconds: (Date.parse(end) - Date.parse(start)) / 1000 };
   });
 }

@@ -31,8 +31,10 @@ export function findSilenceEnd(
   { subject, origin }: Pick<Alert, "subject" | "origin">,
   now: InstantMs,
 ): InstantMs | null {
+  const culprit = subject.kind === "stack" ? view.table("services").get(subject.id) : undefined;
   const targets = [
     "swarm/",
+    `service/${culprit?.spec.name ?? ""}`,
     `${subject.kind}/${subject.name}`,
     `stack/${subject.stack}`,
     `node/${origin?.nodeName ?? ""}`,

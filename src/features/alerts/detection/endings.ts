@@ -10,6 +10,7 @@ import type { View } from "../../../store/types.ts";
 import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
 import { getBackupPolicy, getBackupState } from "../../swarm-backups/control/lookup.ts";
 import { lineageOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { hasServices } from "../control/subjects.ts";
 import type { Alert } from "../model/alert.ts";
 import { alertRules, fillName, type RuleName } from "../model/rules.ts";
 import { isExempt } from "./down-services.ts";
@@ -26,6 +27,8 @@ export function findDismissal({ subject: { kind, id, name } }: Alert, view: View
       if (service === undefined) return `Service ${name} was removed`;
       return isExempt(service, view) ? `The alerts of service ${name} were switched off` : null;
     }
+    case "stack":
+      return hasServices(view, name) ? null : `Stack ${name} was removed`;
     case "node":
       return view.table("nodes").get(id) ? null : `Node ${name} was removed`;
     case "volume":
@@ -52,6 +55,11 @@ function findOtherEnd(alert: Alert, view: View): string | null {
   const { kind, id } = alert.subject;
   const isSwarmBackup = alert.rule === "SwarmBackupFails" || alert.rule === "SwarmBackupOverdue";
   if (isSwarmBackup) return findSwarmBackupEnd(alert, view);
+  if (kind === "stack") {
+    return alert.rule === "SwarmUpdateRolledBack"
+      ? "The rollback of stack $name has ended"
+      : "The failed deployment of stack $name has been replaced, or its services have recovered";
+  }
   const service = kind === "service" ? view.table("services").get(id) : undefined;
   if (service !== undefined) return findServiceEnd(alert, service, view);
   const node = kind === "node" ? view.table("nodes").get(id) : undefined;

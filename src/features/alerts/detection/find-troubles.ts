@@ -34,10 +34,7 @@ export function* findTroubles(view: View, facts: LeaderFacts, now: InstantMs): S
     if (!stackExpires(view, host.stack ?? undefined)) findHostTroubles(findings, host, view, now);
     yield;
   }
-  for (const service of [...view.table("services").all()]) {
-    yield* findServiceTroubles(findings, service, view, now);
-    yield;
-  }
+  yield* findServiceTroubles(findings, view, now);
   for (const outage of yield* listEntryOutages(view)) findings.outages.push(outage);
   yield* addImpact(findings);
   return findings;

@@ -54,6 +54,7 @@ const nodeRules: readonly RuleName[] = ["SwarmNodeDown", "SwarmManagerLost", "Sw
 /** Returns null for a trouble that keeps no service down, such as a failed backup. */
 function toObstacle({ rule, subject: { kind, id } }: Trouble): Obstacle | null {
   if (kind === "service" || kind === "host") return `${kind}/${id}`;
+  if (kind === "stack") return `service/${id}`;
   if (nodeRules.includes(rule) || rule === "SwarmMaintenanceStopped") return `node/${id}`;
   if (rule === "VolumeLost" || rule === "VolumeMoveStuck") return `volume/${id}`;
   return rule === "HttpProxyNotServing" ? `proxy/${id}` : null;

@@ -12,20 +12,18 @@ import type { HealthState, ServiceHealth } from "../../../model/service-health.t
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
-import { adviseOnStack, findUndoneDeployment } from "../../stacks/control/left-behind.ts";
+import { adviseOnStack } from "../../stacks/control/left-behind.ts";
 import { serviceVolumes } from "../../volumes/control/lookup.ts";
 import { isClosed } from "../../volumes/model/managed-volume.ts";
 import type { Subject } from "../model/alert.ts";
 import { alertRules, fillName, type RuleName } from "../model/rules.ts";
+import { DeploymentTroubles, rollbackNoticeMs } from "./deployment-troubles.ts";
 import { findLastNodeId, findOutage, isExempt } from "./down-services.ts";
 import { findNodeCause } from "./node-troubles.ts";
 import { findRouteTrouble } from "./route-troubles.ts";
 import { listTaskValues, scrub } from "./scrub.ts";
 import type { Findings, NodeCause } from "./trouble.ts";
 import { listBackupValues } from "./volume-troubles.ts";
-
-/** A completed rollback counts as trouble for this long, so that a new leader also sees it. */
-const rollbackNoticeMs = 2 * 60_000;
 
 const rulesByState: { readonly [S in HealthState]?: RuleName } = {
   held: "SwarmUpdateHeld",
@@ -48,8 +46,22 @@ const nodeStates: readonly HealthState[] = [
   "failed",
 ];
 
-export function* findServiceTroubles(
+export function* findServiceTroubles(findings: Findings, view: View, now: InstantMs): Steps {
+  const deployments = new DeploymentTroubles(view, now);
+  for (const stack of new Set([...view.table("stackRevisions").all()].map((one) => one.stack))) {
+    deployments.read(stack);
+    yield;
+  }
+  for (const service of [...view.table("services").all()]) {
+    yield* examineService(findings, deployments, service, view, now);
+    yield;
+  }
+  deployments.addTo(findings);
+}
+
+function* examineService(
   findings: Findings,
+  deployments: DeploymentTroubles,
   service: Service,
   view: View,
   now: InstantMs,
@@ -60,20 +72,18 @@ export function* findServiceTroubles(
   const health = yield* assessService(service, view, now);
   const outage = yield* findOutage(service, health, view);
   if (outage !== null) findings.outages.push(outage);
-  const failure = findRollbackCause(service, view, now);
-  const rules = selectRules(service, health);
+  const stack = getStack(spec.labels) ?? "";
+  const rollback = findRollbackCause(service, now);
+  const failure = rollback && !deployments.explainsRollback(stack, service) ? rollback : null;
+  const found = selectRules(service, health);
+  const rules = deployments.absorb(stack, service, found) ? [] : found;
   // Only its end shows whether a run or an update has corrected the trouble.
   if (health.state === "running" || health.state === "updating") findings.undecided.add(key);
   const missingMetric = (findActivePolicy(service) && service.scaling?.missingMetric) ?? null;
   // The alert of a service that is down, or that of its node, names the cause of its errors.
   const route = outage === null && health.wanted > 0 ? findRouteTrouble(service, view) : null;
   if (rules.length === 0 && failure === null && missingMetric === null && route === null) return;
-  const subject: Subject = {
-    kind: "service",
-    id,
-    name: spec.name,
-    stack: getStack(spec.labels) ?? "",
-  };
+  const subject: Subject = { kind: "service", id, name: spec.name, stack };
   const hide = (text: string) => scrub(text, listValues(service, view));
   if (route !== null) findings.add(key, [{ ...route, subject, specVersion }]);
   if (missingMetric !== null) {
@@ -112,10 +122,7 @@ function selectRules({ spec }: Service, health: ServiceHealth): RuleName[] {
   return running === 0 ? [...rules, "SwarmServiceDown"] : [...rules];
 }
 
-function findRollbackCause(service: Service, view: View, now: InstantMs): string | null {
-  const undone = findUndoneDeployment(view, service);
-  if (undone !== null && Math.abs(now - undone.at) < rollbackNoticeMs) return undone.cause;
-  const { updateStatus: status } = service;
+function findRollbackCause({ updateStatus: status }: Service, now: InstantMs): string | null {
   if (status?.failure === undefined || status.state === "rollback_paused") return null;
   if (status.isCausedByUser) return null;
   const ageMs = Math.abs(now - (status.completedAt ?? now));

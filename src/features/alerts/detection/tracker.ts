@@ -196,7 +196,10 @@ function calmAlert(
     return { calmSince: (now - absentMs) as InstantMs };
   }
   const service = subject.kind === "service" ? view.table("services").get(subject.id) : undefined;
-  const isCorrected = service !== undefined && service.specVersion !== alert.specVersion;
+  const isCorrected =
+    service === undefined
+      ? subject.kind === "stack" && alert.rule !== "SwarmUpdateRolledBack"
+      : service.specVersion !== alert.specVersion;
   // Stopped maintenance does not come and go, because it takes an operator to end it.
   const isSettled = alert.rule === "SwarmMaintenanceStopped";
   // The wall clock decides, so that elections do not restart the wait, unless it has just jumped.

@@ -106,7 +106,7 @@ export interface Receiver extends Stored {
 
 export interface Silence extends Stored {
   /** A silence of the kind `swarm` covers all alerts. */
-  readonly kind: SubjectKind | "stack";
+  readonly kind: SubjectKind;
   readonly name: string;
   readonly stack: string;
   readonly until: InstantMs;

@@ -3,7 +3,8 @@
 export const alertsApiPath = "/shoal/v1/alerts";
 
 export type AlertSeverity = "warning" | "critical";
-export type SubjectKind = "swarm" | "node" | "service" | "volume" | "host" | "receiver";
+/** The subject of a failed atomic deployment is its stack, with the ID of the service that has failed. */
+export type SubjectKind = "swarm" | "node" | "stack" | "service" | "volume" | "host" | "receiver";
 
 /** A service that has no running task, cannot wake, or cannot be reached at its sites. */
 export interface DownService {
@@ -99,7 +100,7 @@ export interface ReceiverJson {
 /** An element of `GET /shoal/v1/alerts/silences`. `DELETE /shoal/v1/alerts/silences/ID` ends it. */
 export interface SilenceJson {
   readonly ID: string;
-  readonly Kind: SubjectKind | "stack";
+  readonly Kind: SubjectKind;
   readonly Name: string;
   readonly Until: string;
   readonly Comment: string;

@@ -18,6 +18,11 @@ import { isLocalDriver } from "../../../model/volume-driver.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, Tables, View } from "../../../store/types.ts";
 import { getStack, listPatterns, ownsStack } from "../../access/model/user.ts";
+import {
+  listServiceRevisions,
+  removeServiceRevisions,
+  removeStackHistory,
+} from "../../stacks/control/service-revisions.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import {
@@ -165,15 +170,14 @@ function record(row: Removing, all: readonly Step[]): ActionGroup {
 
 /** The revisions go first, so that an atomic deployment in progress writes nothing more. */
 function listServiceSteps(view: View, { stack }: Removing): readonly Step[] {
-  const revisions = [...view.table("stackRevisions").by("stack", stack)];
+  const history = removeStackHistory(view, stack);
   const services = [...view.table("services").by("stack", stack)].slice(0, batchSize);
   return [
-    ...revisions.map((revision) => ({ group: [removeRow("stackRevisions", revision)] })),
+    ...(history.length > 0 ? [{ group: history }] : []),
     ...services.map((service): Step => {
-      const history = [...view.table("serviceRevisions").by("service", service.id)];
       const group = [
         removeRow("services", service),
-        ...history.map((revision) => removeRow("serviceRevisions", revision)),
+        ...removeServiceRevisions(view, listServiceRevisions(view, service.id)),
       ];
       return { group, outcome: { kind: "service", name: service.spec.name } };
     }),

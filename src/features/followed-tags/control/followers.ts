@@ -12,9 +12,11 @@ import {
 import type { View } from "../../../store/types.ts";
 import { getImageStack } from "../../access/control/image-names.ts";
 import { getStack } from "../../access/model/user.ts";
-import { judgeCurrentSpec } from "../../stacks/control/service-outcome.ts";
+import { isRollingOut } from "../../stacks/control/deployment/judge.ts";
+import { readDeployment } from "../../stacks/control/deployment/records.ts";
 import { listStackRevisions } from "../../stacks/control/stack-revisions.ts";
-import { isActivePhase, writingPauseMsMax } from "../../stacks/model/rollout.ts";
+import { writingPauseMsMax } from "../../stacks/model/deployment.ts";
+import { isActivePhase, toRollout } from "../../stacks/model/rollout.ts";
 import type { FollowedTag } from "../model/followed-tag.ts";
 
 /** The time after a failed lookup at which it is repeated, unless the interval is shorter. */
@@ -79,16 +81,14 @@ export function findDueTime({ services }: Followers, now: InstantMs): InstantMs 
 /** Returns whether a deployment or an update is in progress, which a new digest must not replace. */
 export function isDeploying(view: View, { stack, services }: Followers, now: InstantMs): boolean {
   const latest = stack === null ? undefined : listStackRevisions(view, stack).at(-1);
-  if (isActivePhase(latest?.rollout?.phase)) return true;
+  if (latest && isActivePhase(toRollout(readDeployment(view, latest, now))?.phase)) return true;
   if (latest?.state === "incomplete" && after(latest.meta.updatedAt, writingPauseMsMax) > now) {
     return true;
   }
   const affected = stack === null ? services : [...view.table("services").by("stack", stack)];
   return affected.some(
     (service) =>
-      service.isUpdatePaused === true ||
-      isOnTrial(service) ||
-      judgeCurrentSpec(view, service, now) === "updating",
+      service.isUpdatePaused === true || isOnTrial(service) || isRollingOut(view, service),
   );
 }
 

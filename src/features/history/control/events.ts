@@ -12,6 +12,7 @@ import { getStack } from "../../access/model/user.ts";
 import type { Alert } from "../../alerts/model/alert.ts";
 import { alertRules, fillName, type RuleName } from "../../alerts/model/rules.ts";
 import { toLine } from "../../alerts/model/text.ts";
+import { findStoredDeployment } from "../../stacks/control/deployment/records.ts";
 import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
 import type {
   RevisionSource,
@@ -84,7 +85,8 @@ function describeServiceRevision(row: ServiceRevision, view: View): HistoryEvent
   const table = view.table("stackRevisions");
   const deployments = [...table.by("stack", owner.Stack)].sort((a, b) => a.number - b.number);
   const last = deployments.findLast(({ meta }) => meta.createdAt <= at);
-  const isRunning = last?.state === "incomplete" || isActivePhase(last?.rollout?.phase);
+  const isActive = last && !findStoredDeployment(view, last) && isActivePhase(last.rollout?.phase);
+  const isRunning = last?.state === "incomplete" || isActive;
   const isStep =
     last === undefined
       ? deployments.length > 0

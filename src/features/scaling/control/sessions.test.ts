@@ -141,12 +141,10 @@ test.each([
 });
 
 test("a queue scales the service, and one that fails keeps the count and raises an alert", async () => {
-  const { swarm, load, run, service, explain } = await start({ ...cpu, ...queue });
+  const { swarm, load, run, explain } = await start({ ...cpu, ...queue });
   const listTroubles = () => {
     const findings = new Findings(false);
-    runToCompletion(
-      findServiceTroubles(findings, service(), swarm.view, swarm.cluster.clock.now()),
-    );
+    runToCompletion(findServiceTroubles(findings, swarm.view, swarm.cluster.clock.now()));
     return findings.troubles.map(({ rule }) => rule);
   };
   load.queue = { length: 140 };

@@ -55,9 +55,7 @@ async function expectVersion(stack: ReleaseFixture, image: string): Promise<void
 
 function describeAlerts(stack: ReleaseFixture) {
   const [findings, view] = [new Findings(false), stack.cluster.store.view()];
-  for (const service of view.table("services").all()) {
-    runToCompletion(findServiceTroubles(findings, service, view, stack.cluster.clock.now()));
-  }
+  runToCompletion(findServiceTroubles(findings, view, stack.cluster.clock.now()));
   return findings.troubles.map(({ rule, describe }) => ({ rule, ...describe() }));
 }
 

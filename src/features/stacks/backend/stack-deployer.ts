@@ -22,7 +22,14 @@ import { findQuotas } from "../../access/control/quota-usage.ts";
 import { AccessDenied } from "../../access/model/user.ts";
 import { type LifetimePlan, planLifetime, readTime } from "../../expiry/control/deployments.ts";
 import type { ExpiryRequest } from "../../expiry/model/lifetime.ts";
-import { holdForRollout, planRollout } from "../control/atomic/begin.ts";
+import { holdForDeployment, planAtomicDeployment } from "../control/atomic/begin.ts";
+import {
+  beginStackRevision,
+  type DeploymentPlan,
+  finishStackRevision,
+  selectMembers,
+} from "../control/deployment/lifecycle.ts";
+import { readDeployment, recordsDeployments } from "../control/deployment/records.ts";
 import {
   type DeploymentStep,
   decideStep,
@@ -45,19 +52,15 @@ import {
   ScratchStore,
 } from "../control/rehearsal.ts";
 import { restoreFileNames } from "../control/restored-names.ts";
-import {
-  beginStackRevision,
-  finishStackRevision,
-  hasDrifted,
-  listStackRevisions,
-} from "../control/stack-revisions.ts";
+import { hasDrifted, listStackRevisions } from "../control/stack-revisions.ts";
 import type { ClientFacts } from "../control/warnings.ts";
+import { isAtomic } from "../model/deployment.ts";
 import { describeLoss, type LossJson, type ReviewJson } from "../model/loss.ts";
 import { stackFileBytesMax } from "../model/revision.ts";
-import { isActivePhase, type Rollout } from "../model/rollout.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 import { findDeploymentWarnings, type PredictionScope } from "./deployment-warnings.ts";
 import { warnAboutFallback } from "./fallback-warnings.ts";
+import { warnAboutOtherDeployment } from "./other-deployments.ts";
 import { computeToken, tokenLength } from "./plan-token.ts";
 
 /** Each rehearsal holds a copy of the store, so all requests of the daemon share this limit. */
@@ -93,7 +96,7 @@ interface Selection extends ClientFacts {
   readonly remarks?: Pick<DeploymentJson, "Snapshots" | "KeptEffects">;
 }
 
-interface PreparedDeployment extends Selection {
+interface PreparedDeployment extends Selection, DeploymentPlan {
   readonly stack: string;
   readonly message: string;
   readonly rehearsed: readonly RehearsedStep[];
@@ -103,8 +106,9 @@ interface PreparedDeployment extends Selection {
   readonly latestRevision: number | null;
   readonly recordsRevision: boolean;
   /** True if the same atomic deployment is in progress, so that nothing is written. */
-  readonly joinsRollout: boolean;
-  readonly rollout: Rollout | null;
+  readonly joinsAtomic: boolean;
+  /** True if the row of the revision decides whether the request has succeeded. */
+  readonly isRecorded: boolean;
   readonly lifetime: LifetimePlan;
   /** The end date of the stack before the deployment. */
   readonly earlierExpiresAt: InstantMs | undefined;
@@ -195,20 +199,22 @@ export class StackDeployer {
     if (acceptedLosses !== undefined) requireAccepted(losses, acceptedLosses);
     const prepared = { ...rehearsed, lifetime: await this.#writeLifetime(rehearsed) };
     const { expiresAt } = prepared.lifetime;
-    const { message, rollbackTo, latestRevision, file, isAbort, rollout } = prepared;
+    const { message, rollbackTo, latestRevision, file, isAbort } = prepared;
     const now = this.#options.clock.now();
     const warnings = [
       ...prepared.warnings,
       ...(await prepared.review(now)),
       ...losses.map(describeLoss),
     ];
-    const atomic = (rollout !== null || prepared.joinsRollout) && ({ IsAtomic: true } as const);
+    const atomic =
+      (prepared.atomic !== null || prepared.joinsAtomic) && ({ IsAtomic: true } as const);
     const result = {
       RollbackTo: rollbackTo,
       Warnings: warnings,
       ...(losses.length > 0 && { Losses: losses }),
       StartedAt: formatTime(now),
       ...atomic,
+      ...(prepared.isRecorded && ({ IsRecorded: true } as const)),
       ...(expiresAt !== null && { ExpiresAt: formatTime(expiresAt) }),
       ...prepared.remarks,
     };
@@ -222,7 +228,6 @@ export class StackDeployer {
       rollbackTo,
       ...(isAbort && { isAbort }),
       ...(prepared.imageUpdate && { isImageUpdate: true as const }),
-      ...(rollout && { rollout }),
       ...(origin && { origin }),
     };
     const record = (written: Parameters<typeof finishStackRevision>[3]) =>
@@ -230,7 +235,14 @@ export class StackDeployer {
         finishStackRevision(view, stack, number, written, this.#options.clock.now()),
       );
     await store.change(stack, (view) => {
-      const group = beginStackRevision(view, stack, number, source, this.#options.clock.now());
+      const group = beginStackRevision(
+        view,
+        stack,
+        number,
+        source,
+        prepared,
+        this.#options.clock.now(),
+      );
       refuseNewHoldings(view, stack, holdings);
       return { group };
     });
@@ -314,6 +326,7 @@ export class StackDeployer {
     const rehearsed = yield* (atomic ? rehearseAtomically : rehearseSteps)(scratch, steps, context);
     const names = listServiceNames(steps);
     const latest = listStackRevisions(view, stack).at(-1);
+    const previous = latest && readDeployment(view, latest, context.now);
     const isFileStored = Buffer.byteLength(JSON.stringify(selection.file)) <= stackFileBytesMax;
     const file = isFileStored ? selection.file : null;
     const repeatsLatest =
@@ -325,24 +338,35 @@ export class StackDeployer {
       selection.isAbort !== true &&
       (origin === undefined || findOriginChanges(view, stack, origin).length === 0) &&
       rehearsed.every(
-        ({ id, action }) => action === "none" || latest.rollout?.removals.includes(id) === true,
+        ({ id, action }) => action === "none" || previous?.atomic?.removals.includes(id) === true,
       ) &&
       !hasDrifted(view, latest);
-    const phase = latest?.rollout?.phase;
-    const isInProgress = isActivePhase(phase) && phase !== "failing" && phase !== "restoring";
-    const hasBackups = (latest?.rollout?.backups.length ?? 0) > 0;
-    const joinsRollout = repeatsLatest && isInProgress && (hasBackups || !atomic?.wantsBackup);
-    const followsFailure = phase === "failing" || phase === "failed";
-    const request = { stack, rehearsed, followsFailure, wantsBackup: atomic?.wantsBackup === true };
+    const isInProgress = previous?.result === null && previous.failure === null;
+    const wantsBackup = atomic?.wantsBackup === true;
+    const joinsAtomic =
+      repeatsLatest &&
+      isInProgress &&
+      isAtomic(previous) &&
+      (!wantsBackup || previous.atomic?.backups.length !== 0);
+    const joins = joinsAtomic || (repeatsLatest && isInProgress && !atomic && !previous.atomic);
+    const request = { stack, rehearsed, wantsBackup };
     const planned =
-      atomic && !joinsRollout ? planRollout(view, scratch.view(), request, context) : null;
-    const hasWork = planned !== null && (request.wantsBackup || planned.rollout.watched.length > 0);
-    const isNew = !repeatsLatest || followsFailure || hasWork;
+      atomic && !joins ? planAtomicDeployment(view, scratch.view(), request, context) : null;
+    const members = selectMembers(view, stack, rehearsed, context.now);
+    const isNew = !repeatsLatest || previous?.failure != null || wantsBackup || members.length > 0;
     const recordsRevision =
-      managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && isNew;
+      managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && isNew && !joins;
     const written = scratch.view();
     const fallback = planned === null ? [] : yield* warnAboutFallback(view, stack, context);
-    const earlier = [...(planned?.warnings ?? []), ...fallback, ...(selection.warnings ?? [])];
+    const isRollback = rollbackTo !== null || selection.isAbort === true;
+    const other =
+      recordsRevision && !isRollback ? warnAboutOtherDeployment(view, stack, context.now) : [];
+    const earlier = [
+      ...other,
+      ...(planned?.warnings ?? []),
+      ...fallback,
+      ...(selection.warnings ?? []),
+    ];
     const { warnings, losses } = yield* findDeploymentWarnings(
       { view, written, steps: rehearsed, earlier, origin, localData },
       context,
@@ -353,10 +377,12 @@ export class StackDeployer {
       file,
       stack,
       message: message || (recordsRevision ? defaultMessage : ""),
-      rehearsed: joinsRollout ? rehearsed.map((one) => ({ ...one, group: [] })) : rehearsed,
-      joinsRollout,
+      rehearsed: joinsAtomic ? rehearsed.map((one) => ({ ...one, group: [] })) : rehearsed,
+      joinsAtomic,
       lifetime,
-      rollout: recordsRevision ? (planned?.rollout ?? null) : null,
+      atomic: recordsRevision ? (planned?.atomic ?? null) : null,
+      members,
+      isRecorded: (recordsRevision || joins) && recordsDeployments(view),
       review: this.#options.review(written, view, listSpecs(steps)),
       specVersions:
         ifUnchanged === null && selection.imageUpdate === undefined
@@ -377,12 +403,12 @@ export class StackDeployer {
     let writeCount = 0;
     for (const { step, id, action, group } of deployment.rehearsed) {
       const Kind = step.kind === "remove-service" ? "service" : step.kind;
-      const isDeferred = action === "remove" && (!!deployment.rollout || deployment.joinsRollout);
+      const isDeferred = action === "remove" && (!!deployment.atomic || deployment.joinsAtomic);
       try {
         const ID =
           group.length === 0 || isDeferred ? id : await this.#write(step, deployment, serviceIds);
         const runsAgain = action === "none" && group.length > 0 && isUnscheduledJob(step);
-        const handover = deployment.rollout?.handovers?.find(({ name }) => name === step.name);
+        const handover = deployment.atomic?.handovers?.find(({ name }) => name === step.name);
         results.push({
           Kind,
           Name: step.name,
@@ -431,9 +457,9 @@ export class StackDeployer {
       const context = this.createContext(stack);
       const decision = decideStep(view, step, context);
       const revision = { stack, number: (deployment.latestRevision ?? 0) + 1 };
-      const isHeld = deployment.rollout !== null && step.kind === "service";
+      const isHeld = deployment.atomic !== null && step.kind === "service";
       const group = isHeld
-        ? holdForRollout(view, decision.group, revision, context.now)
+        ? holdForDeployment(view, decision.group, revision, context.now)
         : decision.group;
       const revisionSource = { message, rollbackTo: null };
       return { ...decision, group, revisionSource, deployment: deployment.lifetime };
@@ -448,7 +474,7 @@ export class StackDeployer {
   async #describeFailure(
     error: unknown,
     step: DeploymentStep,
-    { stack, rollout }: PreparedDeployment,
+    { stack, atomic }: PreparedDeployment,
     writeCount: number,
   ): Promise<unknown> {
     const state = await this.#options.store.linearizedState().catch(() => null);
@@ -462,7 +488,7 @@ export class StackDeployer {
       return described;
     }
     const outlook =
-      rollout === null
+      atomic === null
         ? `stack ${stack} is partly deployed, so deploy it again or roll it back`
         : `the managers undo the deployment; see "shoal stack history ${stack}"`;
     return failure(described.code, `${described.message}; ${outlook}`);

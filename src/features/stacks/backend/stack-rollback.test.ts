@@ -92,8 +92,8 @@ describe("the rollback of a stack", () => {
     expect(running()).toBe("v1 v1 | v1");
     expect(await history()).toEqual([
       "deployed",
-      "partly rolled back (deployed: st_db; rolled back: st_web)",
-      "rolled back",
+      "partly rolled back (deployed: st_db; rolled back: st_web; service st_web: canaries aborted: a user requested it)",
+      "deployed (undone by revision 4)",
       "deployed",
     ]);
   });
@@ -135,9 +135,9 @@ describe("the rollback of a stack", () => {
     for (const version of ["v1", "v2", "v3"]) await deploy(version, "");
     expect([(await rollBack()).RollbackTo, (await rollBack()).RollbackTo]).toEqual([2, 1]);
     await expect(rollBack()).rejects.toThrow(
-      /no earlier revision that a rollback selects.*3 \(rolled back\)/,
+      /no earlier revision that a rollback selects.*3 \(deployed, but undone by a later rollback\)/,
     );
-    expect((await rollBack(3)).Warnings).toEqual(['the outcome of revision 3 is "rolled back"']);
+    expect((await rollBack(3)).Warnings).toEqual([]);
     expect(running()).toBe("v3 v3 | v3");
   });
 
@@ -146,7 +146,7 @@ describe("the rollback of a stack", () => {
     for (const version of ["v1", "v2", "v3"]) await deploy(version, "");
     await rollBack(1);
     await expect(rollBack()).rejects.toThrow(
-      "it skips 1 (deployed, but the same as the current revision), 2 (deployed, but undone by a later rollback), 3 (rolled back); to restore one of these revisions, name it with --to",
+      "it skips 1 (deployed, but the same as the current revision), 2 (deployed, but undone by a later rollback), 3 (deployed, but undone by a later rollback); to restore one of these revisions, name it with --to",
     );
     await rollBack(2);
     expect(running()).toBe("v2 v2 | v2");

@@ -355,9 +355,8 @@ describe("revisions", () => {
     for (let index = 1; index <= 11; index += 1) await swarm.deploy(web(`user: u${index}`));
     await swarm.update("st_web", withContainer({ user: "u12", registryAuth: "e30K" }));
     await swarm.update("st_web", scale(2));
-    expect((await stacks.history("st")).map(({ Revision }) => Revision)).toEqual([
-      2, 3, 4, 5, 6, 7, 8, 9, 10, 11,
-    ]);
+    const restorable = (await stacks.history("st")).filter(({ IsSummary }) => !IsSummary);
+    expect(restorable.map(({ Revision }) => Revision)).toEqual([2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
     expect((await stacks.serviceHistory("st_web")).map(({ Revision }) => Revision)).toEqual([
       3, 4, 5, 6, 7, 8, 9, 10, 11, 12,
     ]);

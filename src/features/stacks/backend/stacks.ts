@@ -1,8 +1,6 @@
 /** The backend operations for plans, deployments and revisions, based on this manager's store. */
 
-import { formatTime } from "../../../api/convert/time.ts";
 import type { DeploymentBackend, StackDefinition } from "../../../backend/stacks.ts";
-import { present } from "../../../lib/assert.ts";
 import { failure } from "../../../lib/errors.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
@@ -12,26 +10,21 @@ import type { View } from "../../../store/types.ts";
 import { restrictView } from "../../access/control/visibility.ts";
 import { notFoundError, ownsStack } from "../../access/model/user.ts";
 import { waitForName } from "../../expiry/backend/waiting.ts";
-import { writeIdentity } from "../../login/model/identity.ts";
 import { decideStep, visibleRows } from "../control/deployment-steps.ts";
-import { adviseOnVolumes } from "../control/kept-state/first-start.ts";
-import { adviseOnStack } from "../control/left-behind.ts";
 import { describeStepError } from "../control/rehearsal.ts";
 import {
-  computeOutcome,
   listServiceRevisions,
   readArchivedSpec,
   requireRevision,
 } from "../control/service-revisions.ts";
-import { describeServices, listStackOutcomes } from "../control/stack-outcome.ts";
 import { promoteStack } from "../control/stack-promotion.ts";
 import { hasDrifted, listStackRevisions } from "../control/stack-revisions.ts";
-import { planStackAbort, planStackRollback, wasEdited } from "../control/stack-rollback.ts";
-import type { RevisionOutcome, ServiceRevision, StackRevision } from "../model/revision.ts";
+import { planStackAbort, planStackRollback } from "../control/stack-rollback.ts";
 import type { RevisionJson } from "../model/stack-plan.ts";
+import { writeServiceHistory, writeStackHistory, writeStackRevision } from "./history.ts";
+import { describeKeptData, warnAboutRunningSteps } from "./kept-data.ts";
 import { prepareSteps } from "./project-state.ts";
 import { describeRevision } from "./revision-details.ts";
-import { describeKeptData, warnAboutRunningSteps, writeRollout } from "./rollout-json.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 import { exportStack } from "./stack-export.ts";
 
@@ -77,23 +70,7 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
     const warnings = warnAboutRunningSteps(view, name);
     return { steps, rollbackTo, file, remarks, warnings, isAbort: true } as const;
   };
-  const writeHistory = (view: View, name: string, revisions: readonly StackRevision[]) => {
-    const outcomes = listStackOutcomes(view, revisions, clock.now());
-    return revisions.map((revision, index) => {
-      const judged = present(outcomes[index], "the outcome of each revision");
-      const Edited = revision === revisions.at(-1) && wasEdited(view, revision);
-      const Rollout = writeRollout(revision, view, user);
-      const Details = Rollout?.Message || describeServices(judged);
-      const Advice = revision === revisions.at(-1) && adviseOnStack(view, name, clock.now());
-      const VolumeAdvice = adviseOnVolumes(view, revision, revision === revisions.at(-1));
-      const extras = {
-        ...(Rollout && { Rollout }),
-        ...(Advice && { Advice }),
-        ...(VolumeAdvice && { VolumeAdvice }),
-      };
-      return { ...writeRevision(revision, judged.outcome), Details, Edited, ...extras };
-    });
-  };
+  const toReader = (view: View) => ({ view, user, now: clock.now() });
 
   return {
     async plan(stack, planOptions) {
@@ -141,29 +118,30 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
     },
     async promote(name) {
       requireOwnStack(name);
-      const { services } = await store.change(name, (view) => {
+      const { services, open } = await store.change(name, (view) => {
         requireServices(view, name);
-        return promoteStack(view, name, clock.now());
+        const [open] = view.table("deployments").by("open", `stack/${name}`);
+        return { ...promoteStack(view, name, clock.now()), open };
       });
-      return { Services: services.map(({ spec }) => spec.name) };
+      return {
+        Services: services.map(({ spec }) => spec.name),
+        ...(open && { Revision: open.number }),
+      };
     },
     async history(name) {
       requireOwnStack(name);
       const { view } = await store.linearizedState();
-      const revisions = listStackRevisions(view, name);
-      if (revisions.length === 0) requireServices(view, name);
-      return writeHistory(view, name, revisions);
+      if (listStackRevisions(view, name).length === 0) requireServices(view, name);
+      return writeStackHistory(toReader(view), name);
     },
     latestRevisions: () =>
       store.readAll(function* (view) {
         const latest = new Map<string, RevisionJson>();
         for (const { stack } of view.table("stackRevisions").all()) {
           if (latest.has(stack) || (user !== null && !ownsStack(user, stack))) continue;
-          // The outcome of a revision depends on the one before it.
-          const revision = writeHistory(view, stack, listStackRevisions(view, stack).slice(-2)).at(
-            -1,
-          );
-          if (revision !== undefined) latest.set(stack, revision);
+          const revision = listStackRevisions(view, stack).at(-1);
+          if (revision !== undefined)
+            latest.set(stack, writeStackRevision(toReader(view), revision));
           yield;
         }
         return latest;
@@ -212,16 +190,7 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       ),
     async serviceHistory(reference) {
       const { view } = await store.linearizedState();
-      const service = findService(view, reference);
-      const revisions = listServiceRevisions(view, service.id);
-      // Each revision stores the outcome of the one before it.
-      return revisions.map((revision, index) =>
-        writeRevision(
-          revision,
-          revisions[index + 1]?.previousOutcome ??
-            computeOutcome(view, service, revision.spec, clock.now()),
-        ),
-      );
+      return writeServiceHistory(toReader(view), findService(view, reference));
     },
     async rollBackService(reference, number) {
       const { warnings } = await store.change(reference, (view) => {
@@ -248,23 +217,4 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
 function requireServices(view: View, stack: string): void {
   for (const _service of view.table("services").by("stack", stack)) return;
   throw failure("not-found", `nothing found in stack: ${stack}`);
-}
-
-function writeRevision(
-  revision: ServiceRevision | StackRevision,
-  outcome: RevisionOutcome,
-): RevisionJson {
-  const specs = "spec" in revision ? [revision.spec] : (revision.services ?? []);
-  return {
-    Revision: revision.number,
-    CreatedAt: formatTime(revision.meta.createdAt),
-    User: revision.user,
-    ...(revision.identity && { Identity: writeIdentity(revision.identity) }),
-    Message: revision.message,
-    Outcome: outcome,
-    Details: "",
-    Edited: false,
-    RollbackTo: revision.rollbackTo,
-    Services: specs.map(({ name, task }) => ({ Name: name, Image: task.container.image })),
-  };
 }

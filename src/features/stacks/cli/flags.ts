@@ -8,8 +8,8 @@ import { failure } from "../../../lib/errors.ts";
 import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { resolveModes } from "../files/deploy/deploy-plan.ts";
 import type { StackOptions } from "./deploy.ts";
-import { type StackGoal, waitForServices } from "./wait.ts";
-import { waitForRollout } from "./wait-atomic.ts";
+import { type WaitGoal, waitForServices } from "./wait.ts";
+import { waitForDeployment } from "./wait-deployment.ts";
 import { WaitReport } from "./wait-report.ts";
 
 /** The default timeout of `--wait`. */
@@ -139,9 +139,6 @@ export function parsePlanFormat(flags: Flags): "json" | "text" {
   throw failure("invalid", `invalid format ${JSON.stringify(format)}: expected json or text`);
 }
 
-/** An atomic deployment is followed by its revision. */
-type WaitGoal = StackGoal | { readonly kind: "atomic"; readonly revision: number };
-
 /** Returns a function that waits for the stack, or null unless the flags request it. */
 export function parseWaitFlags(
   flags: Flags,
@@ -161,10 +158,13 @@ export function parseWaitFlags(
     const report = new WaitReport(cli, flags.isEnabled("quiet"));
     const wait = { cli, stack, timeoutMs, deadline: cli.now() + timeoutMs, report };
     try {
-      if (goal.kind === "atomic") await waitForRollout(wait, goal.revision);
-      else report.say("end", `Stack ${stack} ${await waitForServices(wait, goal)}`);
+      const { follows } = goal;
+      const end = await (follows
+        ? waitForDeployment(wait, follows, goal)
+        : waitForServices(wait, goal));
+      report.say("end", `Stack ${stack} ${end}`);
     } finally {
-      if (cli.signal.aborted && (goal.kind === "atomic" || goal.kind === "deploy")) {
+      if (cli.signal.aborted && goal.kind === "deploy") {
         const advice = `see "shoal stack history ${stack}", or, if the stack ran before, undo it with "shoal stack abort ${stack}"`;
         warn(cli, `The deployment continues; ${advice}`);
       }

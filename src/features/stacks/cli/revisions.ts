@@ -29,7 +29,7 @@ import {
   waitFlags,
 } from "./flags.ts";
 import { sendReviewed } from "./review.ts";
-import type { StackGoal } from "./wait.ts";
+import type { WaitGoal } from "./wait.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
 
@@ -120,9 +120,11 @@ export const stackPromote: CommandSpec = {
   run: async ({ cli, args: [name = ""], flags }) => {
     const wait = parseWaitFlags(flags);
     const path = stackPath(name, "promote");
-    const { Services } = await cli.engine().unversionedJson<PromotionJson>("POST", path);
+    const { Services, Revision: follows = null } = await cli
+      .engine()
+      .unversionedJson<PromotionJson>("POST", path);
     for (const service of Services) printLine(cli, `Promoting service ${service}`);
-    await wait?.(cli, name, { kind: "promote", promoted: Services });
+    await wait?.(cli, name, { kind: "promote", promoted: Services, follows });
     return 0;
   },
 };
@@ -165,9 +167,9 @@ function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
   for (const line of describeSnapshots(Snapshots)) printLine(cli, line);
 }
 
-function toRollbackGoal({ Revision: revision, Steps }: DeploymentJson): StackGoal {
+function toRollbackGoal({ Revision: revision, Steps, IsRecorded }: DeploymentJson): WaitGoal {
   const names = Steps.flatMap(({ Kind, Name }) => (Kind === "service" ? Name : []));
-  return { kind: "rollback", revision, names };
+  return { kind: "rollback", revision, names, follows: IsRecorded ? revision : null };
 }
 
 export const stackExport: CommandSpec = {

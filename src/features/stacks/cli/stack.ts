@@ -101,13 +101,13 @@ const deploy: CommandSpec = {
     for (const warning of early.warnings) warn(cli, warning);
     const revision = result?.IsAtomic ? result.Revision : null;
     const since = result?.StartedAt;
-    await wait?.(
-      cli,
-      stack.name,
-      revision
-        ? { kind: "atomic", revision }
-        : { kind: "deploy", since, isUnchanged: changed.length === 0 },
-    );
+    const follows = result?.IsRecorded ? result.Revision : revision;
+    await wait?.(cli, stack.name, {
+      kind: "deploy",
+      follows,
+      since,
+      isUnchanged: changed.length === 0,
+    });
     if (revision && wait === null) {
       const command = `shoal stack history ${stack.name}`;
       printLine(cli, `The managers deploy revision ${revision}; "${command}" shows its outcome`);

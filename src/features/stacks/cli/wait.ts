@@ -1,4 +1,4 @@
-/** Waits until all services of a stack are running, and prints their progress. */
+/** Waits until the services of a stack are running that no record of a deployment judges. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Cli, warn } from "../../../cli/cli.ts";
@@ -8,7 +8,7 @@ import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { findCheckJob } from "../../../model/canary.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { failedCopyState } from "../../volumes/model/initial-copy.ts";
-import { stableMsMin } from "../model/rollout.ts";
+import { stableMsMin } from "../model/deployment.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
 import { fetchHistory, fetchStack, fetchTasks, type StackState } from "./stack-state.ts";
 import { findEndedCanary, readLastLines } from "./task-output.ts";
@@ -33,6 +33,9 @@ export type StackGoal =
       readonly names: readonly string[];
     };
 
+/** `follows` is the revision whose record decides, if the daemon has one for the command. */
+export type WaitGoal = StackGoal & { readonly follows?: number | null };
+
 export interface Wait {
   readonly cli: Cli;
   readonly stack: string;
@@ -43,11 +46,18 @@ export interface Wait {
 
 /**
  * Throws `unavailable` on timeout, and `failed-precondition` if a service has failed permanently.
- * Returns the word for the end: `converged` or `has a held update`.
+ * Returns the word for the end: `converged` or `has a held update`. `judged` is a revision that has
+ * been deployed, with the names of its members.
  */
-export async function waitForServices(wait: Wait, goal: StackGoal): Promise<string> {
+export async function waitForServices(
+  wait: Wait,
+  goal: StackGoal,
+  judged?: { readonly number: number; readonly names: readonly string[] },
+): Promise<string> {
   const { cli, stack, report } = wait;
-  let convergedAt: number | null = null;
+  // The services that a deployment has not changed need no watch, unless they are seen to start.
+  let convergedAt: number | null = judged ? Number.NEGATIVE_INFINITY : null;
+  const remark = judged ? `revision ${judged.number} is deployed, but has not changed ` : "";
   let acceptsRollback: ((name: string) => boolean) | undefined;
   for (;;) {
     const state = await readPatiently(wait, () => fetchStack(cli, stack));
@@ -55,7 +65,9 @@ export async function waitForServices(wait: Wait, goal: StackGoal): Promise<stri
     if (since !== undefined)
       await readPatiently(wait, () => report.showSteps(state.services, since));
     acceptsRollback ??= listExpectedRollbacks(goal, state.services);
-    const progress = listProgress(state, goal, acceptsRollback);
+    const progress = listProgress(state, goal, acceptsRollback).filter(
+      ({ name }) => !judged?.names.includes(name),
+    );
     report.showProgress(progress);
     report.showWarnings(state);
     if (goal.kind === "rollback") await requireRevision(wait, goal.revision);
@@ -63,7 +75,10 @@ export async function waitForServices(wait: Wait, goal: StackGoal): Promise<stri
       explainProblems(wait, services, state, since);
     const failed = progress.filter(({ state }) => state === "failed");
     if (failed.length > 0) {
-      throw failure("failed-precondition", `stack ${stack} failed: ${await explain(failed)}`);
+      throw failure(
+        "failed-precondition",
+        `stack ${stack} failed: ${remark}${await explain(failed)}`,
+      );
     }
     const pending = progress.filter(({ state }) => state === "open");
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
@@ -76,7 +91,7 @@ export async function waitForServices(wait: Wait, goal: StackGoal): Promise<stri
     if (cli.now() >= wait.deadline) {
       const details =
         pending.length > 0
-          ? await explain(pending)
+          ? remark + (await explain(pending))
           : "its services are running but have not been stable for long enough";
       throw failure(
         "unavailable",
@@ -187,7 +202,7 @@ async function requireRevision(wait: Wait, revision: number | null): Promise<voi
  * Describes the services that have not converged, and advises a next step. It first prints the last
  * lines of a task that has failed since the deployment began.
  */
-async function explainProblems(
+export async function explainProblems(
   { cli, stack }: Wait,
   problems: readonly ServiceProgress[],
   { services }: StackState,
@@ -211,6 +226,8 @@ async function explainProblems(
   const latest = (await fetchHistory(cli, stack).catch(() => [])).at(-1);
   const advice = latest?.Advice;
   if (latest?.VolumeAdvice !== undefined) states.push(latest.VolumeAdvice);
-  const explanation = `${states.join("; ")}; see "shoal service explain ${problems[0]?.name}"`;
+  const first = problems[0]?.name;
+  const command = first ? `service explain ${first}` : `stack history ${stack}`;
+  const explanation = `${states.join("; ")}; see "shoal ${command}"`;
   return escapeLine(advice === undefined ? explanation : `${explanation}. ${advice}`);
 }

@@ -3,8 +3,7 @@ import type { StackDefinition } from "../../../backend/stacks.ts";
 import { dependsOnLabel } from "../../../model/depends-on.ts";
 import type { View } from "../../../store/types.ts";
 import type { ServicePlanJson } from "../model/stack-plan.ts";
-import { listStackRevisions } from "./stack-revisions.ts";
-import { wasEdited } from "./stack-rollback.ts";
+import { listStackRevisions, wasEdited } from "./stack-revisions.ts";
 
 const Message = `docker stack deploy has ignored depends_on; shoal stack deploy applies it with the label ${dependsOnLabel}, and replaces no task`;
 

@@ -4,18 +4,18 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import { isHeld } from "../../../manager/common/update-hold.ts";
 import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
-import { isJob, type Service } from "../../../model/service.ts";
+import { isJob } from "../../../model/service.ts";
 import type { HealthState } from "../../../model/service-health.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
+import { getOutcome, isAtomic } from "../model/deployment.ts";
 import type { RevisionOutcome } from "../model/revision.ts";
+import { findLatestDeployment } from "./deployment/records.ts";
 import { findStackService } from "./deployment-steps.ts";
 import { listRejectedFiles } from "./restored-names.ts";
-import { listStackOutcomes } from "./stack-outcome.ts";
-import { listStackRevisions } from "./stack-revisions.ts";
 import { planStackAbort } from "./stack-rollback.ts";
 
-const failures: readonly RevisionOutcome[] = ["failed", "paused", "partly rolled back"];
+const failures: readonly RevisionOutcome[] = ["failing", "failed", "paused", "partly rolled back"];
 const failedStates: readonly HealthState[] = [
   "held",
   "update-failed",
@@ -47,11 +47,12 @@ export function withStackAdvice(verdict: Verdict, { service, view, now }: Verdic
 }
 
 function findAdvice(view: View, stack: string, now: InstantMs): string | null {
-  const revisions = listStackRevisions(view, stack);
-  const latest = listStackOutcomes(view, revisions, now).at(-1);
-  const [file] = latest?.outcome === "rolled back" ? listRejectedFiles(view, stack) : [];
-  if (latest === undefined || !(failures.includes(latest.outcome) || file)) return null;
-  if (revisions.at(-1)?.rollout?.phase === "failing") return null;
+  const latest = findLatestDeployment(view, stack, now);
+  if (latest === undefined) return null;
+  const outcome = getOutcome(latest);
+  const [file] = outcome === "rolled back" ? listRejectedFiles(view, stack) : [];
+  const isUndoneByLeader = isAtomic(latest) && latest.result === null;
+  if (!(failures.includes(outcome) || file) || isUndoneByLeader) return null;
   try {
     if (planStackAbort(view, stack, now).isPartial) return null;
   } catch (error) {
@@ -61,36 +62,20 @@ function findAdvice(view: View, stack: string, now: InstantMs): string | null {
   if (file !== undefined) {
     return `The ${file} still has the content of the failed revision. Run "shoal stack abort ${stack}" to restore it.`;
   }
-  const names = latest.services.flatMap(({ name, outcome }) => {
+  const names = latest.members.flatMap(({ name, outcome }) => {
     const service = findStackService(view, stack, name);
     if (service === undefined || isHeld(service, view)) return [];
     const runsOn = !isJob(service.spec) || service.job?.scheduledAt !== undefined;
-    return runsOn && (outcome === "deployed" || outcome === "updating") ? name : [];
+    const hasFailed =
+      name === latest.failure?.serviceName || (outcome ?? "deployed") !== "deployed";
+    const isPaused = service.updateStatus?.state === "paused";
+    return runsOn && !hasFailed && !isPaused ? name : [];
   });
   const abort = `Run "shoal stack abort ${stack}" to return all services to their last good version.`;
   if (names.length === 0) return abort;
   const more =
     names.length > namedServicesMax ? ` and ${names.length - namedServicesMax} more` : "";
-  const list = names.slice(0, namedServicesMax).join(", ") + more;
+  const list = names.sort().slice(0, namedServicesMax).join(", ") + more;
   const subject = names.length === 1 ? `Service ${list} still has` : `Services ${list} still have`;
-  return `${subject} the version of the failed revision ${revisions.at(-1)?.number}. ${abort}`;
-}
-
-/** Returns why the leader has undone the stack's latest deployment, for one of its services only. */
-export function findUndoneDeployment(
-  view: View,
-  { spec }: Service,
-): { readonly cause: string; readonly at: InstantMs } | null {
-  const stack = getStack(spec.labels) ?? "";
-  const [failed, latest] = listStackRevisions(view, stack).slice(-2);
-  const { failure, watched = [], defined = [] } = failed?.rollout ?? {};
-  if (failure === undefined || latest?.isAbort !== true || latest.rollout === undefined)
-    return null;
-  const subject = [failure.task?.serviceName ?? "", ...watched, ...defined].find(
-    (name) => findStackService(view, stack, name) !== undefined,
-  );
-  if (subject !== spec.name) return null;
-  const detail = failure.error === undefined ? "" : `: ${failure.error}`;
-  const cause = `revision ${failed?.number} of stack ${stack} was undone in all services; ${failure.message}${detail}`;
-  return { cause, at: latest.meta.createdAt };
+  return `${subject} the version of the failed revision ${latest.number}. ${abort}`;
 }

@@ -14,7 +14,7 @@ import type {
   PlanJson,
   ServicePlanJson,
 } from "../model/stack-plan.ts";
-import { planRollout } from "./atomic/begin.ts";
+import { planAtomicDeployment } from "./atomic/begin.ts";
 import {
   type DeploymentStep,
   listFileChanges,
@@ -97,9 +97,9 @@ function warnAboutRollout(
 ): readonly string[] {
   const { stack, isAtomic } = context;
   if (stack === null || isAtomic !== true) return [];
-  const request = { stack, rehearsed, wantsBackup: false, followsFailure: false };
+  const request = { stack, rehearsed, wantsBackup: false };
   try {
-    return planRollout(view, written, request, context).warnings;
+    return planAtomicDeployment(view, written, request, context).warnings;
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
     return [error.message];

@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { runToCompletion } from "../../../lib/steps.ts";
 import { isOnlyScaled } from "../../../manager/common/dependencies.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findRemovedFile, withCurrentFileNames } from "../../../manager/common/file-names.ts";
@@ -14,6 +15,7 @@ import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
 import { insertRow, removeRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
+import { type FinalOutcome, toDeploymentId } from "../model/deployment.ts";
 import {
   type ArchivedSpec,
   type RevisionOutcome,
@@ -22,7 +24,8 @@ import {
   revisionsMax,
   type ServiceRevision,
 } from "../model/revision.ts";
-import { judgeCurrentSpec } from "./service-outcome.ts";
+import { judgeService } from "./deployment/judge.ts";
+import { findStackService } from "./deployment-steps.ts";
 
 /** The maximum total size of the revisions in one group, which must fit into one log entry. */
 const groupRevisionBytesMax = revisionSpecBytesMax * 2;
@@ -46,7 +49,7 @@ export function recordRevisions(
   return group.flatMap((action) => {
     if (action.table !== "services" || action.kind === "check") return [];
     if (action.kind === "remove") {
-      return listServiceRevisions(view, action.id).map((row) => removeRow("serviceRevisions", row));
+      return removeServiceRevisions(view, listServiceRevisions(view, action.id));
     }
     const { id, spec, specVersion } = action.row;
     if (specVersion !== specVersionOfThisWrite) return [];
@@ -70,8 +73,7 @@ export function removeEmptyStackHistory(view: View, group: ActionGroup): ActionG
     if (stack === undefined) return [];
     const services = view.table("services").by("stack", stack);
     for (const { id } of services) if (id !== action.id) return [];
-    const revisions = [...view.table("stackRevisions").by("stack", stack)];
-    return revisions.map((row) => removeRow("stackRevisions", row));
+    return removeStackHistory(view, stack);
   });
 }
 
@@ -106,12 +108,27 @@ function appendRevision(
       spec: archiveSpec(view, spec),
       previousOutcome: outcome === "updating" ? "superseded" : (outcome ?? null),
     }),
-    ...revisions.slice(0, 1 - revisionsMax).map((row) => removeRow("serviceRevisions", row)),
+    ...removeServiceRevisions(view, revisions.slice(0, 1 - revisionsMax)),
   ];
 }
 
-/** Returns the outcome of the service's latest revision, whose spec is `archived`. */
-export function computeOutcome(
+/** The outcome that each state of a service gives its version, if no deployment has decided it. */
+const standings = {
+  deployed: "deployed",
+  watched: "deployed",
+  starting: "deployed",
+  waiting: "updating",
+  rolling: "updating",
+  held: "updating",
+  paused: "paused",
+  crashing: "failed",
+  stuck: "failed",
+  failed: "failed",
+  "rolled back": "rolled back",
+} as const;
+
+/** Returns how the service's latest revision, whose spec is `archived`, stands as the target of a rollback. */
+export function judgeVersion(
   view: View,
   service: Service,
   archived: ArchivedSpec,
@@ -119,19 +136,49 @@ export function computeOutcome(
 ): RevisionOutcome {
   // The orchestrator's automatic rollback changes the spec without a revision.
   if (!matchesRevision(view, service, archived)) return "rolled back";
-  return judgeCurrentSpec(view, service, now);
+  const latest = listServiceRevisions(view, service.id).at(-1);
+  if (latest && findSettledOutcome(view, latest) === "deployed") return "deployed";
+  const context = { view, now, rollbacksAfter: Infinity, startedAt: now, requeueAt: () => {} };
+  const standing = standings[runToCompletion(judgeService(context, service)).state];
+  // A later change of the scale that still waits does not count against the version.
+  const isRolledOut = () => isOnlyScaled(service) && !hasOutdatedTasks(view, service);
+  return standing === "updating" && isRolledOut() ? "deployed" : standing;
 }
 
-/** Like `computeOutcome`, but a later change of the scale that still waits does not count against the version. */
-export function judgeVersion(
+/** Returns the first outcome that a deployment has stored for the revision before a Raft index, or null. */
+export function findSettledOutcome(
   view: View,
-  service: Service,
-  archived: ArchivedSpec,
-  now: InstantMs,
-): RevisionOutcome {
-  const outcome = computeOutcome(view, service, archived, now);
-  const isRolledOut = () => isOnlyScaled(service) && !hasOutdatedTasks(view, service);
-  return outcome === "updating" && isRolledOut() ? "deployed" : outcome;
+  { id }: ServiceRevision,
+  beforeIndex: number = Number.POSITIVE_INFINITY,
+): FinalOutcome | null {
+  const [first] = [...view.table("deployments").by("judges", id)]
+    .filter(({ result }) => result !== null && result.index < beforeIndex)
+    .sort((a, b) => (a.result?.index ?? 0) - (b.result?.index ?? 0));
+  return first?.members.find(({ revisionId }) => revisionId === id)?.outcome ?? null;
+}
+
+/** Returns the ID of the latest revision of a stack's service, or null. */
+export function findRevisionId(view: View, stack: string, name: string): string | null {
+  const service = findStackService(view, stack, name);
+  return (service && listServiceRevisions(view, service.id).at(-1)?.id) ?? null;
+}
+
+/** Returns the actions that remove revisions of a service, with the deployments that only they had. */
+export function removeServiceRevisions(view: View, rows: readonly ServiceRevision[]): ActionGroup {
+  return rows.flatMap((row) => {
+    const id = toDeploymentId({ kind: "service", id: row.serviceId }, row.number);
+    const own = view.table("deployments").get(id);
+    return [removeRow("serviceRevisions", row), ...(own ? [removeRow("deployments", own)] : [])];
+  });
+}
+
+export function removeStackHistory(view: View, stack: string): ActionGroup {
+  const revisions = [...view.table("stackRevisions").by("stack", stack)];
+  const deployments = [...view.table("deployments").by("subject", `stack/${stack}`)];
+  return [
+    ...revisions.map((row) => removeRow("stackRevisions", row)),
+    ...deployments.map((row) => removeRow("deployments", row)),
+  ];
 }
 
 /** Returns whether the service has the archived spec, apart from its scale and updates of its secrets. */

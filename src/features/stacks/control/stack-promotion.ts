@@ -5,8 +5,10 @@ import { isUnaccepted } from "../../../manager/control/rollback-target.ts";
 import { controlRollout } from "../../../manager/control/rollouts.ts";
 import type { Service } from "../../../model/service.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
-import { describeServices, listStackOutcomes } from "./stack-outcome.ts";
-import { listStackRevisions } from "./stack-revisions.ts";
+import { getOutcome, type Member } from "../model/deployment.ts";
+import { describeMembers } from "./deployment/history.ts";
+import { findLatestDeployment } from "./deployment/records.ts";
+import { findRevisionId } from "./service-revisions.ts";
 
 /** Throws unless all canaries can be promoted, so that the stack is not left between two versions. */
 export function promoteStack(
@@ -20,14 +22,17 @@ export function promoteStack(
     .filter((service) => service.updateStatus?.state !== "paused" && isUnaccepted(view, service))
     .sort((a, b) => (a.spec.name < b.spec.name ? -1 : 1));
   if (services.length === 0) throw refuse("none of its services has canaries that are held");
-  const revisions = listStackRevisions(view, stack);
-  const latest = listStackOutcomes(view, revisions, now).at(-1);
+  const latest = findLatestDeployment(view, stack, now);
   // Canaries that a later update of a single service started do not belong to the revision.
-  const isPending = latest?.services.some(({ outcome }) => outcome === "updating") === true;
-  if (isPending && latest.outcome !== "updating") {
+  const isPending = ({ name, revisionId, outcome }: Member) =>
+    outcome === null &&
+    services.some(({ spec }) => spec.name === name) &&
+    (revisionId === null || revisionId === findRevisionId(view, stack, name));
+  const isFailure = ["failing", "paused", "failed", "partly rolled back"];
+  if (latest?.members.some(isPending) && isFailure.includes(getOutcome(latest))) {
     const names = services.map(({ spec }) => spec.name).join(" ");
     throw refuse(
-      `a part of it has not succeeded (${describeServices(latest)}); run "shoal stack abort ${stack}", or "shoal service promote ${names}" to continue anyway`,
+      `a part of it has not succeeded (${describeMembers(latest) || (latest.failure?.message ?? getOutcome(latest))}); run "shoal stack abort ${stack}", or "shoal service promote ${names}" to continue anyway`,
     );
   }
   const group = services.flatMap((service) => {

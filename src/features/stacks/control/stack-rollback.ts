@@ -3,13 +3,15 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
-import { differsOnlyInScale, isOnTrial } from "../../../manager/control/rollback-target.ts";
+import { isOnTrial } from "../../../manager/control/rollback-target.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
 import type { Service } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
 import type { ArchivedSpec, ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { SnapshotJson } from "../model/stack-plan.ts";
+import { judgeStanding } from "./deployment/lifecycle.ts";
+import { listBackups, readDeployment } from "./deployment/records.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
 import {
   archiveSpec,
@@ -18,8 +20,7 @@ import {
   readArchivedSpec,
   requireRevision,
 } from "./service-revisions.ts";
-import { listStackOutcomes } from "./stack-outcome.ts";
-import { listStackRevisions } from "./stack-revisions.ts";
+import { isEdit, listStackRevisions, wasEdited } from "./stack-revisions.ts";
 
 export interface StackRollback {
   /** It is null if an abort returns to services that no revision of the stack has recorded. */
@@ -101,7 +102,7 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   if (steps !== null) return { target, steps, warnings: [] };
   // No revision has succeeded, and the first one created the stack. Parts of it may still run,
   // unless it was atomic.
-  const earlier = revisions.slice(0, -1).filter(({ rollout }) => rollout === undefined);
+  const earlier = revisions.slice(0, -1).filter((one) => !readDeployment(view, one, now).atomic);
   const ended = earlier.findLast((revision) => getOutcome(revision) !== "superseded") ?? earlier[0];
   const partialSteps = ended && undoRevisions(view, stack, revisions, ended, now);
   if (partialSteps) return { target: null, steps: partialSteps, warnings: [], isPartial: true };
@@ -124,8 +125,9 @@ export function neverRan(stack: string): ShoalError {
 export function listSnapshotsAfter(view: View, stack: string, number: number): SnapshotJson[] {
   const snapshots = new Map<string, SnapshotJson>();
   const later = listStackRevisions(view, stack).filter((revision) => revision.number > number);
-  for (const { rollout, number: Revision } of later) {
-    for (const { volume: Volume, snapshotId: ID } of rollout?.backups ?? []) {
+  for (const revision of later) {
+    const { number: Revision } = revision;
+    for (const { volume: Volume, snapshotId: ID } of listBackups(view, revision)) {
       if (ID !== null && !snapshots.has(Volume)) snapshots.set(Volume, { Volume, ID, Revision });
     }
   }
@@ -139,7 +141,7 @@ function undoImageUpdate(
   now: InstantMs,
 ): readonly DeploymentStep[] {
   const since = getStartVersion(revision);
-  const specs = (revision.rollout?.defined ?? []).flatMap((name) => {
+  const specs = (readDeployment(view, revision, now).atomic?.defined ?? []).flatMap((name) => {
     const service = findStackService(view, revision.stack, name);
     const earlier = service && (findSpecBefore(view, service, since, now) ?? service.previousSpec);
     return service && earlier ? withScale(archiveSpec(view, earlier), service.spec) : [];
@@ -225,9 +227,12 @@ function findStableSpec(view: View, service: Service): ArchivedSpec | null {
 
 function readHistory(view: View, stack: string, now: InstantMs): History {
   const revisions = listStackRevisions(view, stack);
-  const outcomes = listStackOutcomes(view, revisions, now);
+  const outcomes = revisions.map((revision, index) => {
+    const next = revisions[index + 1];
+    return next ? (next.previousOutcome ?? "superseded") : judgeStanding(view, revision, now);
+  });
   const getOutcome = (revision: StackRevision) =>
-    outcomes[revisions.indexOf(revision)]?.outcome ?? "incomplete";
+    outcomes[revisions.indexOf(revision)] ?? "incomplete";
   const succeeded: StackRevision[] = [];
   let numberMax = Number.POSITIVE_INFINITY;
   for (const revision of revisions.toReversed()) {
@@ -259,20 +264,6 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
       ? `stack ${stack} has no earlier revision to roll back to; ${recordingNotice}`
       : `stack ${stack} has no earlier revision that a rollback selects by default; it skips ${listed.join(", ")}; to restore one of these revisions, name it with --to`,
   );
-}
-
-/** Returns whether a service has changed since the revision, other than by scaling, a forced restart or an update of a secret. */
-export function wasEdited(view: View, { stack, services }: StackRevision): boolean {
-  return (services ?? []).some((archived) => {
-    const service = findStackService(view, stack, archived.name);
-    if (service === undefined) return true;
-    return isEdit(withUpdatedSecrets(view, archived), archiveSpec(view, service.spec));
-  });
-}
-
-function isEdit(before: ArchivedSpec, { task, ...rest }: ArchivedSpec): boolean {
-  const { forceUpdate } = before.task;
-  return !differsOnlyInScale({ ...rest, task: { ...task, forceUpdate } }, before);
 }
 
 function hasSameServices(

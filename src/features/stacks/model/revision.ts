@@ -2,7 +2,7 @@
 
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
-import type { Identity } from "../../login/model/identity.ts";
+import { formatUser, type Identity, writeIdentity } from "../../login/model/identity.ts";
 import type { Origin } from "./origin.ts";
 import type { Rollout } from "./rollout.ts";
 
@@ -36,6 +36,10 @@ export interface Author {
   readonly identity?: Identity;
 }
 
+export function describeAuthor({ user, identity }: Author): string {
+  return formatUser(user, identity && writeIdentity(identity));
+}
+
 /** The origin of a change. */
 export interface RevisionSource extends Author {
   readonly message: string;
@@ -50,7 +54,7 @@ export interface ServiceRevision extends Stored, RevisionSource {
   readonly serviceId: string;
   readonly number: number;
   readonly spec: ArchivedSpec;
-  /** The outcome of the preceding revision, which is final once this one replaces it. */
+  /** How the preceding revision stood when this one replaced it. It selects the target of a rollback. */
   readonly previousOutcome: RevisionOutcome | null;
 }
 
@@ -67,14 +71,15 @@ export interface StackRevision extends Stored, RevisionSource {
   readonly file: string | null;
   /** The files that the services come from. A revision whose client names none inherits them. */
   readonly origin?: Origin;
+  /** As for a service. It is `deployed` also if the services have recovered from a failure. */
   readonly previousOutcome: RevisionOutcome | null;
-  /** The services that explain `previousOutcome`, if it is not `deployed`. */
+  /** The services that explain `previousOutcome`. Only a revision without a deployment's row has them. */
   readonly previousServices?: ServiceOutcomes;
   /** True if the revision undoes a deployment that had not succeeded. */
   readonly isAbort?: true;
-  /** True if the revision only moves the services in `rollout.defined` to a new digest of their tag. */
+  /** True if the revision only moves the services that it defines to a new digest of their tag. */
   readonly isImageUpdate?: true;
-  /** Set for an atomic deployment, and for the revision that undoes one. */
+  /** The atomic deployment, if a manager of an earlier release has had to read it. A row takes precedence. */
   readonly rollout?: Rollout;
 }
 
@@ -86,6 +91,8 @@ export type ServiceOutcomes = readonly {
 export type RevisionOutcome =
   | "deployed"
   | "updating"
+  /** A service has a failure that may still heal, or the leader determines what is undone. */
+  | "failing"
   | "paused"
   | "rolled back"
   /** Some services of a stack were rolled back, and others keep their changes. */

@@ -1,9 +1,9 @@
 /** The texts about atomic deployments that the CLI and the dashboard share. */
-import type { RolloutPhase } from "./rollout.ts";
+import type { PhaseName } from "./deployment.ts";
 import type { SnapshotJson } from "./stack-plan.ts";
 
 /** The phases that do the work, in their order. */
-export const phaseTexts: readonly (readonly [RolloutPhase, string])[] = [
+export const phaseTexts: readonly (readonly [PhaseName, string])[] = [
   ["images", "Pulling images"],
   ["backup", "Backing up volumes"],
   ["steps", "Running release steps"],

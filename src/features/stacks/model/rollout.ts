@@ -1,67 +1,21 @@
-/** The progress of an atomic deployment. It is stored in the revision, so a new leader continues it. */
+/** The form in which the API reports an atomic deployment, and in which earlier releases store one. */
 import type { InstantMs } from "../../../lib/clock.ts";
-import type { ServiceSpec } from "../../../model/service.ts";
+import {
+  type AtomicPlan,
+  type Deployment,
+  type Failure,
+  getPhase,
+  type PhaseName,
+} from "./deployment.ts";
 
-export type RolloutPhase =
-  /** The manager that received the request is still writing the services. */
-  | "writing"
-  | "images"
-  | "backup"
-  /** Release steps run, and the jobs that other services wait for. */
-  | "steps"
-  | "update"
-  | "succeeded"
-  /** The deployment has failed, and the leader is about to add the revision that undoes it. */
-  | "failing"
-  | "failed"
-  /** Another deployment or a rollback has begun before this one ended. */
-  | "superseded"
-  /** The revision undoes a failed deployment, and the leader writes its services. */
-  | "restoring";
+export type RolloutPhase = PhaseName | "succeeded" | "failed" | "superseded";
 
-export interface Rollout {
+export interface Rollout extends AtomicPlan {
   readonly phase: RolloutPhase;
   readonly phaseStartedAt: InstantMs;
-  /** The user whose rights limit what the leader writes, or null for an admin. */
-  readonly userName: string | null;
-  /** The names of the services that the revision defines. */
-  readonly defined: readonly string[];
-  /** Those of them that the deployment changes, and that can therefore fail it. */
+  /** The names of the members. */
   readonly watched: readonly string[];
-  /** The IDs of the services that are removed when all else has succeeded. */
-  readonly removals: readonly string[];
-  /** The services that give their data to others. In a restoration, those that it creates again. */
-  readonly handovers?: readonly Handover[];
-  readonly backups: readonly RolloutBackup[];
-  readonly failure?: RolloutFailure;
-  /** Why the leader could not return the stack to the last good revision. */
-  readonly restoreError?: string;
-}
-
-export interface Handover {
-  readonly name: string;
-  /** The names of the services that start only when this one has stopped writing. */
-  readonly successors: readonly string[];
-  /** The archived spec of a service that is removed, with which a failure brings it back. */
-  readonly spec: ServiceSpec | null;
-}
-
-export interface RolloutBackup {
-  readonly volume: string;
-  /** Null until the backup has been requested. */
-  readonly jobId: string | null;
-  readonly snapshotId: string | null;
-}
-
-export interface RolloutFailure {
-  /** The cause, which viewers may read. */
-  readonly message: string;
-  /** An error from a node, which may contain a command. */
-  readonly error?: string | undefined;
-  /** The volumes whose first start had not finished. */
-  readonly newVolumes?: readonly string[];
-  /** The task whose output may explain the failure. */
-  readonly task?: { readonly id: string; readonly serviceName: string } | undefined;
+  readonly failure?: Failure;
 }
 
 const endedPhases: readonly RolloutPhase[] = ["succeeded", "failed", "superseded"];
@@ -71,9 +25,27 @@ export function isActivePhase(phase: RolloutPhase | undefined): boolean {
   return phase !== undefined && !endedPhases.includes(phase);
 }
 
-/** @limit Stacks and revisions: Pause between two writes of an atomic deployment, in milliseconds. It is then undone. */
-export const writingPauseMsMax = 60_000;
-/** @limit Stacks and revisions: Backups before an atomic deployment, in milliseconds. It then fails. */
-export const backupPhaseMsMax: number = 12 * 60 * 60_000;
-/** How long the new tasks must work before a deployment has succeeded. The Docker CLI waits as long. */
-export const stableMsMin = 5_000;
+export function toRollout(deployment: Omit<Deployment, "meta">): Rollout | undefined {
+  const { atomic, members, failure, result } = deployment;
+  if (atomic === null) return undefined;
+  return {
+    ...atomic,
+    phase: toRolloutPhase(deployment, atomic),
+    phaseStartedAt: result?.endedAt ?? getPhase(deployment).startedAt,
+    watched: deployment.isRollback ? [] : members.map(({ name }) => name),
+    ...(failure && !deployment.isRollback && { failure }),
+  };
+}
+
+function toRolloutPhase(
+  deployment: Omit<Deployment, "meta">,
+  { restoreError }: AtomicPlan,
+): RolloutPhase {
+  const { result, failure, isRollback } = deployment;
+  const { name } = getPhase(deployment);
+  // In this form, a restoration ends with its writes.
+  if (isRollback && name !== "restoring") return "succeeded";
+  if (result === null) return name;
+  if (failure !== null || restoreError !== undefined) return "failed";
+  return result.outcome === "deployed" ? "succeeded" : "superseded";
+}

@@ -1,5 +1,6 @@
 /** The JSON responses of the API's routes for plans, deployments and revisions. */
 import type { IdentityJson } from "../../login/model/identity.ts";
+import type { FinalOutcome, Hold, PhaseName } from "./deployment.ts";
 import type { LossJson } from "./loss.ts";
 import type { RolloutPhase } from "./rollout.ts";
 
@@ -99,6 +100,8 @@ export interface DeploymentJson {
   readonly ExpiresAt?: string;
   /** True if the leader drives the revision as an atomic deployment. */
   readonly IsAtomic?: true;
+  /** True if the `Deployment` of that revision in the history says how the request ends. */
+  readonly IsRecorded?: true;
   /** After a rollback, the snapshots that were taken before the deployments that it undoes. */
   readonly Snapshots?: readonly SnapshotJson[];
   /** After a rollback, the names of the services whose jobs or release steps it does not undo. */
@@ -127,9 +130,27 @@ export interface RolloutJson {
   readonly Snapshots: readonly SnapshotJson[];
 }
 
+/** The stored state of a deployment. */
+export interface DeploymentRecordJson {
+  readonly Phases: readonly { readonly Name: PhaseName; readonly StartedAt: string }[];
+  /** `Outcome` is empty until the deployment has ended, and if it has ended before the member. */
+  readonly Members: readonly { readonly Name: string; readonly Outcome: FinalOutcome | "" }[];
+  readonly Hold: Hold | null;
+  readonly Failure: {
+    readonly Message: string;
+    /** It is empty if no service is to blame. */
+    readonly Service: string;
+    readonly Task: RolloutJson["Task"];
+  } | null;
+  /** It never changes once it is set. */
+  readonly Result: { readonly Outcome: FinalOutcome; readonly EndedAt: string } | null;
+}
+
 export interface PromotionJson {
   /** The names of the services whose canaries were promoted. */
   readonly Services: readonly string[];
+  /** The revision whose deployment the promotion continues, if it has a record. */
+  readonly Revision?: number;
 }
 
 export interface RevisionJson {
@@ -140,7 +161,7 @@ export interface RevisionJson {
   readonly Identity?: IdentityJson;
   readonly Message: string;
   readonly Outcome: string;
-  /** The services of a stack by their outcome, such as `rolled back: web; deployed: db`. It can be empty. */
+  /** The cause of the outcome, and the services by their own, such as `rolled back: web; deployed: db`. It can be empty. */
   readonly Details: string;
   /** True if this is the latest revision of a stack, and a service has other settings, apart from its scale. */
   readonly Edited: boolean;
@@ -150,6 +171,12 @@ export interface RevisionJson {
   readonly VolumeAdvice?: string;
   /** Set for an atomic deployment, and for the revision with which the leader has undone one. */
   readonly Rollout?: RolloutJson;
+  /** Absent in the history of a service, and while a manager runs an earlier release. */
+  readonly Deployment?: DeploymentRecordJson;
+  /** The rollback or the abort that has left this revision. */
+  readonly UndoneBy?: number;
+  /** True if only this summary is left, so that the revision cannot be restored. */
+  readonly IsSummary?: true;
   /** What to do about the latest revision of a stack, if it has left the stack between two versions. */
   readonly Advice?: string;
 }

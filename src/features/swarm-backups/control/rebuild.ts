@@ -40,7 +40,7 @@ export function rebuildSwarm(
   };
   const versions = chooseServingVersions(view, plan.state.time, now);
   return [
-    versions.flatMap(({ action }) => action ?? []),
+    versions.flatMap(({ group }) => group),
     [...removeNodes(view, plan), ...replaceSecret(view, file), ...resetSettings(view, plan)],
     [...volumes, writeBackupState(view, { restore: { plan, isJoining: true }, last })],
   ];

@@ -12,10 +12,14 @@ import { rollBackAutomatically } from "../../../manager/orchestrator/automatic-r
 import { isJob, type Service, type ServiceSpec } from "../../../model/service.ts";
 import type { Task } from "../../../model/task.ts";
 import { updateRow } from "../../../store/actions.ts";
-import type { Action, View } from "../../../store/types.ts";
+import type { ActionGroup, View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
-import { updateRollout } from "../../stacks/control/atomic/context.ts";
-import type { RolloutPhase } from "../../stacks/model/rollout.ts";
+import {
+  enterPhase,
+  findLatestDeployment,
+  saveDeployment,
+} from "../../stacks/control/deployment/records.ts";
+import { isActivePhase, type RolloutPhase, toRollout } from "../../stacks/model/rollout.ts";
 
 /** A task that had run for this long when the backup was taken has worked. */
 const provenMs = 60_000;
@@ -31,7 +35,7 @@ const failure = {
 export interface VersionDecision {
   /** The sentence for the plan of the restore. */
   readonly notice: string;
-  readonly action: Action | null;
+  readonly group: ActionGroup;
 }
 
 /** `takenAt` is the time of the backup. */
@@ -42,20 +46,21 @@ export function chooseServingVersions(
 ): readonly VersionDecision[] {
   const decisions: VersionDecision[] = [];
   const undoneStacks = new Set<string | undefined>();
-  for (const revision of view.table("stackRevisions").by("active", "yes")) {
-    const { stack, number, rollout } = revision;
-    if (rollout === undefined) continue;
-    const isForward = forwardPhases.includes(rollout.phase);
+  for (const stack of new Set([...view.table("stackRevisions").all()].map((one) => one.stack))) {
+    const deployment = findLatestDeployment(view, stack, now);
+    const phase = deployment && toRollout(deployment)?.phase;
+    if (deployment === undefined || phase === undefined || !isActivePhase(phase)) continue;
+    const isForward = forwardPhases.includes(phase);
     const services = [...view.table("services").by("stack", stack)];
     if (isForward && services.every((one) => findServingSpec(one, view, takenAt) === null))
       continue;
     // The leader undoes the deployment in all services, with their jobs, secrets and configs.
     undoneStacks.add(stack);
     if (!isForward) continue;
-    const failing = { phase: "failing", failure: { message: cause } } as const;
+    const failing = { ...enterPhase(deployment, "failing", now), failure: { message: cause } };
     decisions.push({
-      notice: `Revision ${number} of stack ${stack} had not finished, so the stack returns to the version that was serving. Deploy it again afterward.`,
-      action: updateRollout({ revision, rollout, now }, failing),
+      notice: `Revision ${deployment.number} of stack ${stack} had not finished, so the stack returns to the version that was serving. Deploy it again afterward.`,
+      group: saveDeployment(view, deployment, failing),
     });
   }
   const jobs = new Set<Service>();
@@ -63,7 +68,7 @@ export function chooseServingVersions(
     if (isJob(service.spec) || undoneStacks.has(getStack(service.spec.labels))) continue;
     const decision = decideService(service, view, takenAt, now);
     if (decision !== null) decisions.push(decision);
-    if (decision?.action != null) for (const job of listAwaitedJobs(service, view)) jobs.add(job);
+    if (decision?.group.length) for (const job of listAwaitedJobs(service, view)) jobs.add(job);
   }
   return [...decisions, ...[...jobs].flatMap((job) => decideJob(job, view, now) ?? [])];
 }
@@ -77,7 +82,7 @@ function decideJob(service: Service, view: View, now: InstantMs): VersionDecisio
   if (typeof action === "string") return null;
   return {
     notice: `Job ${spec.name} had not completed, and is rolled back without a run.`,
-    action,
+    group: [action],
   };
 }
 
@@ -93,17 +98,17 @@ function decideService(
     if (!isPaused(service) || !hasProvenItself(service, view, takenAt)) return null;
     return {
       notice: `The update of service ${name} was paused after it had replaced all tasks, so the service starts with the new version.`,
-      action: updateRow("services", service, { updateStatus: null, isUpdatePaused: false }),
+      group: [updateRow("services", service, { updateStatus: null, isUpdatePaused: false })],
     };
   }
   const settled = { ...service, previousSpec: serving, canary: null, isUpdatePaused: false };
   const action = rollBackAutomatically({ service: settled, view, now }, failure, { wasHeld: true });
   if (typeof action === "string") {
     const notice = `The update of service ${name} had not finished, and its earlier version cannot be restored: ${action}. "shoal service explain ${name}" then names the next step.`;
-    return { notice, action: null };
+    return { notice, group: [] };
   }
   const notice = `The update of service ${name} had not finished, so the service starts with the version that was serving. Deploy it again afterward.`;
-  return { notice, action };
+  return { notice, group: [action] };
 }
 
 /** Returns null if the current spec was serving, or if the service has had no other. */

@@ -31,7 +31,7 @@ import type { ActionGroup } from "../../../../store/types.ts";
 import type { UserSpec } from "../../../access/model/user.ts";
 import { httpProxyController } from "../../../http/control/proxy-tasks.ts";
 import { sleepingDependencyController } from "../../../sleep/control/dependencies.ts";
-import { rolloutController } from "../../control/atomic/controller.ts";
+import { deploymentController } from "../../control/deployment/controller.ts";
 import { readYaml } from "../../files/adapters/yaml.ts";
 import { toDesiredStack } from "../../files/desired-stack.ts";
 import { createStack } from "../../files/stack.ts";
@@ -75,7 +75,7 @@ export class StackFixture {
       ...orchestratorControllers,
       httpProxyController,
       allocatorController,
-      rolloutController,
+      deploymentController,
       ...otherControllers,
     ];
     const cluster = createClusterFixture(controllers, seed, 5, [placementController]);

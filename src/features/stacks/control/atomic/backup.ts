@@ -5,33 +5,39 @@ import { findVolume } from "../../../../manager/common/task-volumes.ts";
 import type { ActionGroup } from "../../../../store/types.ts";
 import { requestBackup } from "../../../volumes/control/backups/requests.ts";
 import { findBackupObstacle } from "../../../volumes/control/backups/status.ts";
-import { backupPhaseMsMax, type RolloutBackup, type RolloutFailure } from "../../model/rollout.ts";
-import { type PhaseResult, type RolloutContext, updateRollout } from "./context.ts";
+import { type Backup, backupPhaseMsMax, type Failure, getPhase } from "../../model/deployment.ts";
+import { saveDeployment } from "../deployment/records.ts";
+import type { AtomicContext, PhaseResult } from "./context.ts";
 
-export function backUpVolumes(context: RolloutContext): PhaseResult {
-  const { rollout, now, builder } = context;
-  const open = rollout.backups.filter(({ snapshotId }) => snapshotId === null);
+export function backUpVolumes(context: AtomicContext): PhaseResult {
+  const { deployment, atomic, view, now, builder } = context;
+  const open = atomic.backups.filter(({ snapshotId }) => snapshotId === null);
   if (open.length === 0) return "done";
   const writes: ActionGroup[number][] = [];
-  const changed = new Map<RolloutBackup, RolloutBackup>();
+  const changed = new Map<Backup, Backup>();
   for (const backup of open) {
     const next =
-      after(rollout.phaseStartedAt, backupPhaseMsMax) <= now
+      after(getPhase(deployment).startedAt, backupPhaseMsMax) <= now
         ? fail(backup, `it did not finish within ${backupPhaseMsMax / 3_600_000} hours`)
         : advance(context, backup, writes);
     if ("message" in next) return next;
     if (next !== backup) changed.set(backup, next);
   }
-  const backups = rollout.backups.map((backup) => changed.get(backup) ?? backup);
-  if (changed.size > 0) builder.add([...writes, updateRollout(context, { backups })]);
+  const backups = atomic.backups.map((backup) => changed.get(backup) ?? backup);
+  if (changed.size > 0) {
+    builder.add([
+      ...writes,
+      ...saveDeployment(view, deployment, { atomic: { ...atomic, backups } }),
+    ]);
+  }
   return "waiting";
 }
 
 function advance(
-  { view, now, random }: RolloutContext,
-  backup: RolloutBackup,
+  { view, now, random }: AtomicContext,
+  backup: Backup,
   writes: ActionGroup[number][],
-): RolloutBackup | RolloutFailure {
+): Backup | Failure {
   const { jobId } = backup;
   const volume = findVolume(view, backup.volume);
   const state = volume?.backup;
@@ -55,6 +61,6 @@ function advance(
   }
 }
 
-function fail({ volume }: RolloutBackup, error: string): RolloutFailure {
+function fail({ volume }: Backup, error: string): Failure {
   return { message: `the backup of volume ${volume} has failed`, error };
 }

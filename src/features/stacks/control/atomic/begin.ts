@@ -13,17 +13,16 @@ import { hasNeverStarted } from "../../../../manager/control/rollback-target.ts"
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
-import { checkRow } from "../../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../../store/types.ts";
 import { findSecret } from "../../../volumes/control/backups/jobs.ts";
 import { requestBackup } from "../../../volumes/control/backups/requests.ts";
 import { findBackupObstacle } from "../../../volumes/control/backups/status.ts";
 import { requireVolume } from "../../../volumes/control/lookup.ts";
+import { type AtomicPlan, getPhase } from "../../model/deployment.ts";
 import { stackRevisionBytesMax } from "../../model/revision.ts";
-import type { Rollout } from "../../model/rollout.ts";
-import { findStackService, type StepContext } from "../deployment-steps.ts";
+import { checkDeployment, readDeployment } from "../deployment/records.ts";
+import type { StepContext } from "../deployment-steps.ts";
 import { checkWrite, type RehearsedStep } from "../rehearsal.ts";
-import { judgeCurrentSpec } from "../service-outcome.ts";
 import { measureJson } from "../service-revisions.ts";
 import { listEarlyJobs } from "./gates.ts";
 import { planHandovers } from "./handovers.ts";
@@ -32,17 +31,15 @@ export interface AtomicRequest {
   readonly stack: string;
   readonly rehearsed: readonly RehearsedStep[];
   readonly wantsBackup: boolean;
-  /** True if the previous revision is an atomic deployment that has failed and was not undone. */
-  readonly followsFailure: boolean;
 }
 
 /** Throws if the deployment could not keep its promises. `written` has the rows after its steps. */
-export function planRollout(
+export function planAtomicDeployment(
   view: View,
   written: View,
-  { stack, rehearsed, wantsBackup, followsFailure }: AtomicRequest,
+  { stack, rehearsed, wantsBackup }: AtomicRequest,
   context: StepContext,
-): { readonly rollout: Rollout; readonly warnings: readonly string[] } {
+): { readonly atomic: AtomicPlan; readonly warnings: readonly string[] } {
   requireLevel(view, featureLevels.releases, "atomic deployments");
   const services = rehearsed.flatMap((one) =>
     one.step.kind === "service" ? { ...one, spec: one.step.spec } : [],
@@ -52,6 +49,7 @@ export function planRollout(
     view,
     stack,
     rehearsed.map(({ step }) => step),
+    context.now,
   );
   if (
     [current, [...services.map(({ spec }) => spec), ...handovers]].some(
@@ -63,19 +61,10 @@ export function planRollout(
       `cannot deploy stack ${stack} atomically: its services are too large for a revision, which has up to ${stackRevisionBytesMax} bytes; split the stack, or deploy it with --atomic=false`,
     );
   }
-  const isWatched = ({ action, group, step }: RehearsedStep) => {
-    const service = findStackService(view, stack, step.name);
-    if (service === undefined || action !== "none" || group.length > 0) return true;
-    const outcome = judgeCurrentSpec(view, service, context.now);
-    return outcome === "updating" || (followsFailure && outcome !== "deployed");
-  };
   const backup = wantsBackup ? selectVolumes(view, written, stack, context) : null;
-  const rollout: Rollout = {
-    phase: "writing",
-    phaseStartedAt: context.now,
+  const atomic: AtomicPlan = {
     userName: context.user?.name ?? null,
     defined: services.map(({ step }) => step.name),
-    watched: services.filter(isWatched).map(({ step }) => step.name),
     removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
     ...(handovers.length > 0 && { handovers }),
     backups: (backup?.names ?? []).map((volume) => ({ volume, jobId: null, snapshotId: null })),
@@ -85,7 +74,7 @@ export function planRollout(
     ...warnAboutLateUpdates(view, written, stack),
     ...(backup?.warnings ?? []),
   ];
-  return { rollout, warnings };
+  return { atomic, warnings };
 }
 
 /** A new service with an image of its own, such as a database, may be what a step needs. */
@@ -164,17 +153,18 @@ function selectVolumes(view: View, written: View, stack: string, context: StepCo
 }
 
 /** Makes the services that `group` writes wait for revision `number`. Throws if that has ended. */
-export function holdForRollout(
+export function holdForDeployment(
   view: View,
   group: ActionGroup,
   { stack, number }: { readonly stack: string; readonly number: number },
   now: InstantMs,
 ): ActionGroup {
   const revision = view.table("stackRevisions").get(`${stack}/${number}`);
-  if (revision?.rollout?.phase !== "writing") {
+  const deployment = revision && readDeployment(view, revision, now);
+  if (!revision || deployment?.result !== null || getPhase(deployment).name !== "writing") {
     throw failure("conflict", `revision ${number} has been undone or replaced meanwhile`);
   }
-  return [...group.map((action) => hold(view, action, now)), checkRow("stackRevisions", revision)];
+  return [...group.map((action) => hold(view, action, now)), checkDeployment(view, revision)];
 }
 
 function hold(view: View, action: Action, now: InstantMs): Action {

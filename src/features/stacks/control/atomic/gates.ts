@@ -1,6 +1,6 @@
 /** Lets the services of an atomic deployment run their steps, and then start their tasks. */
 
-import type { InstantMs } from "../../../../lib/clock.ts";
+import { after, type InstantMs } from "../../../../lib/clock.ts";
 import {
   hasCompleted,
   hasRunning,
@@ -13,8 +13,10 @@ import { readCanaryPolicy } from "../../../../model/canary.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
 import { updateRow } from "../../../../store/actions.ts";
 import type { Action, View } from "../../../../store/types.ts";
-import { judgeCurrentSpec } from "../service-outcome.ts";
-import type { RolloutContext } from "./context.ts";
+import { type Deployment, isAtomic, isWriting, writingPauseMsMax } from "../../model/deployment.ts";
+import type { StackRevision } from "../../model/revision.ts";
+import { isRollingOut } from "../deployment/judge.ts";
+import type { AtomicContext } from "./context.ts";
 import { listUpdatedPredecessors, removePredecessors } from "./handovers.ts";
 
 /** Returns the jobs that run before any task is replaced: those that any service of the stack awaits. */
@@ -27,7 +29,7 @@ export function listEarlyJobs(view: View, stack: string): readonly Service[] {
  * Starts the steps and the awaited jobs, with those of their dependencies that have no running task
  * to replace. Returns true once all have succeeded.
  */
-export function runSteps(context: RolloutContext): boolean {
+export function runSteps(context: AtomicContext): boolean {
   const { revision, services, view, now, builder } = context;
   const watched = new Set(services);
   const jobs = new Set(listEarlyJobs(view, revision.stack).filter((job) => watched.has(job)));
@@ -60,14 +62,14 @@ export function runSteps(context: RolloutContext): boolean {
  * Returns true for a job that must not run yet, because the deployment is about to stop the tasks
  * of a service that it depends on. Canaries can hold an update for long, so they delay no job.
  */
-export function awaitsUpdate({ services, view, now }: RolloutContext, job: Service): boolean {
+export function awaitsUpdate({ services, view }: AtomicContext, job: Service): boolean {
   if (job.release == null || !isJob(job.spec) || job.job?.scheduledAt !== undefined) return false;
   return listDependencies(job, view).some(
     (other) =>
       services.includes(other) &&
       !isJob(other.spec) &&
       readCanaryPolicy(other.spec) === null &&
-      judgeCurrentSpec(view, other, now) === "updating" &&
+      isRollingOut(view, other) &&
       hasOutdatedTasks(view, other),
   );
 }
@@ -95,8 +97,36 @@ function beginSteps(service: Service, now: InstantMs): Action | null {
   });
 }
 
+/** Decides on the services that still wait, although no atomic deployment is in progress. */
+export function settleGates(
+  { view, now, builder }: Pick<AtomicContext, "view" | "now" | "builder">,
+  stack: string,
+  revision: StackRevision | undefined,
+  deployment: Deployment | undefined,
+): void {
+  const waiting = [...view.table("services").by("stack", stack)].filter(
+    ({ release }) => release?.isAtomic && release.phase !== "failed",
+  );
+  if (waiting.length === 0) return;
+  const writtenBy = revision && after(revision.meta.updatedAt, writingPauseMsMax);
+  if (deployment && isWriting(deployment) && writtenBy && writtenBy > now) {
+    builder.requeueAt(writtenBy);
+    return;
+  }
+  const hasFailed = deployment !== undefined && isAtomic(deployment) && deployment.failure !== null;
+  for (const service of waiting) {
+    // Only a deployment that was written whole, and that names the service, asks for its version.
+    const isRequested =
+      revision?.state === "written" &&
+      !hasFailed &&
+      !revision.otherServices.includes(service.spec.name);
+    const action = isRequested ? openGate(service, now) : closeGate(service, revision?.number ?? 0);
+    if (action !== null) builder.add([action]);
+  }
+}
+
 /** Keeps a version from ever starting if its deployment has failed and could not be undone. */
-export function closeGate(service: Service, number: number): Action | null {
+function closeGate(service: Service, number: number): Action | null {
   const { release } = service;
   if (release?.isAtomic !== true || release.phase === "failed") return null;
   const failure = `update paused due to failure of revision ${number} of its stack`;

@@ -1,24 +1,27 @@
 /** Removes a pruned service before the one that takes over its data starts, and not at the end. */
 
+import type { InstantMs } from "../../../../lib/clock.ts";
 import { removeService } from "../../../../manager/control/services.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
-import { checkRow } from "../../../../store/actions.ts";
 import type { View } from "../../../../store/types.ts";
+import type { Handover } from "../../model/deployment.ts";
 import type { ArchivedSpec } from "../../model/revision.ts";
-import type { Handover } from "../../model/rollout.ts";
+import { toRollout } from "../../model/rollout.ts";
+import { checkDeployment, findLatestDeployment } from "../deployment/records.ts";
 import { type DeploymentStep, findStackService } from "../deployment-steps.ts";
 import { archiveSpec, recordRevisions } from "../service-revisions.ts";
-import { listStackRevisions } from "../stack-revisions.ts";
 import { listSuccessions } from "../succession.ts";
-import type { RolloutContext } from "./context.ts";
+import type { AtomicContext } from "./context.ts";
 
 /** It includes those of an unfinished deployment that this one replaces, which a failure also undoes. */
 export function planHandovers(
   view: View,
   stack: string,
   steps: readonly DeploymentStep[],
+  now: InstantMs,
 ): readonly Handover[] {
-  const previous = listStackRevisions(view, stack).at(-1)?.rollout;
+  const latest = findLatestDeployment(view, stack, now);
+  const previous = latest && toRollout(latest);
   const inherited = (previous?.phase === "succeeded" ? [] : (previous?.handovers ?? [])).filter(
     ({ name }) => !findStackService(view, stack, name) && !steps.some((one) => one.name === name),
   );
@@ -35,10 +38,10 @@ export function planHandovers(
 
 /** Returns the services that keep their name, but give data to this one. */
 export function listUpdatedPredecessors(
-  { rollout, revision, view }: RolloutContext,
+  { atomic, revision, view }: AtomicContext,
   { spec: { name } }: Service,
 ): readonly Service[] {
-  return (rollout.handovers ?? []).flatMap((one) =>
+  return (atomic.handovers ?? []).flatMap((one) =>
     one.spec === null && one.successors.includes(name)
       ? (findStackService(view, revision.stack, one.name) ?? [])
       : [],
@@ -46,25 +49,25 @@ export function listUpdatedPredecessors(
 }
 
 /** Removes the pruned predecessors of a service. Returns true once they are gone. */
-export function removePredecessors(context: RolloutContext, { spec: { name } }: Service): boolean {
-  const { rollout, revision, view } = context;
-  const ids = (rollout.handovers ?? [])
+export function removePredecessors(context: AtomicContext, { spec: { name } }: Service): boolean {
+  const { atomic, revision, view } = context;
+  const ids = (atomic.handovers ?? [])
     .filter(({ successors }) => successors.includes(name))
     .flatMap((one) => findStackService(view, revision.stack, one.name)?.id ?? [])
-    .filter((id) => rollout.removals.includes(id));
+    .filter((id) => atomic.removals.includes(id));
   return removeServices(context, ids);
 }
 
 /** Returns true once the services are gone. */
 export function removeServices(
-  { revision, view, now, builder }: RolloutContext,
+  { revision, view, now, builder }: AtomicContext,
   serviceIds: readonly string[],
 ): boolean {
   const ids = serviceIds.filter((id) => view.table("services").get(id) !== undefined);
   for (const id of ids) {
     const { group } = removeService(view, id);
     const history = recordRevisions(view, group, revision, now);
-    builder.add([checkRow("stackRevisions", revision), ...group, ...history]);
+    builder.add([checkDeployment(view, revision), ...group, ...history]);
   }
   return ids.length === 0;
 }
@@ -74,11 +77,11 @@ export function removeServices(
  * has removed another service, because the whole stack may be going away.
  */
 export function listRemovedPredecessors({
-  rollout,
+  atomic,
   revision,
   view,
-}: RolloutContext): readonly ArchivedSpec[] {
+}: AtomicContext): readonly ArchivedSpec[] {
   const exists = (name: string) => findStackService(view, revision.stack, name) !== undefined;
-  if (!rollout.defined.every(exists)) return [];
-  return (rollout.handovers ?? []).flatMap(({ name, spec }) => (exists(name) ? [] : (spec ?? [])));
+  if (!atomic.defined.every(exists)) return [];
+  return (atomic.handovers ?? []).flatMap(({ name, spec }) => (exists(name) ? [] : (spec ?? [])));
 }

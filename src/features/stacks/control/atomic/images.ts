@@ -14,10 +14,11 @@ import { isJob, type Service } from "../../../../model/service.ts";
 import { hasEndedWithNode, type Task, type TaskSpec } from "../../../../model/task.ts";
 import { isTerminal } from "../../../../model/task-state.ts";
 import type { View } from "../../../../store/types.ts";
-import type { PhaseResult, RolloutContext } from "./context.ts";
+import { getPhase } from "../../model/deployment.ts";
+import type { AtomicContext, PhaseResult } from "./context.ts";
 import { combine } from "./context.ts";
 
-export function pullImages(context: RolloutContext, service: Service): PhaseResult {
+export function pullImages(context: AtomicContext, service: Service): PhaseResult {
   if (service.release == null) return "done";
   const tasks = listOneOffTasks(context.view, service.id, "pull").filter(
     ({ specVersion }) => specVersion === service.specVersion,
@@ -26,6 +27,17 @@ export function pullImages(context: RolloutContext, service: Service): PhaseResu
   const nodeIds = listTargets(service, context.view);
   if (nodeIds === "any") return pullOn(context, service, tasks[0], undefined);
   return combine(nodeIds.map((id) => pullOn(context, service, byNode.get(id), id)));
+}
+
+export function removePullTasks(
+  { view, now, builder }: Pick<AtomicContext, "view" | "now" | "builder">,
+  stack: string,
+): void {
+  for (const { id } of view.table("services").by("stack", stack)) {
+    for (const task of listOneOffTasks(view, id, "pull")) {
+      builder.add([setDesiredState(task, "remove", now)]);
+    }
+  }
 }
 
 /** Returns the nodes that lack an image, or "any" if the scheduler has yet to choose the service's nodes. */
@@ -55,17 +67,17 @@ function listTargets(service: Service, view: View): readonly string[] | "any" {
 }
 
 function pullOn(
-  { view, now, random, builder, rollout }: RolloutContext,
+  { view, now, random, builder, deployment }: AtomicContext,
   service: Service,
   task: Task | undefined,
   nodeId: string | undefined,
 ): PhaseResult {
   const { name, task: spec } = service.spec;
-  const deadline = after(rollout.phaseStartedAt, progressDeadlineMs);
+  const deadline = after(getPhase(deployment).startedAt, progressDeadlineMs);
   const fail = (clause: string) => {
     const place = task?.nodeId == null ? "" : ` on node ${nodeName(view, task.nodeId)}`;
     const message = `image ${spec.container.image} of service ${name} ${clause}${place}`;
-    return { message, error: task?.status.error ?? undefined };
+    return { message, serviceName: name, error: task?.status.error ?? undefined };
   };
   if (task?.status.state === "ready") return "done";
   if (deadline <= now) return fail(`was not ready within ${progressDeadlineMs / 60_000} minutes`);
@@ -84,7 +96,10 @@ function pullOn(
     // The new tasks go to other nodes.
     if (nodeId !== undefined) return "done";
     if (after(task.meta.createdAt, unplaceableMsMax) <= now) {
-      return { message: `service ${name} fits on no node: ${task.status.error}` };
+      return {
+        message: `service ${name} fits on no node: ${task.status.error}`,
+        serviceName: name,
+      };
     }
   }
   return "waiting";

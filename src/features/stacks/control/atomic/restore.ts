@@ -4,26 +4,26 @@ import { ShoalError } from "../../../../lib/errors.ts";
 import type { Steps } from "../../../../lib/steps.ts";
 import { withUpdatedSecrets } from "../../../../manager/common/updated-files.ts";
 import { sortByDependencies } from "../../../../model/depends-on.ts";
-import { checkRow, updateRow } from "../../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../../store/types.ts";
 import { findAuthorRights } from "../../../access/control/automatic-rollback.ts";
 import { withAccessRecords } from "../../../access/control/service-records.ts";
 import type { ArchivedSpec } from "../../model/revision.ts";
+import { beginStackRevision, finishStackRevision } from "../deployment/lifecycle.ts";
+import { checkDeployment, endWith, saveDeployment } from "../deployment/records.ts";
 import { type DeploymentStep, findStackService, type StepContext } from "../deployment-steps.ts";
 import { type RehearsedStep, rehearseSteps, ScratchStore } from "../rehearsal.ts";
 import { restoreFileNames } from "../restored-names.ts";
 import { readArchivedSpec, recordRevisions } from "../service-revisions.ts";
-import { beginStackRevision, finishStackRevision } from "../stack-revisions.ts";
 import { neverRan, planStackAbort, type StackRollback } from "../stack-rollback.ts";
-import { type RolloutContext, updateRollout } from "./context.ts";
+import type { AtomicContext } from "./context.ts";
 import { listRemovedPredecessors } from "./handovers.ts";
 
 /** Adds the revision that undoes the deployment, as `shoal stack abort` does. */
-export function* beginRestoration(context: RolloutContext): Steps {
-  const { revision, rollout, view, now, builder } = context;
+export function* beginRestoration(context: AtomicContext): Steps {
+  const { revision, deployment, atomic, view, now, builder } = context;
   const { stack, number, user } = revision;
   if (revision.state === "incomplete") {
-    const written = { names: new Set(rollout.defined), file: null };
+    const written = { names: new Set(atomic.defined), file: null };
     builder.add(finishStackRevision(view, stack, number, written, now).group);
     return;
   }
@@ -37,12 +37,10 @@ export function* beginRestoration(context: RolloutContext): Steps {
     ];
     const rehearsed = yield* rehearse(context, steps);
     const services = steps.flatMap((step) => (step.kind === "service" ? step.spec : []));
+    const failed = new Set(deployment.members.map(({ name }) => name));
     const restoration = {
-      phase: "restoring",
-      phaseStartedAt: now,
-      userName: rollout.userName,
+      userName: atomic.userName,
       defined: services.map(({ name }) => name),
-      watched: [],
       removals: rehearsed.flatMap(({ id, action }) => (action === "remove" ? id : [])),
       handovers: removed.map(({ name }) => ({ name, successors: [], spec: null })),
       backups: [],
@@ -52,30 +50,39 @@ export function* beginRestoration(context: RolloutContext): Steps {
       message: `automatic, after revision ${number} has failed`,
       rollbackTo: target?.number ?? null,
       isAbort: true,
-      rollout: restoration,
       services,
       file: target?.file ?? null,
     } as const;
-    builder.add(beginStackRevision(view, stack, number + 1, source, now));
+    const members = rehearsed.flatMap(({ step, action }) =>
+      step.kind === "service" && (action !== "none" || failed.has(step.name)) ? step.name : [],
+    );
+    builder.add(
+      beginStackRevision(view, stack, number + 1, source, { atomic: restoration, members }, now),
+    );
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
-    builder.add([updateRollout(context, { phase: "failed", restoreError: error.message })]);
+    const culprit = deployment.failure?.serviceName;
+    const members = deployment.members.map((member) =>
+      member.name === culprit ? ({ ...member, outcome: "failed" } as const) : member,
+    );
+    const changes = { atomic: { ...atomic, restoreError: error.message }, members };
+    builder.add(saveDeployment(view, deployment, { ...changes, ...endWith(view, "failed", now) }));
   }
 }
 
 /** A stack that another client has deployed has no earlier revision, but its predecessors have run. */
 function planReturn(
-  context: RolloutContext,
+  context: AtomicContext,
   hasPredecessors: boolean,
 ): Omit<StackRollback, "warnings"> {
-  const { revision, rollout, view, now } = context;
+  const { revision, atomic, view, now } = context;
   const { stack, number, meta } = revision;
   const isNew = (name: string) =>
     (findStackService(view, stack, name)?.meta.createdVersion ?? 0) > (meta.createdVersion ?? 0);
-  if (hasPredecessors && number === 1 && rollout.defined.every(isNew)) {
+  if (hasPredecessors && number === 1 && atomic.defined.every(isNew)) {
     return {
       target: null,
-      steps: rollout.defined.map((name) => ({ kind: "remove-service", name })),
+      steps: atomic.defined.map((name) => ({ kind: "remove-service", name })),
     };
   }
   const abort = planStackAbort(view, stack, now);
@@ -89,11 +96,11 @@ function toStep(view: View, archived: ArchivedSpec, number: number | null): Depl
 }
 
 /** Writes what still differs from the revision, so a write that has met a conflict is repeated. */
-export function* continueRestoration(context: RolloutContext): Steps {
-  const { revision, rollout, view, now, builder } = context;
+export function* continueRestoration(context: AtomicContext): Steps {
+  const { revision, deployment, atomic, view, now, builder } = context;
   const { stack, number, user, message, file } = revision;
-  const removals = rollout.removals.flatMap((id) => view.table("services").get(id) ?? []);
-  const returning = new Set(rollout.handovers?.map(({ name }) => name));
+  const removals = atomic.removals.flatMap((id) => view.table("services").get(id) ?? []);
+  const returning = new Set(atomic.handovers?.map(({ name }) => name));
   const specs = (revision.services ?? []).filter(
     ({ name }) => returning.has(name) || findStackService(view, stack, name),
   );
@@ -116,17 +123,20 @@ export function* continueRestoration(context: RolloutContext): Steps {
     if (returning.size > 0 && removals.length > 0) groups = groups.slice(0, removals.length);
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
-    const failed = { ...rollout, phase: "failed", restoreError: error.message } as const;
-    builder.add([updateRow("stackRevisions", revision, { state: "failed", rollout: failed })]);
+    const changes = {
+      atomic: { ...atomic, restoreError: error.message },
+      ...endWith(view, "failed", now),
+    };
+    builder.add(saveDeployment(view, deployment, changes, { state: "failed" }));
     return;
   }
   for (const group of groups) {
     const history = recordRevisions(view, group, { user, message, rollbackTo: null }, now);
     const records = withAccessRecords(view, group, stepContext.user);
-    builder.add([checkRow("stackRevisions", revision), ...records, ...history]);
+    builder.add([checkDeployment(view, revision), ...records, ...history]);
   }
   if (groups.length > 0) return;
-  const written = { names: new Set(rollout.defined), file };
+  const written = { names: new Set(atomic.defined), file };
   builder.add([
     ...restoreFileNames(view, stack, stepContext).group,
     ...finishStackRevision(view, stack, number, written, now).group,
@@ -134,7 +144,7 @@ export function* continueRestoration(context: RolloutContext): Steps {
 }
 
 function* rehearse(
-  context: RolloutContext,
+  context: AtomicContext,
   steps: readonly DeploymentStep[],
 ): Steps<readonly RehearsedStep[]> {
   const scratch = yield* ScratchStore.copy(context.view, context.now, true);
@@ -143,12 +153,12 @@ function* rehearse(
 
 function toStepContext({
   revision: { stack },
-  rollout,
+  atomic,
   view,
   now,
   random,
-}: RolloutContext): StepContext {
-  const user = findAuthorRights(view, rollout.userName, stack);
+}: AtomicContext): StepContext {
+  const user = findAuthorRights(view, atomic.userName, stack);
   // The restored specs have been accepted before, and so name no network of a single node.
   return { stack, user, random, now, isAutomatic: true, checkNetworks: () => {} };
 }

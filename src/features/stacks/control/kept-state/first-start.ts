@@ -7,8 +7,9 @@ import type { Task } from "../../../../model/task.ts";
 import { isTerminal } from "../../../../model/task-state.ts";
 import type { View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
+import type { Failure } from "../../model/deployment.ts";
 import type { StackRevision } from "../../model/revision.ts";
-import type { RolloutFailure } from "../../model/rollout.ts";
+import { findStoredDeployment } from "../deployment/records.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 
 const namedVolumesMax = 10;
@@ -23,7 +24,7 @@ export function hasFailedInitialization(view: View, { status }: Task): boolean {
 export function findUnfinishedVolumes(
   view: View,
   revision: StackRevision,
-): Pick<RolloutFailure, "newVolumes"> {
+): Pick<Failure, "newVolumes"> {
   const newVolumes = listNewVolumes(listTasksSince(view, revision));
   return newVolumes.length === 0 ? {} : { newVolumes };
 }
@@ -34,10 +35,14 @@ export function adviseOnVolumes(
   revision: StackRevision,
   isLatest: boolean,
 ): string | null {
-  const { rollout, stack, meta } = revision;
+  const { stack, rollout } = revision;
+  const stored = findStoredDeployment(view, revision);
+  const { failure } = stored ?? rollout ?? {};
+  // The row for a failure of an earlier release is newer than that failure.
+  const { meta } = rollout?.failure ? revision : (stored ?? revision);
   const tasks = isLatest ? listTasksSince(view, revision) : [];
   // A volume that was created after the failure only has the same name.
-  const recorded = (rollout?.failure?.newVolumes ?? []).filter(
+  const recorded = (failure?.newVolumes ?? []).filter(
     (name) => (findVolume(view, name)?.meta.createdVersion ?? Infinity) < meta.version,
   );
   const ended = listNewVolumes(tasks.filter(({ status }) => isTerminal(status.state)));

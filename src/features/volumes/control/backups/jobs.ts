@@ -13,6 +13,7 @@ import type {
   BackupReport,
   RepositorySecret,
 } from "../../../../wire/backups.ts";
+import { toDeploymentId } from "../../../stacks/model/deployment.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import { formatOwner } from "../../model/backup-tags.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
@@ -61,7 +62,10 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
 /** A rollback advises restoring these snapshots, so a later backup of the same day must not replace them. */
 function listRecordedSnapshots({ name }: ManagedVolume, view: View): readonly string[] {
   return [...view.table("stackRevisions").all()]
-    .flatMap(({ rollout }) => rollout?.backups ?? [])
+    .flatMap(({ stack: id, number, rollout }) => {
+      const row = view.table("deployments").get(toDeploymentId({ kind: "stack", id }, number));
+      return (row?.atomic ?? rollout)?.backups ?? [];
+    })
     .flatMap(({ volume, snapshotId }) => (volume === name ? (snapshotId ?? []) : []));
 }
 

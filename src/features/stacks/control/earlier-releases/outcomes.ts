@@ -1,22 +1,22 @@
-/** Judges the revisions of a stack from the outcomes of their services. */
+/** Judges the revisions of a stack that have no row of a deployment, from the outcomes of their services. */
 
-import type { InstantMs } from "../../../lib/clock.ts";
-import { differsOnlyInScale } from "../../../manager/control/rollback-target.ts";
-import { findCheckJob } from "../../../model/canary.ts";
-import { isJob } from "../../../model/service.ts";
-import type { View } from "../../../store/types.ts";
+import type { InstantMs } from "../../../../lib/clock.ts";
+import { differsOnlyInScale } from "../../../../manager/control/rollback-target.ts";
+import { findCheckJob } from "../../../../model/canary.ts";
+import { isJob } from "../../../../model/service.ts";
+import type { View } from "../../../../store/types.ts";
 import type {
   ArchivedSpec,
   RevisionOutcome,
   ServiceOutcomes,
   ServiceRevision,
   StackRevision,
-} from "../model/revision.ts";
-import { isActivePhase } from "../model/rollout.ts";
-import { findStackService } from "./deployment-steps.ts";
-import { computeOutcome, listServiceRevisions } from "./service-revisions.ts";
+} from "../../model/revision.ts";
+import { isActivePhase } from "../../model/rollout.ts";
+import { findStackService } from "../deployment-steps.ts";
+import { judgeVersion, listServiceRevisions } from "../service-revisions.ts";
 
-export interface StackOutcome {
+interface StackOutcome {
   readonly outcome: RevisionOutcome;
   /** The services that the deployment changed, and all others that are not `deployed`. */
   readonly services: ServiceOutcomes;
@@ -25,24 +25,40 @@ export interface StackOutcome {
 /** The outcomes of services that determine the outcome of their stack, most important first. */
 const notableOutcomes = ["failed", "paused", "updating", "superseded"] as const;
 
-/** Returns the outcome of each revision. `revisions` are those of one stack, oldest first. */
-export function listStackOutcomes(
+/** `revisions` are those of its stack, oldest first. */
+export function judgeRevision(
+  view: View,
+  revisions: readonly StackRevision[],
+  revision: StackRevision,
+  now: InstantMs,
+): StackOutcome {
+  const index = revisions.findIndex(({ number }) => number === revision.number);
+  const next = revisions[index + 1];
+  if (next === undefined) {
+    return withRollout(judgeLatestRevision(view, revision, revisions[index - 1], now), revision);
+  }
+  const isLeft =
+    next.rollbackTo === null ? next.isAbort === true : next.rollbackTo !== revision.number;
+  const isUndone = isLeft && next.previousOutcome !== "deployed";
+  if (isUndone && next.state === "written" && revision.state === "written") {
+    return { outcome: "rolled back", services: [] };
+  }
+  return { outcome: next.previousOutcome ?? "superseded", services: next.previousServices ?? [] };
+}
+
+/** Returns the fields in which the next revision keeps the outcome of the last of `revisions`. */
+export function describePreviousRevision(
   view: View,
   revisions: readonly StackRevision[],
   now: InstantMs,
-): readonly StackOutcome[] {
-  return revisions.map((revision, index) => {
-    const next = revisions[index + 1];
-    if (next === undefined) {
-      return withRollout(judgeLatestRevision(view, revision, revisions[index - 1], now), revision);
-    }
-    const isLeft =
-      next.rollbackTo === null ? next.isAbort === true : next.rollbackTo !== revision.number;
-    if (isLeft && next.state === "written" && revision.state === "written") {
-      return { outcome: "rolled back", services: [] };
-    }
-    return { outcome: next.previousOutcome ?? "superseded", services: next.previousServices ?? [] };
-  });
+): Partial<Pick<StackRevision, "previousOutcome" | "previousServices">> {
+  const latest = revisions.at(-1);
+  if (latest === undefined) return {};
+  const { outcome, services } = judgeRevision(view, revisions, latest, now);
+  const end = (one: RevisionOutcome) => (one === "updating" ? "superseded" : one);
+  const previousServices = services.map(({ name, outcome }) => ({ name, outcome: end(outcome) }));
+  const isExplained = outcome !== "deployed" && services.length > 0;
+  return { previousOutcome: end(outcome), ...(isExplained && { previousServices }) };
 }
 
 /** The leader's verdict on an atomic deployment can precede or outweigh those of its services. */
@@ -95,7 +111,7 @@ function judgeService(view: View, revision: StackRevision, archived: ArchivedSpe
   const [own, next] = [history.findLast((row) => !isLater(row)), history.find(isLater)];
   const isChanged = own !== undefined && own.meta.version > (revision.meta.createdVersion ?? 0);
   if (next === undefined) {
-    return { name, outcome: computeOutcome(view, service, archived, now), isChanged };
+    return { name, outcome: judgeVersion(view, service, archived, now), isChanged };
   }
   // A later change has stored the outcome. It concerns another spec if the managers had restored one.
   const isSameSpec = own !== undefined && differsOnlyInScale(own.spec, archived);
@@ -105,14 +121,4 @@ function judgeService(view: View, revision: StackRevision, archived: ArchivedSpe
 function hasPruned({ services, otherServices }: StackRevision, previous?: StackRevision): boolean {
   const kept = new Set([...(services ?? []).map(({ name }) => name), ...otherServices]);
   return (previous?.services ?? []).some(({ name }) => !kept.has(name));
-}
-
-/** Names the services by their outcome, or returns an empty text if the outcome says everything. */
-export function describeServices({ outcome, services }: StackOutcome): string {
-  if (outcome === "deployed") return "";
-  const names = new Map<RevisionOutcome, string[]>();
-  for (const service of services) {
-    names.set(service.outcome, [...(names.get(service.outcome) ?? []), service.name]);
-  }
-  return [...names].map(([one, list]) => `${one}: ${list.join(", ")}`).join("; ");
 }

@@ -1,39 +1,14 @@
-/** Describes atomic deployments, and what a rollback does not undo, for the API. */
+/** Describes what a rollback does not undo. */
 
 import { hasReleaseSteps } from "../../../manager/common/passed-steps.ts";
 import { findRunningStep } from "../../../manager/common/update-hold.ts";
 import { isJob } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
-import { redactText } from "../../access/control/redact.ts";
-import { hasRole, type UserSpec } from "../../access/model/user.ts";
 import { type DeploymentStep, findStackService } from "../control/deployment-steps.ts";
 import { matchesRevision } from "../control/service-revisions.ts";
 import { listSnapshotsAfter } from "../control/stack-rollback.ts";
 import type { StackRevision } from "../model/revision.ts";
-import type { DeploymentJson, RolloutJson } from "../model/stack-plan.ts";
-
-export function writeRollout(
-  { rollout, number: Revision, isAbort }: StackRevision,
-  view: View,
-  user: UserSpec | null,
-): RolloutJson | undefined {
-  if (rollout === undefined) return undefined;
-  const { message = "", error, task } = rollout.failure ?? {};
-  const seesErrors = user === null || hasRole(user, "operator");
-  const redact = (text: string) => (user === null ? text : redactText(text, user, view));
-  const addsDetail = seesErrors && error !== undefined && !message.includes(error);
-  return {
-    Phase: rollout.phase,
-    IsRestoration: isAbort === true,
-    Services: rollout.watched,
-    Message: redact(addsDetail ? `${message}: ${error}` : message),
-    Task: task === undefined ? null : { ID: task.id, Service: task.serviceName },
-    RestoreError: seesErrors ? redact(rollout.restoreError ?? "") : "",
-    Snapshots: rollout.backups.flatMap(({ volume: Volume, snapshotId: ID }) =>
-      ID === null ? [] : { Volume, ID, Revision },
-    ),
-  };
-}
+import type { DeploymentJson } from "../model/stack-plan.ts";
 
 export function describeKeptData(
   view: View,
