@@ -357,6 +357,18 @@ test.runIf(isLong)("tasks stay with a host path, also with volumes", options, as
   await volumes.shoal("stack", "rm", "host");
 });
 
+test("services whose health checks need each other start", options, async () => {
+  const needing = (other: string) => ({
+    ...base,
+    command: ["sh", "-c", "echo ok >/tmp/index.html; exec httpd -f -h /tmp"],
+    healthcheck: { test: `timeout 2 wget -qO- http://${other}`, interval: "1s", retries: 20 },
+  });
+  const b = { ...needing("a"), deploy: { ...onWorkers, endpoint_mode: "dnsrr" } };
+  await deploy("pair", { "compose.yaml": { services: { a: needing("b"), b } } });
+  expect(await shell("pair_a", "wget -qO- http://b")).toBe("ok");
+  await volumes.shoal("stack", "rm", "pair");
+});
+
 test.runIf(isLong)("a stack of -c keeps its data when it becomes a project", options, async () => {
   const { restart: _restart, ...service } = base;
   const db = { ...service, volumes: ["./data:/data", "named:/named"] };

@@ -373,6 +373,11 @@ export interface NetworkPeer {
    */
   readonly named: boolean;
   /**
+   * True for a task of a Compose project that waits for its first health check. Containers on the
+   * network reach it while its service has no named peer, because the check may need them to.
+   */
+  readonly isStarting?: true;
+  /**
    * True if the peer's node is late with its heartbeat. The agent sets this field, and managers do
    * not send it.
    */

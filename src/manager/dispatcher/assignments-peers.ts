@@ -13,6 +13,7 @@ import { readRouting } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import { portKey } from "../../model/port.ts";
+import { isProjectTask } from "../../model/project.ts";
 import { scopeAliases } from "../../model/scoped-names.ts";
 import { getServedSpec } from "../../model/served-spec.ts";
 import type { Service } from "../../model/service.ts";
@@ -22,6 +23,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import { ingressNetwork } from "../common/ingress.ts";
 import { getTaskLabels } from "../common/lookup.ts";
 import { findHttpNetwork, isProxyTask } from "../common/proxy-network.ts";
 import { toScalingFields } from "./assignments-scaling.ts";
@@ -81,6 +83,8 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     containerName,
     ...(isScoped ? scopeAliases(aliases, serviceName, stack) : { aliases: [...aliases, ...names] }),
     named: isServing(task),
+    ...(isReachableEarly(task) &&
+      isContainerNetwork(networkId, view) && { isStarting: true as const }),
     ...zoneField(node),
     ...(stack !== undefined && { stack }),
     ...(allowFrom !== undefined && { hasPolicy: true as const }),
@@ -112,6 +116,18 @@ export function isServing(task: Pick<Task, "status" | "desired" | "oneOff">): bo
   const { status, desired, oneOff } = task;
   if (oneOff !== undefined) return false;
   return status.state === "running" && status.isUnready !== true && !isTerminal(desired);
+}
+
+/** Returns true for a starting task of a Compose project. As in Docker, those of a stack file get no connections. */
+export function isReachableEarly(task: Task): boolean {
+  const { status, desired, oneOff, isCanary } = task;
+  const isReplica = oneOff === undefined && isCanary !== true;
+  return status.state === "starting" && desired === "running" && isReplica && isProjectTask(task);
+}
+
+/** Returns false for the networks of published ports and HTTP routes. */
+function isContainerNetwork(networkId: string, view: View): boolean {
+  return networkId !== ingressNetwork(view)?.id && networkId !== findHttpNetwork(view)?.id;
 }
 
 /** Returns the node's endpoint on the ingress network, or nothing if it has no address yet. */

@@ -16,7 +16,12 @@ import type { Change, View } from "../../store/types.ts";
 import { withOneOffTasks } from "../common/all-tasks.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { isJsonEqual, isSameNetwork } from "./assignments.ts";
-import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
+import {
+  dataPathAddress,
+  getIngressPorts,
+  isReachableEarly,
+  isServing,
+} from "./assignments-peers.ts";
 import { toScalingFields } from "./assignments-scaling.ts";
 
 /**
@@ -171,6 +176,7 @@ function isUnchangedForPeers(before: Task | null, after: Task | null): boolean {
     before.nodeId === after.nodeId &&
     isJsonEqual(before.attachments, after.attachments) &&
     before.isCanary === after.isCanary &&
+    isReachableEarly(before) === isReachableEarly(after) &&
     peerPhase(before) === peerPhase(after)
   );
 }

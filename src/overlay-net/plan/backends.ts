@@ -19,6 +19,24 @@ export function backendsByService(
   );
 }
 
+/**
+ * Names the starting peers of each service that has no serving one, so that services whose health
+ * checks need each other can start. The clients of a service that sleeps are held until it serves.
+ */
+export function withStartingPeers(
+  peers: readonly NetworkPeer[],
+  endpoints: readonly ServiceEndpoint[],
+): readonly NetworkPeer[] {
+  if (!peers.some(({ isStarting }) => isStarting)) return peers;
+  const excluded = new Set([
+    ...peers.filter(({ named }) => named).map(({ serviceId }) => serviceId),
+    ...endpoints.filter(({ sleep }) => sleep !== undefined).map(({ key }) => key),
+  ]);
+  return peers.map((peer) =>
+    peer.isStarting && !excluded.has(peer.serviceId) ? { ...peer, named: true } : peer,
+  );
+}
+
 /** The node whose load balancer is planned. */
 export interface Origin {
   readonly nodeId: string;

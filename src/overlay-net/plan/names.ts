@@ -5,6 +5,7 @@
 import type { Network } from "../../model/network.ts";
 import type { ResolverZone } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import { withStartingPeers } from "./backends.ts";
 import { deriveIpv6Address } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import type { UserAttachment } from "./network-user.ts";
@@ -57,8 +58,9 @@ export function buildOverlayZone(
     }
   }
   const canaryShares = new Map(endpoints.map(({ key, canaryShare }) => [key, canaryShare]));
-  for (const peer of peers) {
-    if (!peer.named || peer.networkId !== network.id) continue;
+  const members = peers.filter(({ networkId }) => networkId === network.id);
+  for (const peer of withStartingPeers(members, endpoints)) {
+    if (!peer.named) continue;
     const getsTraffic = canaryShares.get(peer.serviceId) !== (peer.isCanary ? 0 : 100);
     const ipv6 = peer.ipv6Disabled ? undefined : deriveIpv6Address(network, peer.address);
     for (const address of listAddresses({ address: peer.address, ipv6 })) {

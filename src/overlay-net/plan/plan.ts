@@ -10,7 +10,7 @@ import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { NativeHostBridge, NativeSandbox } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { backendsByService, findOrigin, planBackends } from "./backends.ts";
+import { backendsByService, findOrigin, planBackends, withStartingPeers } from "./backends.ts";
 import type { DesiredPort } from "./desired-port.ts";
 import { type DesiredEncryption, encryptedPort, planEncryption } from "./encryption.ts";
 import { getIngressAddress, isDisjoint } from "./gateway-network.ts";
@@ -479,7 +479,7 @@ function planServices(
   }: { readonly endpoints: readonly ServiceEndpoint[]; readonly nodeId: string },
 ): DesiredSandbox["services"] {
   const services = new Map<string, readonly string[]>();
-  const backendsById = backendsByService(peers);
+  const backendsById = backendsByService(withStartingPeers(peers, endpoints));
   const origin = findOrigin(peers, nodeId);
   for (const endpoint of endpoints) {
     for (const item of endpoint.virtualAddresses) {
