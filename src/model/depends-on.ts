@@ -20,7 +20,8 @@ export interface Dependency {
    */
   readonly serviceNames: readonly string[];
   /**
-   * - `running`: at least one task is running, and is healthy if it has a health check.
+   * - `running`: at least one task is running, and is healthy if it has a health check. A
+   *   service that was healthy and has then exited with code 0 counts too.
    * - `started`: like `running`, but also met if the service has finished or has no task to run.
    * - `completed`: all tasks exited with code 0.
    */

@@ -22,12 +22,23 @@ export interface Release {
   readonly earlierTaskId: string | null;
   /** The time from which the steps' timeout counts. */
   readonly startedAt: InstantMs;
-  /** The Raft index that the request has read. */
+  /** The Raft index that the request has read, or that of an unfinished one which it has replaced. */
   readonly requestedVersion: number;
   /** The Raft index at which the first step was told to start. */
   readonly beganVersion?: number;
   /** The message of the update in the phase `failed`. */
   readonly failure?: string;
+  /** The dependencies for which the version has waited in vain. It continues when they succeed. */
+  readonly failedDependencies?: readonly FailedDependency[];
+  /** True if a user has written the same spec again since then, as `docker stack deploy` does. */
+  readonly isDeployedAgain?: true;
+}
+
+/** A service that was rolled back before its release steps, or its run as a job, had succeeded. */
+export interface FailedDependency {
+  readonly name: string;
+  /** The Raft index at which the failure was stored. */
+  readonly failedVersion: number;
 }
 
 /** The Raft indexes between which other services may have been written to wait for the steps. */

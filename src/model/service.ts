@@ -304,7 +304,7 @@ export interface Service extends Stored {
   readonly updateStatus: UpdateStatus | null;
   /** Set until the current spec may start tasks. */
   readonly release?: Release | null;
-  /** Set if the last change took a version back before its release steps had succeeded. */
+  /** Set from a rollback before the release steps have succeeded until the dependents are rolled back or held. */
   readonly failedSteps?: FailedSteps | null;
   /** The versions whose steps have succeeded. The one that ran last comes last. */
   readonly passedSteps?: readonly PassedSteps[];

@@ -337,6 +337,8 @@ export interface Task extends Stored {
   readonly waitsFor: string | null;
   /** True if the task waits for no job and no release step, because its version has passed them. */
   readonly isAdmitted?: true;
+  /** True if the task's version has run before, which limits its wait for dependencies. */
+  readonly hasVersionRun?: true;
   /** The ID of the running task in the same slot that stops once this task is running. */
   readonly replaces?: string;
   /** Ends a generated host name if another task of the slot had that name at the placement. */

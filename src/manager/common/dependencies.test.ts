@@ -133,7 +133,8 @@ test("running tasks are not stopped when their dependency stops", async () => {
 test.each([
   ["db", "complete", 2],
   ["db", "failed", 2],
-  ["db:healthy", "complete", 0],
+  ["db:healthy", "complete", 2],
+  ["db:healthy", "failed", 0],
 ] as const)(
   "%s on a service whose only task is %s starts %i tasks",
   async (label, state, count) => {

@@ -1,7 +1,9 @@
 /** Checks whether the dependencies of a service are satisfied. */
 
 import { type Dependency, parseDependencies } from "../../model/depends-on.ts";
+import { featureLevels } from "../../model/feature-level.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";
+import type { FailedSteps, Release } from "../../model/release.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import { isAsleep } from "../../model/sleep.ts";
@@ -10,8 +12,11 @@ import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
+import { changesManagerLevel, ignoresKeptSteps } from "../earlier-releases/failed-steps.ts";
 import { isDirty } from "./dirty.ts";
-import { serviceSlots } from "./slots.ts";
+import { managersHaveLevel } from "./feature-levels.ts";
+import { dependencyWaitMsMax } from "./limits.ts";
+import { isLive, serviceSlots } from "./slots.ts";
 
 /**
  * Returns why a task of the service's spec must not start yet, or null. A version that is admitted
@@ -19,18 +24,20 @@ import { serviceSlots } from "./slots.ts";
  */
 export function dependencyWaitReason(service: Service, view: View): string | null {
   if (!hasDependencies(service)) return null;
-  const reasons = reasonCache.get(view) ?? new Map<Service, string | null>();
-  reasonCache.set(view, reasons);
-  if (!reasons.has(service)) {
-    const dependencies = parseDependencies(service.spec.labels);
+  return remember(reasonCache, view, service, () => {
     const gate = isVersionAdmitted(service, view) ? null : service;
-    reasons.set(service, findWaitReason(dependencies, gate, view));
-  }
-  return reasons.get(service) ?? null;
+    return findWaitReason(parseDependencies(service.spec.labels), gate, view);
+  });
 }
 
 /** Returns why this task must not start yet. An old version does not wait for a dependency that only the new one has. */
 export function taskWaitReason(task: Task, view: View): string | null {
+  const reason = findTaskWaitReason(task, view);
+  const limit = task.hasVersionRun ? `, for at most ${dependencyWaitMsMax / 1_000} s` : "";
+  return reason === null ? null : `${reason}${limit}`;
+}
+
+function findTaskWaitReason(task: Task, view: View): string | null {
   const service = view.table("services").get(task.serviceId);
   if (service === undefined || !hasDependencies(service)) return null;
   const dependencies = parseDependencies(service.spec.labels);
@@ -43,7 +50,12 @@ export function taskWaitReason(task: Task, view: View): string | null {
   }
   const shared = sharedDependencies(task.serviceLabels, service.spec.labels);
   // A rollback admits the restored version, but not a task of the rejected one that still waits.
-  const ownVersion = { ...service, specVersion: task.specVersion, updateStatus: null };
+  const ownVersion = {
+    ...service,
+    specVersion: task.specVersion,
+    updateStatus: null,
+    release: null,
+  };
   return findWaitReason(shared, task.isAdmitted ? null : ownVersion, view);
 }
 
@@ -54,32 +66,58 @@ export function taskWaitReason(task: Task, view: View): string | null {
  */
 export function isVersionAdmitted(service: Service, view: View): boolean {
   if (!hasDependencies(service)) return true;
-  const admitted = admissionCache.get(view) ?? new Map<Service, boolean>();
-  admissionCache.set(view, admitted);
-  const isAdmitted =
-    admitted.get(service) ??
-    (parseDependencies(service.spec.labels).every((one) => !findGateReason(one, service, view)) ||
-      hasVersionStarted(service, view));
-  admitted.set(service, isAdmitted);
-  return isAdmitted;
+  const isOpen = (one: Dependency) => findGateReason(one, service, view) === null;
+  return remember(
+    admissionCache,
+    view,
+    service,
+    () => parseDependencies(service.spec.labels).every(isOpen) || hasVersionStarted(service, view),
+  );
 }
 
 /** Returns true if a current task with the service's spec was allowed to start. For a rollback, any task counts. */
 export function hasVersionStarted(service: Service, view: View): boolean {
   if (isJob(service.spec)) return false;
-  if (service.updateStatus?.state.startsWith("rollback") === true) {
+  if (isRolledBack(service)) {
     return [...view.table("tasks").by("service", service.id)].some(wasAllowedToStart);
   }
-  const { forceUpdate } = service.spec.task;
-  const hasStarted = (task: Task) =>
-    wasAllowedToStart(task) &&
-    (!isDirty(task, service, view) ||
-      (task.spec.forceUpdate !== forceUpdate &&
-        !isDirty({ ...task, spec: { ...task.spec, forceUpdate } }, service, view)));
+  const hasStarted = (task: Task) => wasAllowedToStart(task) && isOfVersion(task, service, view);
   for (const { live, newest } of serviceSlots(view, service.id).values()) {
     if ((live.length > 0 || newest === null ? live : [newest]).some(hasStarted)) return true;
   }
   return false;
+}
+
+/**
+ * Returns whether a process of the service's version has run, so that its next tasks wait for their
+ * dependencies only for a limited time. Each run of a job is a first start.
+ */
+export function hasVersionRun(service: Service, view: View): boolean {
+  if (!hasDependencies(service) || isJob(service.spec)) return false;
+  const isEvidence = (task: Task) =>
+    (task.hasVersionRun || task.runningAt != null || task.status.exitCode !== null) &&
+    (isRolledBack(service) || isOfVersion(task, service, view));
+  return remember(runCache, view, service, () => {
+    if (!managersHaveLevel(view, featureLevels.safeEdits)) return false;
+    for (const task of view.table("tasks").by("service", service.id)) {
+      if (isEvidence(task)) return isVersionAdmitted(service, view);
+    }
+    return false;
+  });
+}
+
+export function isRolledBack({ updateStatus }: Service): boolean {
+  return updateStatus?.state.startsWith("rollback") === true;
+}
+
+/** A forced update is no new version. */
+function isOfVersion(task: Task, service: Service, view: View): boolean {
+  const { forceUpdate } = service.spec.task;
+  return (
+    !isDirty(task, service, view) ||
+    (task.spec.forceUpdate !== forceUpdate &&
+      !isDirty({ ...task, spec: { ...task.spec, forceUpdate } }, service, view))
+  );
 }
 
 function wasAllowedToStart({ isAdmitted, desired, runningAt, status }: Task): boolean {
@@ -100,8 +138,18 @@ export function sharedDependencies(earlier: Labels, current: Labels): readonly D
  * The results are cached per view, because every slot needs them and computing them reads all tasks
  * of the dependencies.
  */
-const reasonCache = new WeakMap<View, Map<Service, string | null>>();
-const admissionCache = new WeakMap<View, Map<Service, boolean>>();
+type Cache<T> = WeakMap<View, Map<Service, T>>;
+const reasonCache: Cache<string | null> = new WeakMap();
+const admissionCache: Cache<boolean> = new WeakMap();
+const runCache: Cache<boolean> = new WeakMap();
+const finishCache: Cache<boolean> = new WeakMap();
+
+function remember<T>(cache: Cache<T>, view: View, service: Service, compute: () => T): T {
+  const results = cache.get(view) ?? new Map<Service, T>();
+  cache.set(view, results);
+  if (!results.has(service)) results.set(service, compute());
+  return results.get(service) as T;
+}
 
 /** `unadmitted` is the service if the task must also wait for jobs and release steps. */
 function findWaitReason(
@@ -122,42 +170,43 @@ function findGateReason(dependency: Dependency, service: Service, view: View): s
   const other = resolveDependency(dependency, view);
   if (other === null) return dependency.condition === "completed" ? notFound(dependency) : null;
   const { name } = other.spec;
-  const { release } = other;
-  const awaitsSteps = release?.nextStep != null && mayAwaitSteps(service, release.requestedVersion);
-  if (hasFailedSteps(other, service) || (awaitsSteps && release.phase === "failed")) {
+  const { release, failedSteps } = other;
+  // No task shows whether a job's spec is new, so only a job that was written after the request waits.
+  const mayAwait = ({ requestedVersion }: Release | FailedSteps) =>
+    !isJob(service.spec) || service.specVersion > requestedVersion;
+  const awaitsSteps = release?.nextStep != null && mayAwait(release);
+  const awaitsDecision =
+    failedSteps != null &&
+    service.specVersion <= failedSteps.endedVersion &&
+    mayAwait(failedSteps) &&
+    !ignoresKeptSteps(service, failedSteps, view);
+  const isHeld = service.release?.failedDependencies?.some((one) => one.name === name);
+  if (isHeld || awaitsDecision || (awaitsSteps && release.phase === "failed")) {
     return `waits for service ${name}, whose release has failed`;
   }
   if (awaitsSteps) return `waits for the release steps of service ${name}`;
   if (dependency.condition !== "completed" || hasCompleted(other, view)) return null;
-  return isRestoredFor(other, service, view) ? null : `waits for service ${name} to complete`;
+  const isRestored = isRestoredJob(other, view) && !predatesRollback(service, other);
+  return isRestored ? null : `waits for service ${name} to complete`;
 }
 
-/**
- * The earlier completion of a job that a rollback has restored counts, but not for a version that
- * was already waiting for the run that the rollback has rejected.
- */
-function isRestoredFor(job: Service, service: Service, view: View): boolean {
-  if (job.job?.hasCompletedBefore !== true) return false;
-  const isScheduled = service.job?.scheduledAt !== undefined;
-  const isRolledBack = service.updateStatus?.state.startsWith("rollback") === true;
-  if (service.specVersion < job.specVersion && !isScheduled && !isRolledBack) return false;
-  return ![...view.table("tasks").by("service", job.id)].some(
+/** The earlier completion of a job that a rollback has restored counts, once the rejected run has ended. */
+function isRestoredJob({ id, job }: Service, view: View): boolean {
+  if (job?.hasCompletedBefore !== true) return false;
+  return ![...view.table("tasks").by("service", id)].some(
     ({ desired, status }) => desired === "running" && !isTerminal(status.state),
   );
 }
 
-/** Returns whether `dependency` was rolled back before its steps succeeded, after `service` got its spec. */
-export function hasFailedSteps(dependency: Service, service: Service): boolean {
-  const { failedSteps: steps } = dependency;
-  if (steps == null || service.specVersion > steps.endedVersion) return false;
-  // The steps are no reason to hold back a version that is older than they are.
-  const isOlder =
-    (service.previousSpecVersion ?? Number.POSITIVE_INFINITY) <= steps.requestedVersion;
-  if (isOlder && !isJob(service.spec) && isOnlyScaled(service)) return false;
-  // A version that a rollback has restored meanwhile is older than the steps, and may have no task left.
-  const isRolledBack = service.updateStatus?.state.startsWith("rollback") === true;
-  if (isRolledBack && service.specVersion > steps.requestedVersion) return false;
-  return mayAwaitSteps(service, steps.requestedVersion);
+function predatesRollback(service: Service, job: Service): boolean {
+  const isScheduled = service.job?.scheduledAt !== undefined;
+  return service.specVersion < job.specVersion && !isScheduled && !isRolledBack(service);
+}
+
+/** Returns whether the service waits for a run of `job` that a rollback has rejected before it completed. */
+export function waitsForRejectedRun(service: Service, job: Service, view: View): boolean {
+  if (job.job?.hasCompletedBefore !== true || !predatesRollback(service, job)) return false;
+  return listAwaitedJobs(service, view).includes(job) && !hasCompleted(job, view);
 }
 
 /** Returns whether the service's last change has left everything but its scale as it was. */
@@ -165,19 +214,28 @@ export function isOnlyScaled({ spec, previousSpec }: Service): boolean {
   return previousSpec !== null && isEquivalentSpec(withScale(previousSpec, spec), spec);
 }
 
-/** No task shows whether a job's spec is new, so only a job that was written after the request waits. */
-function mayAwaitSteps({ spec, specVersion }: Service, requestedVersion: number): boolean {
-  return !isJob(spec) || specVersion > requestedVersion;
-}
-
 function findRunReason(dependency: Dependency, view: View): string | null {
   if (dependency.condition === "completed") return null;
   const other = resolveDependency(dependency, view);
   if (other === null) return notFound(dependency);
-  if (hasRunning(other, view)) return null;
+  if (hasRunning(other, view) || hasFinishedHealthy(other, view)) return null;
   // The waiting task wakes a sleeping service.
   const mayBeIdle = dependency.condition === "started" && !isAsleep(other);
   return mayBeIdle && isIdle(other, view) ? null : `waits for service ${other.spec.name} to run`;
+}
+
+/** Returns whether the service was healthy, has exited with code 0, and is not about to run again. */
+function hasFinishedHealthy(service: Service, view: View): boolean {
+  const { id, job } = service;
+  const isHealthyExit = (task: Task | null) =>
+    task?.status.state === "complete" &&
+    task.runningAt != null &&
+    (job === undefined ? !isDirty(task, service, view) : task.jobIteration === job.iteration);
+  return remember(finishCache, view, service, () => {
+    for (const task of view.table("tasks").by("service", id)) if (isLive(task)) return false;
+    const slots = [...serviceSlots(view, id).values()];
+    return job?.hasCompletedBefore === true || slots.some(({ newest }) => isHealthyExit(newest));
+  });
 }
 
 function notFound({ name }: Dependency): string {
@@ -198,6 +256,10 @@ export function listDependencies({ spec }: Service, view: View): readonly Servic
 
 /** Returns the IDs of the services whose dependencies this change may satisfy. */
 export function* dependentServiceIds(change: Change, view: View): Iterable<string> {
+  if (changesManagerLevel(change)) {
+    for (const one of view.table("services").all()) if (hasDependencies(one)) yield one.id;
+    return;
+  }
   let name: string;
   if (change.table === "services" && change.after !== null) name = change.after.spec.name;
   else if (change.table === "tasks" && change.after !== null) {

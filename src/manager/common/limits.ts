@@ -61,5 +61,7 @@ export const clockSkewMsMax = 10_000;
 export const trafficHoldMs = 20_000;
 /** @limit Stacks and revisions: Time for which a release step, or a task of an atomic deployment, may fit on no node, in milliseconds. It then fails. */
 export const unplaceableMsMax = 60_000;
+/** @limit Stacks and revisions: Wait of a task for `depends_on` if its version has run before, in milliseconds. It then starts. */
+export const dependencyWaitMsMax = 30_000;
 /** An update that has waited this long for a service to run is reported as held. */
 export const dependencyToleranceMs = 60_000;

@@ -45,6 +45,7 @@ export interface NewTask {
   readonly lastNodeId?: string | null;
   readonly isCanary?: true | undefined;
   readonly isAdmitted?: boolean;
+  readonly hasVersionRun?: boolean;
 }
 
 /**
@@ -82,6 +83,7 @@ export function buildTask(
     lastNodeId,
     isCanary,
     isAdmitted,
+    hasVersionRun,
   }: NewTask,
   now: InstantMs,
   random: Random,
@@ -107,6 +109,7 @@ export function buildTask(
     ...(lastNodeId == null ? {} : { lastNodeId }),
     ...(isCanary && { isCanary }),
     ...(isAdmitted && { isAdmitted }),
+    ...(hasVersionRun && { hasVersionRun }),
     status: {
       ...(needsAllocator(service)
         ? { state: "new", message: "created" }

@@ -1,18 +1,16 @@
 /** Decides whether a user's change of a service runs its release steps. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
-import { replacingValues } from "../../model/label-effects.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import type { Release } from "../../model/release.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { findMissingSteps } from "../common/missing-steps.ts";
 import { hasReleaseSteps } from "../common/passed-steps.ts";
-import { isSameTaskVersion } from "../common/update-errors.ts";
 import { findRunningStep } from "../common/update-hold.ts";
 import { findSlotMount } from "../one-off/one-off-task.ts";
 import { rpcError } from "./commit.ts";
-import { selectRollbackSpec } from "./rollback-target.ts";
+import { isSameVersion, selectRollbackSpec } from "./rollback-target.ts";
 
 export function checkReleaseSteps(spec: ServiceSpec): void {
   if (!hasReleaseSteps(spec)) return;
@@ -53,7 +51,12 @@ export function nextRelease(
   if (!hasReleaseSteps(spec) && !isAtomic) return { release: null };
   const release = newRelease(view, service, now);
   const nextStep = hasReleaseSteps(spec) ? 0 : null;
-  return { release: { ...release, nextStep, isAtomic, phase: isAtomic ? "queued" : "steps" } };
+  const phase = isAtomic ? "queued" : "steps";
+  // The services that have waited for the unfinished steps now wait for these.
+  const isUnfinished =
+    current?.nextStep != null && current.requestedVersion >= (service?.stepsAbortedVersion ?? 0);
+  const { requestedVersion } = isUnfinished ? current : release;
+  return { release: { ...release, nextStep, isAtomic, phase, requestedVersion } };
 }
 
 /** Returns true if restored data lacks the service's steps, and no request is running them. */
@@ -90,13 +93,4 @@ export function newRelease(view: View, service: Service | null, now: InstantMs):
     startedAt: now,
     requestedVersion: view.index,
   };
-}
-
-/** Returns whether two specs run the same program in the same way. A restart or a move is no new version. */
-export function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
-  const { forceUpdate, placement } = a.task;
-  return (
-    isSameTaskVersion(a.task, { ...b.task, forceUpdate, placement }) &&
-    isDeepEqual(replacingValues(a.labels), replacingValues(b.labels))
-  );
 }

@@ -12,7 +12,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { tryRequirement } from "../common/user-namespace-refusal.ts";
-import { hasNeverStarted, selectRollbackSpec } from "./rollback-target.ts";
+import { lacksRollbackTarget, selectRollbackSpec } from "./rollback-target.ts";
 
 /** The two tables, whose rows have the same shape. */
 export type FileTable = "secrets" | "configs";
@@ -88,7 +88,7 @@ function updateServiceFiles(
   return updateRow("services", service, {
     spec: nextSpec,
     specVersion: specVersionOfThisWrite,
-    previousSpec: hasNeverStarted(service)
+    previousSpec: lacksRollbackTarget(view, service)
       ? null
       : { ...previous, task: mapFileReferences(previous.task, table, toRetiredReference) },
     previousSpecVersion: service.specVersion,

@@ -21,8 +21,8 @@ import { withKeptState } from "../common/kept-state.ts";
 import { hasReleaseSteps } from "../common/passed-steps.ts";
 import { hooksOf } from "../hooks.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
-import { isSameVersion, markFailedSteps } from "./next-release.ts";
-import { hasNeverStarted } from "./rollback-target.ts";
+import { markFailedSteps } from "./next-release.ts";
+import { hasNeverStarted, isNewVersion, isSameVersion } from "./rollback-target.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
@@ -78,7 +78,7 @@ export function restoreSpec(
 
 /**
  * A rollback runs no steps, so a service whose steps have never succeeded stays held. Its first steps
- * continue if they belong to the restored version.
+ * continue if they belong to the restored version, and so does its wait for those of a dependency.
  */
 function endRelease(
   view: View,
@@ -87,6 +87,8 @@ function endRelease(
 ): Pick<Service, "release" | "failedSteps"> {
   const { release = null } = service;
   if (release === null) return {};
+  if (release.failedDependencies && isNewVersion(service) && isSameVersion(service.spec, spec))
+    return {};
   const lacksSteps = hasNeverStarted(service) && release.nextStep !== null && hasReleaseSteps(spec);
   if (lacksSteps && !release.isAtomic && isSameVersion(service.spec, spec)) return {};
   const failure = "update paused, because no version has passed its release steps; deploy it again";

@@ -1,14 +1,22 @@
 /** Decides which spec a service keeps for a rollback when its spec changes. */
 
+import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { readCanaryPolicy } from "../../model/canary.ts";
+import { replacingValues } from "../../model/label-effects.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { View } from "../../store/types.ts";
-import { isOnlyScaled, isVersionAdmitted } from "../common/dependencies.ts";
+import {
+  hasCompleted,
+  isRolledBack,
+  isVersionAdmitted,
+  listAwaitedJobs,
+  listDependencies,
+} from "../common/dependencies.ts";
 import { isDirty } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { isLive } from "../common/slots.ts";
-import { findOpenErrors } from "../common/update-errors.ts";
+import { findOpenErrors, isSameTaskVersion } from "../common/update-errors.ts";
 import { isHeld } from "../common/update-hold.ts";
 
 /**
@@ -39,16 +47,41 @@ export function isUnaccepted(view: View, service: Service): boolean {
 }
 
 /**
- * Returns whether the tasks of the current spec still wait for their first migration. Without old
- * tasks, they are created at once, so the update is not held.
+ * Returns whether the current version is new, and still waits for its first migration. Without old
+ * tasks, its own are created at once, so the update is not held.
  */
 export function awaitsAdmission(view: View, service: Service): boolean {
-  if (isJob(service.spec) || isOnlyScaled(service) || isVersionAdmitted(service, view))
-    return false;
-  for (const task of view.table("tasks").by("service", service.id)) {
-    if (isLive(task) && task.specVersion === service.specVersion) return true;
+  const { id, spec, specVersion } = service;
+  if (!isNewVersion(service) || isVersionAdmitted(service, view)) return false;
+  for (const task of isJob(spec) ? [] : view.table("tasks").by("service", id)) {
+    if (isLive(task) && task.specVersion === specVersion) return true;
   }
-  return false;
+  // A version without tasks may be older than the migration, and have run before it.
+  const hasSteps = ({ release, failedSteps }: Service) => {
+    const steps = release?.nextStep != null ? release : failedSteps;
+    return steps != null && specVersion > steps.requestedVersion;
+  };
+  if (isRolledBack(service) || service.job?.restoredAt !== undefined) return false;
+  if (listDependencies(service, view).some(hasSteps)) return true;
+  return (
+    !isJob(spec) &&
+    listAwaitedJobs(service, view).some((job) => hasNotPassedSince(job, specVersion, view))
+  );
+}
+
+/** Returns whether the run that the job had at this Raft index has not completed, nor any later one. */
+function hasNotPassedSince(job: Service, index: number, view: View): boolean {
+  if (hasCompleted(job, view)) return false;
+  const passed = job.passedSteps?.at(-1);
+  if (job.specVersion <= index) return true;
+  const runsSince = (job.job?.iteration ?? 0) - (passed?.iteration ?? -1);
+  return runsSince > 1 && (passed?.index ?? 0) < index;
+}
+
+/** Returns true if no version of the service has been accepted, so that an update keeps none for a rollback. */
+export function lacksRollbackTarget(view: View, service: Service): boolean {
+  if (service.previousSpec !== null) return false;
+  return hasNeverStarted(service) || (!isRolledBack(service) && awaitsAdmission(view, service));
 }
 
 /** Returns true until the first version of a service has passed its release. No rollback may select such a version. */
@@ -69,13 +102,27 @@ export function differsOnlyInScale(a: ServiceSpec, b: ServiceSpec): boolean {
 }
 
 /** Returns whether the current spec runs only on canaries that were not promoted. */
-export function isOnTrial({ canary, updateStatus }: Service): boolean {
-  if (updateStatus?.state.startsWith("rollback") === true) return false;
-  return ["starting", "holding", "aborting"].includes(canary?.phase ?? "");
+export function isOnTrial(service: Service): boolean {
+  if (isRolledBack(service)) return false;
+  return ["starting", "holding", "aborting"].includes(service.canary?.phase ?? "");
 }
 
 /** Returns whether an update has not replaced all tasks yet. */
 export function isUpdating(view: View, service: Service): boolean {
   const state = service.updateStatus?.state ?? "updating";
   return state === "updating" && service.job === undefined && hasOutdatedTasks(view, service);
+}
+
+/** Returns whether the current version differs from the one that a rollback restores. */
+export function isNewVersion({ spec, previousSpec }: Service): boolean {
+  return previousSpec === null || !isSameVersion(previousSpec, spec);
+}
+
+/** Returns whether two specs run the same program in the same way. A restart or a move is no new version. */
+export function isSameVersion(a: ServiceSpec, b: ServiceSpec): boolean {
+  const { forceUpdate, placement } = a.task;
+  return (
+    isSameTaskVersion(a.task, { ...b.task, forceUpdate, placement }) &&
+    isDeepEqual(replacingValues(a.labels), replacingValues(b.labels))
+  );
 }

@@ -24,20 +24,22 @@ import { isSameTaskSpec } from "../common/dirty.ts";
 import { lookUp } from "../common/lookup.ts";
 import { findOpenErrors, keepFailingStatus } from "../common/update-errors.ts";
 import { withUpdatedSecrets } from "../common/updated-files.ts";
+import { keepsFailedSteps } from "../earlier-releases/failed-steps.ts";
 import { hooksOf } from "../hooks.ts";
 import { enterPhase } from "../orchestrator/canary-hold.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
 import { requireRoomForTasks } from "../swarm-size.ts";
 import { rpcError } from "./commit.ts";
+import { keepDependencyHold } from "./failed-dependencies.ts";
 import { checkJobLabels } from "./job-labels.ts";
 import { checkReleaseSteps, nextRelease } from "./next-release.ts";
 import { restoredJobStatus, restoreSpec } from "./restored-spec.ts";
 import {
   awaitsAdmission,
   differsOnlyInScale,
-  hasNeverStarted,
   hasOutdatedTasks,
   isUnaccepted,
+  lacksRollbackTarget,
   selectRollbackSpec,
 } from "./rollback-target.ts";
 import { checkCanarySupport } from "./rollouts.ts";
@@ -139,8 +141,10 @@ export function updateService(
     endpoint: planEndpoint(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
     ...beginUpdate(view, service, resolved, now),
-    ...(service.failedSteps != null && { failedSteps: null }),
-    ...nextRelease(view, service, resolved, now, isDeployment),
+    ...(service.failedSteps != null && keepsFailedSteps(view) && { failedSteps: null }),
+    // A deployment has written the service's dependencies first, so their steps hold it again.
+    ...((isDeployment ? null : keepDependencyHold(view, service, resolved, now)) ??
+      nextRelease(view, service, resolved, now, isDeployment)),
     renewedAt: null,
     ...nextJobStatus(spec, service, now),
   };
@@ -192,7 +196,7 @@ function rollbackTarget(
   now: InstantMs,
 ): Pick<Service, "previousSpec" | "previousSpecVersion"> {
   const { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null } = service;
-  if (hasNeverStarted(service)) return { previousSpec: null, previousSpecVersion: null };
+  if (lacksRollbackTarget(view, service)) return { previousSpec: null, previousSpecVersion: null };
   const isWithdrawn = previousSpec && withUpdatedSecrets(view, previousSpec) !== previousSpec;
   const isSameDeployment =
     renewedAt !== null && !isWithdrawn && after(renewedAt, sameDeploymentMsMax) > now;

@@ -23,8 +23,7 @@ import type { View } from "../../store/types.ts";
 import { requireLabelSupport } from "../common/feature-levels.ts";
 import { findUserNamespacePolicy, readRequirements } from "../common/user-namespace-policy.ts";
 import { findUserNamespaceRefusal, withRequirement } from "../common/user-namespace-refusal.ts";
-import { isSameVersion } from "./next-release.ts";
-import { differsOnlyInScale, isUnaccepted, isUpdating } from "./rollback-target.ts";
+import { differsOnlyInScale, isSameVersion, isUnaccepted, isUpdating } from "./rollback-target.ts";
 
 /**
  * Returns the spec to store for a create or an update, or throws if it conflicts with its user

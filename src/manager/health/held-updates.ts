@@ -23,7 +23,9 @@ export function judgeFailedRelease({ spec, release }: Service, count: string): V
     advice:
       release?.isAtomic === true
         ? `"shoal stack history ${getStack(spec.labels)}" names the cause. Correct it, and deploy the stack again.`
-        : `Read the output of its steps with "docker service logs ${spec.name}", correct the cause, and deploy it again.`,
+        : release?.failedDependencies !== undefined
+          ? "Correct the migration of that dependency, and deploy both services again."
+          : `Read the output of its steps with "docker service logs ${spec.name}", correct the cause, and deploy it again.`,
   };
 }
 
@@ -75,6 +77,7 @@ export function judgeWaitingUpdate(
 export function adviseOnDependency(service: Service, task: Task, view: View): string | null {
   const reason = taskWaitReason(task, view);
   if (reason === null || reason !== task.status.error) return null;
+  if (task.hasVersionRun) return "Its version has run before, so the task then starts by itself.";
   const stuck =
     listAwaitedJobs(service, view).find((job) => hasFailedToComplete(job, view)) ??
     listDependencies(service, view).find(({ release }) => release?.phase === "failed");

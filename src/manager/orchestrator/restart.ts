@@ -18,13 +18,16 @@ import { dataLocation } from "../common/data-location.ts";
 import {
   dependencyWaitReason,
   hasDependencies,
+  hasVersionRun,
   isVersionAdmitted,
   taskWaitReason,
 } from "../common/dependencies.ts";
-import { pastFailuresMax } from "../common/limits.ts";
+import { isDirty } from "../common/dirty.ts";
+import { dependencyWaitMsMax, pastFailuresMax } from "../common/limits.ts";
 import { createTask, type NewTask, setDesiredState } from "../common/rows.ts";
 import {
   hasStopped,
+  isInFuture,
   nodeLossReason,
   type Slot,
   startTime,
@@ -120,6 +123,7 @@ export function createSuccessor(
     lastNodeId: slot?.newest?.stopReason === "sleep" ? slot.newest.nodeId : preferredNodeId,
     isCanary: context.isCanary,
     isAdmitted: hasDependencies(context.service) && isVersionAdmitted(context.service, view),
+    hasVersionRun: hasVersionRun(context.service, view),
   } as const;
   return createTask(context.service, task, now, context.random);
 }
@@ -270,19 +274,40 @@ function byProgress(a: Task, b: Task): number {
   return order(a) - order(b) || compareCreation(a, b) || (a.id < b.id ? -1 : 1);
 }
 
-export function startWaitingTasks({ view, now, builder }: ReconcileContext, slot: Slot): void {
+export function startWaitingTasks(context: ReconcileContext, slot: Slot): void {
+  const { view, now, builder } = context;
   for (const task of slot.live) {
     if (task.desired !== "ready") continue;
     const startAt = startTime(task, slot, view, now);
-    const waitReason = taskWaitReason(task, view);
     if (startAt > now) builder.requeueAt(startAt);
-    else if (waitReason === null) builder.add([setDesiredState(task, "running", now)]);
-    // The node sends no more reports until the task starts, so the reason can be stored without
-    // being overwritten.
-    else if (task.status.state === "ready" && task.status.error !== waitReason) {
-      builder.add([updateRow("tasks", task, { status: { ...task.status, error: waitReason } })]);
+    else if (!waitForDependencies(context, task)) {
+      builder.add([setDesiredState(task, "running", now)]);
     }
   }
+}
+
+/** Returns true if the task must wait. Dependencies order a start, but never prevent healing. */
+function waitForDependencies(context: ReconcileContext, task: Task): boolean {
+  const { service, view, now, builder } = context;
+  const reason = taskWaitReason(task, view);
+  if (reason === null) return false;
+  if (task.hasVersionRun) {
+    const { createdAt } = task.meta;
+    const deadline = after(createdAt, dependencyWaitMsMax);
+    if (deadline <= now || isInFuture(createdAt, now)) return false;
+    builder.requeueAt(deadline);
+  } else if (!isDirty(task, service, view) && hasVersionRun(service, view)) {
+    // The version has run since the task was created, or an earlier release has created the task.
+    builder.add([updateRow("tasks", task, { hasVersionRun: true })]);
+    builder.requeueAt(now);
+    return true;
+  }
+  // The node sends no more reports until the task starts, so the reason can be stored without
+  // being overwritten.
+  if (task.status.state === "ready" && task.status.error !== reason) {
+    builder.add([updateRow("tasks", task, { status: { ...task.status, error: reason } })]);
+  }
+  return true;
 }
 
 function withoutNulls(policy: Task["spec"]["restart"]): Partial<typeof defaultRestart> {
