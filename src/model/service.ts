@@ -235,6 +235,13 @@ export interface JobStatus {
    * The time at which a rollback restored the job's spec. The run then gets no further tasks.
    */
   readonly restoredAt?: InstantMs;
+  /** Set if the run has not begun, because this task of an earlier run is a migration. */
+  readonly wait?: { readonly since: InstantMs; readonly taskId: string };
+  /** Set if the run of an awaited job was aborted, or its wait has failed. It gets no further tasks. */
+  readonly failure?: {
+    readonly at: InstantMs;
+    readonly cause: "aborted" | "wait-timeout" | "earlier-run-lost";
+  };
   /** True if the job was restored, and had completed before. */
   readonly hasCompletedBefore?: true;
   /** Environment variables, as `NAME=value`, that only the tasks of one run get. */
@@ -308,7 +315,7 @@ export interface Service extends Stored {
   readonly failedSteps?: FailedSteps | null;
   /** The versions whose steps have succeeded. The one that ran last comes last. */
   readonly passedSteps?: readonly PassedSteps[];
-  /** The Raft index at which a user aborted the release steps. Those that are older stop. */
+  /** The Raft index at which a user aborted the release steps or the awaited job. Older ones stop. */
   readonly stepsAbortedVersion?: number;
   /** The spec version whose images an atomic deployment has pulled on the nodes of the old tasks. */
   readonly pulledVersion?: number;

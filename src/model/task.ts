@@ -347,6 +347,8 @@ export interface Task extends Stored {
   readonly isCanary?: boolean;
   /** Set if the task is no replica, but a release step or a user's command. */
   readonly oneOff?: OneOff;
+  /** Set for a task of an awaited job. `deadline` is the end of its run's `shoal.job.timeout`. */
+  readonly migration?: { readonly deadline: InstantMs | null };
   /** The higher-priority task that preempted this task, if any. */
   readonly madeRoomFor?: { readonly name: string; readonly priority: number };
   /**

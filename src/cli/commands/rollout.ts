@@ -1,13 +1,19 @@
 /** `shoal service pause`, `resume`, `promote` and `abort` control an update in progress. */
+
+import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import type { ServiceJson } from "../../specs/engine-types.ts";
+import { defaultStopGraceNs } from "../../model/defaults.ts";
+import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
+import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { forEach } from "../each.ts";
 import { escapeLine } from "../output/escape.ts";
 import { pauseOrAbort } from "../output/progress.ts";
 
 const pollIntervalMs = 200;
+/** How long an aborted task may take to stop after its grace period. */
+const stopMarginMs = 30_000;
 
 function command(name: string, summary: string, waits: boolean): CommandSpec {
   const help = "Exit immediately instead of waiting for the update to end";
@@ -31,7 +37,7 @@ function command(name: string, summary: string, waits: boolean): CommandSpec {
 export const rolloutCommands: readonly CommandSpec[] = [
   command(
     "abort",
-    "Stop the release steps or canaries of an update and restore the previous spec",
+    "Stop an awaited job, or the release steps or canaries of an update and restore its previous spec",
     true,
   ),
   command("pause", "Stop an update from replacing more tasks", false),
@@ -43,7 +49,9 @@ export const rolloutCommands: readonly CommandSpec[] = [
 async function waitForEnd(cli: Cli, reference: string, expected: string): Promise<void> {
   for (let lastMessage = ""; ; ) {
     const path = `/services/${encodeURIComponent(reference)}`;
-    const { UpdateStatus: status } = await cli.engine().json<ServiceJson>("GET", path);
+    const service = await cli.engine().json<ServiceJson>("GET", path);
+    if (service.JobStatus !== undefined) return await waitForJobToStop(cli, service);
+    const status = service.UpdateStatus;
     const message = escapeLine(status?.Message ?? "");
     const isActive = status?.State === "updating" || status?.State === "rollback_started";
     if (!isActive && status?.State !== expected) {
@@ -54,6 +62,27 @@ async function waitForEnd(cli: Cli, reference: string, expected: string): Promis
     if (!isActive) return;
     if (await pauseOrAbort(pollIntervalMs, cli.signal)) {
       throw failure("unavailable", "stopped waiting; the update continues");
+    }
+  }
+}
+
+/** A job has no update status, so only its tasks show the result of an abort. */
+async function waitForJobToStop(cli: Cli, { ID, Spec, JobStatus }: ServiceJson): Promise<void> {
+  const query = { filters: filterQuery({ service: { [ID]: true } }) };
+  const graceNs = Spec.TaskTemplate.ContainerSpec?.StopGracePeriod ?? defaultStopGraceNs;
+  const deadline = cli.now() + graceNs / nsPerMs + stopMarginMs;
+  const isRunning = ({ Status, OneOff, JobIteration }: TaskJson) =>
+    OneOff === undefined &&
+    (JobIteration?.Index ?? 0) <= (JobStatus?.JobIteration.Index ?? 0) &&
+    ["starting", "running"].includes(Status.State);
+  for (;;) {
+    const task = (await cli.engine().json<TaskJson[]>("GET", "/tasks", { query })).find(isRunning);
+    if (task === undefined) return printLine(cli, "the run is aborted, and none of its tasks runs");
+    if (cli.now() >= deadline || (await pauseOrAbort(pollIntervalMs, cli.signal))) {
+      throw failure(
+        "unavailable",
+        `the run is aborted, but task ${task.ID} has not stopped yet; see "docker service ps ${Spec.Name}"`,
+      );
     }
   }
 }

@@ -5,16 +5,18 @@ import { failure, type ShoalError } from "../../lib/errors.ts";
 import { readCanaryPolicy, userAbortReason, usesCanaryLabels } from "../../model/canary.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
-import type { RolloutOperation, Service, ServiceSpec } from "../../model/service.ts";
+import type { JobStatus, RolloutOperation, Service, ServiceSpec } from "../../model/service.ts";
 import { withMessage } from "../../model/update-reason.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../common/feature-levels.ts";
 import { lookUp } from "../common/lookup.ts";
+import { findRunningMigration, isAwaitedJob } from "../common/migrations.ts";
 import { isLive } from "../common/slots.ts";
 import { findOpenErrors } from "../common/update-errors.ts";
 import { findRunningStep } from "../common/update-hold.ts";
 import { describePromotion, enterPhase, promote } from "../orchestrator/canary-hold.ts";
+import { runEndedAt } from "../orchestrator/jobs.ts";
 import { hasOutdatedTasks } from "./rollback-target.ts";
 
 /** `acceptsUpdates` is false while the swarm's state is restricted. */
@@ -108,10 +110,11 @@ function promoteCanaries({ service, now, refuse }: Request): Partial<Service> {
   };
 }
 
-/** Stops the release steps, or else removes the canaries. */
+/** Stops the release steps or the run of an awaited job, or else removes the canaries. */
 function abort(request: Request): Partial<Service> {
   const { service, view, now, refuse } = request;
   const { canary = null, updateStatus, release } = service;
+  if (service.job !== undefined) return abortJob(request, service.job);
   const hasSteps = release?.nextStep != null && release.phase !== "failed";
   if (hasSteps || findRunningStep(view, service.id) !== undefined) {
     return { stepsAbortedVersion: view.index };
@@ -132,6 +135,17 @@ function abort(request: Request): Partial<Service> {
     canary: { ...enterPhase(canary, "aborting", now, userAbortReason), isAbortedByUser: true },
     updateStatus: { ...status, state: "updating", message: "aborting the canaries" },
   };
+}
+
+/** Also ends a run that waits for the task, as the abort of a step ends the update that waits for it. */
+function abortJob({ service, view, now, refuse }: Request, job: JobStatus): Partial<Service> {
+  if (findRunningMigration(view, service) === undefined) {
+    if (!isAwaitedJob(view, service)) throw refuse("it is a job, but not an awaited one");
+    const hasEnded = service.release?.phase === "failed" || runEndedAt(service, view) !== null;
+    if (hasEnded) throw refuse("its run has ended");
+  }
+  const failure = { at: now, cause: "aborted" } as const;
+  return { stepsAbortedVersion: view.index, job: { ...job, failure } };
 }
 
 /** Advises a rollback only if it would be accepted, and would not undo another rollback. */

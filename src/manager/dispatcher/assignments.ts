@@ -288,13 +288,15 @@ function desiredOnNode(task: Task): Task["desired"] {
 }
 
 /**
- * Compares the fields of an assigned task that can change. Of its spec, only the host name can.
+ * Compares the fields of an assigned task that can change. Of its spec, only the host name can, and
+ * the health check of a job that has become awaited.
  */
 function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
   return (
     sent === current ||
     (sent.desired === current.desired &&
       sent.spec.container.hostname === current.spec.container.hostname &&
+      sent.spec.container.health?.test[0] === current.spec.container.health?.test[0] &&
       sent.desiredNext === current.desiredNext &&
       sent.isMeasured === current.isMeasured &&
       sent.isExclusive === current.isExclusive &&

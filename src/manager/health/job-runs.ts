@@ -1,10 +1,16 @@
-/** Finds the scheduled runs that a long run keeps from starting, and judges a run that takes too long. */
+/** Finds the scheduled runs that a long run keeps from starting, and judges a run that waits or was stopped. */
 import { type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { labelKey, labelText, shoalLabels } from "../../model/labels.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import type { Service } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
+import type { View } from "../../store/types.ts";
+import {
+  describeRunFailure,
+  findRunningMigration,
+  findRunWaitReason,
+} from "../common/migrations.ts";
 
 type Verdict = Pick<ServiceHealth, "state" | "summary"> &
   Partial<Pick<ServiceHealth, "error" | "advice">>;
@@ -33,6 +39,26 @@ export function* countSkippedRuns(service: Service, now: InstantMs): Steps<numbe
   }
   counts.set(service, { count, lastAt });
   return count;
+}
+
+/** Returns the verdict on a run that waits for an earlier one, has given up that wait or was aborted. */
+export function judgeHeldRun(service: Service, view: View): Verdict | null {
+  const { job, spec } = service;
+  const reason = findRunWaitReason(service);
+  const stop = `"shoal service abort ${spec.name}" stops it`;
+  if (reason !== null) {
+    return {
+      state: "starting",
+      summary: `the run ${reason}`,
+      advice: `Follow that task with "docker service logs -f ${job?.wait?.taskId}". ${stop}, and ends this run too.`,
+    };
+  }
+  const summary = job?.restoredAt === undefined ? describeRunFailure(service) : null;
+  if (summary === null) return null;
+  const isRunning = findRunningMigration(view, service)?.desired === "running";
+  const first = isRunning ? `That task still runs, and ${stop}` : "Check what the job has changed";
+  const advice = `${first}. "docker service update -d --force ${spec.name}" runs the job again.`;
+  return { state: "failed", summary, advice };
 }
 
 /** Adds a timeout or the skipped runs to the verdict on a job. */

@@ -21,6 +21,7 @@ import {
 } from "../common/disk-hold.ts";
 import { stackExpires } from "../common/expiring-stacks.ts";
 import { findRemovedFile } from "../common/file-names.ts";
+import { findRunningMigration } from "../common/migrations.ts";
 import { findMissingPreparation } from "../common/missing-steps.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import { findRunningStep } from "../common/update-hold.ts";
@@ -34,7 +35,7 @@ import {
   judgeFailedRelease,
   judgeWaitingUpdate,
 } from "./held-updates.ts";
-import { countSkippedRuns, withOverrun } from "./job-runs.ts";
+import { countSkippedRuns, judgeHeldRun, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
 /** How long a verdict is reused while the service and its tasks are unchanged. */
@@ -88,7 +89,7 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
   const judgement: Judgement = isJob(service.spec)
     ? withOverrun(
-        judgeJob(service, survey, isScheduleOff ? "off" : nextRunAt, now),
+        judgeJob(service, survey, isScheduleOff ? "off" : nextRunAt, view, now),
         service,
         skippedRuns,
       )
@@ -254,6 +255,7 @@ function judgeJob(
   service: Service,
   survey: TaskSurvey,
   nextRunAt: InstantMs | "off" | null,
+  view: View,
   now: InstantMs,
 ): Judgement {
   const { spec, job, release } = service;
@@ -273,6 +275,14 @@ function judgeJob(
   if (release?.phase === "failed") return judgeFailedRelease(service, count);
   if (release != null && !isScheduled) {
     return { state: "starting", summary: "the job waits for the deployment of its stack" };
+  }
+  // A task can complete just before its abort reaches it.
+  const held = total > 0 && completed >= total ? null : judgeHeldRun(service, view);
+  if (held !== null) return held;
+  const earlier = live === 0 ? findRunningMigration(view, service) : undefined;
+  if (earlier !== undefined) {
+    const advice = `"shoal service abort ${spec.name}" stops it.`;
+    return { state: "running", summary: `task ${earlier.id} still runs`, advice };
   }
   if (job?.restoredAt !== undefined && !isScheduled && live === 0 && completed < total) {
     const advice = `"docker service update --force ${spec.name}" runs the job.`;

@@ -35,7 +35,7 @@ const inheritedLabels: ReadonlySet<LabelDefinition | undefined> = new Set([
   shoalLabels.userNamespaceSource,
 ]);
 
-const noHealthCheck: ContainerSpec["health"] = {
+export const noHealthCheck: ContainerSpec["health"] = {
   test: ["NONE"],
   intervalNs: 0,
   timeoutNs: 0,

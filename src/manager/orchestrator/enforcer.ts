@@ -15,6 +15,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { type Controller, type Decision, noChange } from "../common/controller.ts";
+import { isUnfinishedMigration } from "../common/migrations.ts";
 import { isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
 import { needsFencing } from "../common/writers.ts";
@@ -92,7 +93,7 @@ function reject(task: Task, error: string, view: View, now: InstantMs): ActionGr
  * constraints would otherwise stop them all at the next change of their nodes.
  */
 function mayStay(task: Task, node: Node, view: View): boolean {
-  if (task.oneOff?.kind === "step") return true;
+  if (task.oneOff?.kind === "step" || isUnfinishedMigration(task)) return true;
   const service = view.table("services").get(task.serviceId);
   if (meetsConstraints((service?.spec.task ?? task.spec).placement, node)) return true;
   const isUpdateOpen = service?.updateStatus?.state.endsWith("completed") === false;

@@ -40,6 +40,8 @@ export const jobTimeoutController: Controller = {
 function runDeadline({ spec, job, release }: Service): InstantMs | null {
   if (release != null && job?.scheduledAt === undefined) return null;
   if (job?.startedAt == null || job.timedOutAt !== undefined) return null;
+  // The wait for an earlier run has a deadline of its own.
+  if (job.wait !== undefined) return null;
   const timeoutMs = readLabel(shoalLabels.timeout, spec.labels);
   return timeoutMs === null ? null : after(job.startedAt, timeoutMs);
 }

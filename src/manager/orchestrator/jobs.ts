@@ -4,8 +4,8 @@
  */
 
 import { type InstantMs, laterInstant } from "../../lib/clock.ts";
-import type { Random } from "../../lib/random.ts";
 import { eachInSteps, filterInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
+import { defaultRestart } from "../../model/defaults.ts";
 import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -13,59 +13,90 @@ import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../common/controller.ts";
 import { saveDataLocations } from "../common/data-location.ts";
+import { listAwaitedJobs } from "../common/dependencies.ts";
 import { createsPerDecisionMax } from "../common/limits.ts";
+import { isRunningMigration, isRunOpen } from "../common/migrations.ts";
 import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
 import { groupBySlot, hasStopped, isLive, type Slot, stopDeadline } from "../common/slots.ts";
+import {
+  awaitEarlierRun,
+  holdSlot,
+  isLeftToFinish,
+  superviseMigrations,
+  withMigrations,
+} from "./awaited-jobs.ts";
 import type { ReconcileContext } from "./context.ts";
 import { withEarlierVersion } from "./earlier-version.ts";
 import { vacateNode } from "./global.ts";
 import { isEligibleForGlobalTask } from "./global-nodes.ts";
-import { createSuccessor, endedAt, isFinished, stepSlot } from "./restart.ts";
+import { createSuccessor, endedAt, isFinished, isOwnFailure, stepSlot } from "./restart.ts";
 import { freeSlotNumbers } from "./scale.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
 import { stepSuspended } from "./suspension.ts";
 
-/** The controller's keys are service IDs. */
-export const replicatedJobController: Controller = {
-  name: "replicated-job",
-  keysForChange: (change, view) => serviceKeysForChange(change, view, "replicated-job"),
-  keysAtStart: (view) => serviceIdsByMode(view, "replicated-job"),
-  ...inSteps(function* (key, view, now, random) {
-    const service = view.table("services").get(key);
-    if (service?.spec.mode.kind !== "replicated-job") return noChange;
-    const context = createContext(service, view, now, random);
-    if (context === null) return noChange;
-    const run = yield* loadRun(service, view);
-    const outdated = yield* filterInSteps(run.slots.values(), ({ tasks }) =>
-      tasks.some((task) => isOfEarlierRun(task, service)),
-    );
-    const locations = saveDataLocations(service, outdated, view);
-    if (locations !== null) return { groups: [[locations]], requeueAt: now };
-    if (yield* mayContinue(context, run)) {
-      const { maxConcurrent, totalCompletions } = service.spec.mode;
-      const isOpen = service.job?.restoredAt === undefined;
-      yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, isOpen));
-      if (isOpen) yield* startSlots(context, run, maxConcurrent, totalCompletions);
-    }
-    return context.builder.decision();
-  }),
-};
+export const replicatedJobController: Controller = createJobController(
+  "replicated-job",
+  runInSlots,
+);
+
+export const globalJobController: Controller = createJobController(
+  "global-job",
+  function* (context, run) {
+    if (yield* mayContinue(context, run)) runOnNodes(context, run);
+  },
+);
 
 /** The controller's keys are service IDs. */
-export const globalJobController: Controller = {
-  name: "global-job",
-  keysForChange: (change, view) => serviceKeysForChange(change, view, "global-job"),
-  keysAtStart: (view) => serviceIdsByMode(view, "global-job"),
-  ...inSteps(function* (key, view, now, random) {
-    const service = view.table("services").get(key);
-    if (service?.spec.mode.kind !== "global-job") return noChange;
-    const context = createContext(service, view, now, random);
-    if (context === null) return noChange;
-    const run = yield* loadRun(service, view);
-    if (yield* mayContinue(context, run)) runOnNodes(context, run);
-    return context.builder.decision();
-  }),
-};
+function createJobController(
+  mode: "replicated-job" | "global-job",
+  advance: (context: ReconcileContext, run: JobRun) => Steps,
+): Controller {
+  return {
+    name: mode,
+    *keysForChange(change, view) {
+      yield* serviceKeysForChange(change, view, mode);
+      // A job is written before the service that awaits it.
+      if (change.table !== "services" || change.after === null) return;
+      if (change.before?.specVersion === change.after.specVersion) return;
+      for (const job of listAwaitedJobs(change.after, view)) {
+        if (job.spec.mode.kind === mode) yield job.id;
+      }
+    },
+    keysAtStart: (view) => serviceIdsByMode(view, mode),
+    ...inSteps(function* (key, view, now, random) {
+      const service = view.table("services").get(key);
+      if (service?.spec.mode.kind !== mode) return noChange;
+      const builder = new DecisionBuilder();
+      // A run keeps its tasks when the spec changes, so they are never dirty.
+      const current = { service, view, now, random, builder, isDirty: () => false };
+      const context = (yield* superviseMigrations(current)) ? null : selectVersion(current);
+      if (context !== null && !(yield* awaitEarlierRun(context))) {
+        yield* advance(context, yield* loadRun(service, view));
+      }
+      return withMigrations(builder.decision(), service, view);
+    }),
+  };
+}
+
+function* runInSlots(context: ReconcileContext, run: JobRun): Steps {
+  const { view, now, builder } = context;
+  // The context of a scheduled job can have an earlier spec.
+  const service = view.table("services").get(context.service.id);
+  if (service?.spec.mode.kind !== "replicated-job") return;
+  const outdated = yield* filterInSteps(run.slots.values(), ({ tasks }) =>
+    tasks.some((task) => isOfEarlierRun(task, service)),
+  );
+  const locations = saveDataLocations(service, outdated, view);
+  if (locations !== null) {
+    builder.add([locations]);
+    builder.requeueAt(now);
+  } else if (yield* mayContinue(context, run)) {
+    const { maxConcurrent, totalCompletions } = service.spec.mode;
+    const isOpen = isRunOpen(service.job);
+    yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, isOpen));
+    if (isOpen) yield* startSlots(context, run, maxConcurrent, totalCompletions);
+  }
+}
 
 /**
  * The tasks of a job. Completed tasks are kept separately, because a large job has many and they
@@ -74,7 +105,7 @@ export const globalJobController: Controller = {
 interface JobRun {
   /** The completed task of each slot, once its desired state is shutdown. */
   readonly completed: ReadonlyMap<string, Task>;
-  /** All other tasks, including those of earlier runs that are not yet history. */
+  /** All other tasks, including those of earlier runs that are not yet history or left to finish. */
   readonly slots: ReadonlyMap<string, Slot>;
 }
 
@@ -84,6 +115,7 @@ function* loadRun(service: Service, view: View): Steps<JobRun> {
   const others: Task[] = [];
   yield* eachInSteps(view.table("tasks").by("service", id), (task) => {
     if (task.desired === "shutdown" && isHistory(task, service, view)) return;
+    if (isLeftToFinish(task, service, view)) return;
     const isDone = task.status.state === "complete" && task.desired === "shutdown";
     if (isDone && task.jobIteration === job?.iteration) completed.set(slotKey(task), task);
     else others.push(task);
@@ -102,7 +134,10 @@ function isHistory(task: Task, { job }: Service, view: View): boolean {
 
 /** Returns the time at which the job's current run ended, or null if it has work left. */
 export function runEndedAt(service: Service, view: View): InstantMs | null {
-  if (service.job?.timedOutAt !== undefined) return service.job.timedOutAt;
+  const { job } = service;
+  const stoppedAt = job?.timedOutAt ?? job?.failure?.at;
+  if (stoppedAt !== undefined) return stoppedAt;
+  if (job?.wait !== undefined && isRunOpen(job)) return null;
   const run = runToCompletion(loadRun(service, view));
   const { mode } = service.spec;
   const tasks = [...run.completed.values()];
@@ -112,9 +147,27 @@ export function runEndedAt(service: Service, view: View): InstantMs | null {
     if (isRunningOrFinished(run, slot)) finishedSlots.add(slot.key);
     tasks.push(...slot.tasks);
   }
-  const hasWork = mode.kind === "replicated-job" && finishedSlots.size < mode.totalCompletions;
-  if (hasWork && service.job?.restoredAt === undefined) return null;
+  const hasWork =
+    mode.kind === "replicated-job"
+      ? finishedSlots.size < mode.totalCompletions
+      : tasks.every((task) => task.jobIteration !== job?.iteration || task.desired === "remove") &&
+        awaitsFirstTask(service, view);
+  if (hasWork && isRunOpen(job)) return null;
   return tasks.reduce((last, task) => laterInstant(last, endedAt(task)), service.meta.createdAt);
+}
+
+/** Returns true for a failed task whose run may never end. A task of an awaited job always has a limit. */
+export function isRetriedWithoutLimit(task: Task): boolean {
+  const { condition, maxAttempts } = task.spec.restart ?? defaultRestart;
+  return isOwnFailure(task) && condition !== "none" && !maxAttempts;
+}
+
+/** Returns whether a global job without tasks is about to get one. A schedule must not wait for that. */
+function awaitsFirstTask(service: Service, view: View): boolean {
+  if (service.job?.scheduledAt !== undefined) return false;
+  return [...view.table("nodes").all()].some(
+    (node) => node.spec.availability === "active" && isEligibleForGlobalTask(node, service),
+  );
 }
 
 /** Stops the tasks that must not run. Returns whether the current run may start and replace tasks. */
@@ -122,9 +175,10 @@ function* mayContinue(context: ReconcileContext, run: JobRun): Steps<boolean> {
   const { service, builder, now } = context;
   if (yield* dropEarlierRuns(context, run)) return false;
   if (service.job?.restoredAt !== undefined) yield* dropUnstartedTasks(context, run);
-  if (service.job?.timedOutAt === undefined) return hasStarted(service);
+  const { timedOutAt, failure } = service.job ?? {};
+  if (timedOutAt === undefined && failure === undefined) return hasStarted(service);
+  const reason = timedOutAt === undefined ? {} : ({ stopReason: "job-timeout" } as const);
   yield* eachInSteps(run.slots.values(), ({ live, suspended }) => {
-    const reason = { stopReason: "job-timeout" } as const;
     builder.add(
       [...live, ...suspended].map((task) => setDesiredState(task, "shutdown", now, reason)),
     );
@@ -152,21 +206,8 @@ function hasStarted({ job }: Service): boolean {
  * Until an atomic deployment releases a job, a scheduled one keeps running its earlier spec. Returns
  * null for another one, which must not start yet.
  */
-function createContext(
-  service: Service,
-  view: View,
-  now: InstantMs,
-  random: Random,
-): ReconcileContext | null {
-  // A run keeps its tasks when the spec changes, so they are never dirty.
-  const context = {
-    service,
-    view,
-    now,
-    random,
-    builder: new DecisionBuilder(),
-    isDirty: () => false,
-  };
+function selectVersion(context: ReconcileContext): ReconcileContext | null {
+  const { service } = context;
   if (service.release == null) return context;
   const { previousSpec: previous, previousSpecVersion: version, job } = service;
   if (previous === null || job?.scheduledAt === undefined) return null;
@@ -211,9 +252,14 @@ function stepJobSlot(
   if (hasCompleted(run, slot)) {
     const others = [...slot.live, ...slot.suspended];
     context.builder.add(others.map((task) => setDesiredState(task, "shutdown", context.now)));
-  } else if (!stepSuspended(context, slot)) {
-    stepSlot(context, slot, mayReplace);
+  } else if (!holdSlot(context, slot) && !stepSuspended(context, slot)) {
+    if (!hasRunningMigration(context, slot)) stepSlot(context, slot, mayReplace);
   }
+}
+
+/** A migration continues on a node that is drained, and keeps its volumes, because it may be changing data. */
+function hasRunningMigration({ view }: ReconcileContext, { live }: Slot): boolean {
+  return live.some((task) => isRunningMigration(task, view));
 }
 
 function hasCompleted({ completed }: JobRun, { key, tasks }: Slot): boolean {
@@ -303,5 +349,7 @@ function runOnNodes(context: ReconcileContext, run: JobRun): void {
       builder.requeueAt(now);
     }
   }
-  for (const slot of ineligibleSlots.values()) vacateNode(context, slot);
+  for (const slot of ineligibleSlots.values()) {
+    if (!hasRunningMigration(context, slot)) vacateNode(context, slot);
+  }
 }

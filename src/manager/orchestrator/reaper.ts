@@ -156,7 +156,7 @@ function trimHistory(slot: Slot, service: Service, view: View): Action[] {
   const toDelete = slot.tasks.filter(
     (task) => task.desired === "remove" && isRemovable(task, view),
   );
-  const limit = historyLimit(service, view);
+  const limit = historyLimit(slot, service, view);
   const firstUpdateTask = findFirstUpdateTask(slot, service);
   for (const history of limit < 0 ? [] : splitHistory(slot, service)) {
     let surplus = history.length - limit;
@@ -182,7 +182,7 @@ function trimHistory(slot: Slot, service: Service, view: View): Action[] {
  */
 function splitHistory(slot: Slot, service: Service): readonly (readonly Task[])[] {
   const history = slot.tasks.filter((task) => task.desired !== "remove");
-  if (maxRestartAttempts(service) === 0) return [history];
+  if (maxRestartAttempts(service, slot) === 0) return [history];
   return [history.filter(countsAsAttempt), history.filter((task) => !countsAsAttempt(task))];
 }
 
@@ -200,8 +200,8 @@ function recordsSlotEnd(task: Task, slot: Slot, { job }: Service): boolean {
  * Returns the maximum number of tasks per slot, including live ones. A negative value keeps all.
  * Counting restarts requires one task more than the maximum attempts.
  */
-function historyLimit(service: Service, view: View): number {
-  const attempts = maxRestartAttempts(service);
+function historyLimit(slot: Slot, service: Service, view: View): number {
+  const attempts = maxRestartAttempts(service, slot);
   if (attempts > 0 && service.job === undefined) return attempts + 1;
   const [cluster] = view.table("clusters").by("name", "default");
   const limit = cluster?.spec.taskHistoryLimit ?? defaultTaskHistoryLimit;
@@ -209,8 +209,10 @@ function historyLimit(service: Service, view: View): number {
   return attempts > 0 && limit >= 0 ? Math.max(limit, attempts + 1) : limit;
 }
 
-function maxRestartAttempts(service: Service): number {
-  return service.spec.task.restart?.maxAttempts ?? 0;
+/** The task of an awaited job has a limit even if its service has none. */
+function maxRestartAttempts(service: Service, slot?: Slot): number {
+  const spec = slot?.newest?.migration === undefined ? service.spec.task : slot.newest.spec;
+  return spec.restart?.maxAttempts ?? 0;
 }
 
 /**

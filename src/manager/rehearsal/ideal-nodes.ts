@@ -44,10 +44,13 @@ export class IdealNodes {
     });
   }
 
-  /** Continues the tasks that are starting or stopping. Nothing tells when a running job will end. */
+  /**
+   * Continues the tasks that are starting or stopping. Nothing tells when a running job will end,
+   * but a migration must end before anything that follows it can be predicted.
+   */
   *start(): Steps {
     yield* eachInSteps(this.#store.view().table("tasks").all(), (task) => {
-      this.#handle(task, false);
+      this.#handle(task, task.migration !== undefined);
       if (hasLease(task) && !this.responds(task.nodeId)) this.#expireLease(task);
     });
     for (const service of this.#store.view().table("services").by("routed", "yes"))

@@ -176,7 +176,7 @@ services:
 
 describe("a failed release", () => {
   const job = (image: string) =>
-    `  seed: {image: '${image}', deploy: {mode: replicated-job}}
+    `  seed: {image: '${image}', deploy: {mode: replicated-job, restart_policy: {condition: none}}}
   api: {image: 'api:1', deploy: {labels: {shoal.depends_on: 'seed:completed'}}}`;
 
   test.each<[string, Version, RegExp, boolean]>([

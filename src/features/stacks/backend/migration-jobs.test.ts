@@ -100,6 +100,7 @@ test("no rollback starts a service whose migration has never succeeded", async (
   await stack.settle();
   expect(stack.images("st_web")).toEqual([]);
   await stack.deploy(file("app:3"));
+  await stack.cluster.clock.advance(600_000);
   expect(stack.images("st_web")).toEqual(["app:3", "app:3"]);
 });
 
@@ -111,6 +112,7 @@ test("a service without tasks that has rolled itself back starts once its job is
   await stack.update("st_web", (spec) => ({ ...spec, mode: { kind: "replicated", replicas: 0 } }));
   await stack.deploy(file("app:slow", web));
   await stack.deploy(file("app:2-broken", web));
+  await stack.cluster.clock.advance(600_000);
   expect(stack.images("st_web")).toEqual([]);
   const [view, now] = [stack.cluster.store.view(), stack.cluster.clock.now()];
   expect(runToCompletion(assessService(stack.service("st_web"), view, now)).advice).toContain(

@@ -18,6 +18,7 @@ import { type LossJson, withService } from "../model/loss.ts";
 import type { LocalData, Origin } from "../model/origin.ts";
 import type { PlanWarningJson, ServicePlanJson } from "../model/stack-plan.ts";
 import type { StepContext } from "./deployment-steps.ts";
+import { describeNextRun, findUnusedHealthCheck } from "./job-warnings.ts";
 import { warnAboutFailedStart } from "./kept-state/first-start.ts";
 import { findBypasses } from "./losses/bypasses.ts";
 import { compareServices } from "./losses/change.ts";
@@ -27,7 +28,6 @@ import { findEarlyExpiry, findOriginChanges } from "./losses/identity.ts";
 import { findLostProtections } from "./losses/protections.ts";
 import { findUnusedVolumes } from "./losses/unused-volumes.ts";
 import {
-  describeJobRun,
   describeReleaseSteps,
   findIgnoredNetworkChanges,
   findMovedTag,
@@ -190,12 +190,13 @@ function warnAboutService(
   const warnings = [
     ...messages.map((Message) => ({ Kind: "data", Message }) as const),
     ...describeReleaseSteps(view, before, after),
+    ...findUnusedHealthCheck(written, after),
   ];
   if (before === null) return warnings;
   return [
     ...warnings,
     ...findMovedTag(before, after),
     ...(stack === null ? [] : findUndoneScaling(view, before, after)),
-    ...describeJobRun(view, before, after),
+    ...describeNextRun(view, before, after),
   ];
 }
