@@ -87,3 +87,15 @@ test.each([{}, { "shoal.canary": "1" }])(
     expect(status()?.state).toBe("rollback_completed");
   },
 );
+
+test("a task with an HTTP route fails its update with exit code 0, and the old tasks keep serving", async () => {
+  const { listRuns, status } = await update({
+    condition: "on-failure",
+    afterMs: 0,
+    wasRunning: true,
+    order: "start-first",
+    labels: { "shoal.http": "shop.test:8000" },
+  });
+  expect(status()?.state).toBe("rollback_completed");
+  expect(listRuns()).toEqual(["0 running", "0 running", "1 complete"]);
+});
