@@ -90,7 +90,7 @@ export interface UpdateStatus {
   readonly failure?: string;
   /** The leader's rollback only follows from a user's rollback or abort, so nothing has failed. */
   readonly isCausedByUser?: true;
-  /** The canary that has failed. Its row is removed, but the log archive has its output. */
+  /** The canary that has failed, or the task that did not start. The log archive has its output. */
   readonly failedTaskId?: string;
   /** True if the leader has rolled the update back before it replaced a task. */
   readonly wasHeld?: true;

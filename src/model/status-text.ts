@@ -40,6 +40,13 @@ export function parseUpdateReason(message: string): UpdateReason | undefined {
   return isRollback ? { kind: "rolled-back", keepsNewPorts } : undefined;
 }
 
+/** Classifies the error of a task that these releases report only as not ready. */
+export function isWrongPortText(error: string): boolean {
+  return /^not ready: it (listens on port \d+ only at one address, such as localhost or its host name; make it listen on 0\.0\.0\.0|does not listen on port \d+ of the label shoal\.http, but on [\d, ]+)$/.test(
+    error,
+  );
+}
+
 /** Classifies the `abortReason` of canaries. */
 export function isUserAbortText(abortReason: string | null): boolean {
   return abortReason === "a user requested it";

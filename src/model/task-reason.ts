@@ -10,6 +10,7 @@ export const taskReasonKinds: readonly TaskReason["kind"][] = [
   "volume-node-unsuitable",
   "node-blocked",
   "not-ready",
+  "wrong-port",
   "ended-with-node",
   "task-out-of-memory",
   "node-out-of-memory",
@@ -28,6 +29,8 @@ export type TaskReason =
   | { readonly kind: "node-blocked" }
   /** The task fails its readiness check. */
   | { readonly kind: "not-ready" }
+  /** The starting task listens on other ports than those of its routes, or at another address. */
+  | ({ readonly kind: "wrong-port" } & StartHealth)
   /** The container was gone after a power failure or a reboot. */
   | { readonly kind: "ended-with-node" }
   /** The kernel killed the task at its own memory limit. */
@@ -41,6 +44,13 @@ export type TaskReason =
   | { readonly kind: "second-writer" }
   /** The only other writer of the task's database is the task that it replaces. */
   | { readonly kind: "replaces-writer" };
+
+/** What the health check of a container, which can be that of its image, says about its start. */
+export interface StartHealth {
+  /** True if it has a health check, and has passed it. */
+  readonly isHealthy: boolean;
+  readonly startPeriodMs: number;
+}
 
 /** The fields of a task's status that say why it waits or has failed. */
 export interface TaskError {
@@ -116,6 +126,10 @@ export function volumeNodeError(volume: string, node: string, cause: TaskError):
 
 export function notReadyError(detail: string): TaskError {
   return taskError(`not ready: ${detail}`, { kind: "not-ready" });
+}
+
+export function wrongPortError(detail: string, health: StartHealth): TaskError {
+  return taskError(notReadyError(detail).error, { kind: "wrong-port", ...health });
 }
 
 export function filledDiskError(exit: string): TaskError {

@@ -6,7 +6,7 @@ import type { Engine } from "../engine/engine.ts";
 import { describeHiddenData } from "../engine/volumes/hidden-data.ts";
 import type { VolumeContent } from "../engine/volumes/volume-store.ts";
 import { getStack } from "../features/access/model/user.ts";
-import { type Clock, monotonic, sleep } from "../lib/clock.ts";
+import { type Clock, monotonic, nsPerMs, sleep } from "../lib/clock.ts";
 import type { Container } from "../model/container.ts";
 import { listAssignedDevices } from "../model/device-reservations.ts";
 import { isExclusive } from "../model/exclusive.ts";
@@ -26,6 +26,7 @@ import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../mode
 import { taskContainerId } from "../model/task-container-id.ts";
 import { resolveTaskDevices } from "../model/task-devices.ts";
 import { withSpecOptions } from "../model/task-options.ts";
+import { notReadyError } from "../model/task-reason.ts";
 import { userNamespaceOfTask } from "../model/task-user-namespace.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { TaskImages } from "../specs/image/task-images.ts";
@@ -159,16 +160,22 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const hasCheck = ports.length > 0 || isWoken;
       if (!hasCheck || address === undefined || !readListeners || canRedirect) return true;
       for (let waitedMs = 0; ; ) {
-        const { state, pid, sandboxed, health } = await engine.get(taskContainerId(id));
+        const { state, pid, sandboxed, health, healthcheck } = await engine.get(
+          taskContainerId(id),
+        );
         if (state !== "running") return false;
         // The host does not see the sockets of a sandbox.
         if (sandboxed) return true;
         const listeners = await readListeners(pid);
+        const startHealth = {
+          isHealthy: health?.status === "healthy",
+          startPeriodMs: (healthcheck?.startPeriodNs ?? 0) / nsPerMs,
+        };
+        const wakeProblem =
+          isWoken && health === null ? findWakeProblem(listeners, published ?? [], waitedMs) : null;
         const reason =
-          findListenProblem(listeners, ports, address) ??
-          (isWoken && health === null
-            ? findWakeProblem(listeners, published ?? [], waitedMs)
-            : null);
+          findListenProblem(listeners, ports, address, startHealth) ??
+          (wakeProblem === null ? null : notReadyError(wakeProblem));
         if (reason === null) return true;
         if (waitedMs >= listenNoticeMs) onWait(reason);
         const delayMs = Math.min(listenPollMsMax, listenPollMsMin + waitedMs / 10);

@@ -2,9 +2,11 @@
  * The interface for running a node's tasks. engine-executor.ts implements it with real containers,
  * and the simulator implements it in memory.
  */
+
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { ReadinessProbe } from "../model/probes.ts";
+import type { TaskError } from "../model/task-reason.ts";
 import type { Networking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
@@ -98,7 +100,7 @@ export interface Executor {
    */
   waitUntilListening?(
     task: AssignedTask,
-    onWait: (reason: string) => void,
+    onWait: (reason: TaskError) => void,
     signal: AbortSignal,
     publishedPorts?: readonly number[],
   ): Promise<boolean>;

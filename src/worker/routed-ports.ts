@@ -1,5 +1,11 @@
 /** Decides whether a task listens where the HTTP proxies, or the clients that have woken it, will connect. */
 import { holdMsMax } from "../features/sleep/model/limits.ts";
+import {
+  notReadyError,
+  type StartHealth,
+  type TaskError,
+  wrongPortError,
+} from "../model/task-reason.ts";
 import { otherPortsMsMax } from "./limits.ts";
 
 /** A listening socket. `host` is its address as the kernel prints it in /proc/PID/net/tcp. */
@@ -21,17 +27,20 @@ export function findListenProblem(
   listeners: readonly Listener[],
   ports: readonly number[],
   address: string,
-): string | null {
+  health: StartHealth,
+): TaskError | null {
   const own = toKernelHex(address);
   const reachable = listeners.filter(({ host }) => /^0+$/.test(host) || host.endsWith(own));
   const port = ports.find((number) => !reachable.some((listener) => listener.port === number));
   if (port === undefined) return null;
   if (listeners.some((listener) => listener.port === port)) {
-    return `it listens on port ${port} only at one address, such as localhost or its host name; make it listen on 0.0.0.0`;
+    const detail = `it listens on port ${port} only at one address, such as localhost or its host name; make it listen on 0.0.0.0`;
+    return wrongPortError(detail, health);
   }
   const others = [...new Set(reachable.map((listener) => listener.port))].sort((a, b) => a - b);
-  const hint = others.length > 0 ? `, but on ${others.slice(0, listedPortsMax).join(", ")}` : "";
-  return `it does not listen on port ${port} of the label shoal.http${hint}`;
+  const detail = `it does not listen on port ${port} of the label shoal.http`;
+  if (others.length === 0) return notReadyError(detail);
+  return wrongPortError(`${detail}, but on ${others.slice(0, listedPortsMax).join(", ")}`, health);
 }
 
 /**

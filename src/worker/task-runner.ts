@@ -276,7 +276,7 @@ export class TaskRunner {
     const onFilling = (volumes: readonly string[], isUnhealthy: boolean) =>
       this.#report("starting", "starting", describeFirstStart(volumes, isUnhealthy));
     if (!(await executor.waitUntilHealthy(this.#task.id, signal, onFilling))) return false;
-    const onWait = (reason: string) => this.#report("starting", "starting", notReadyError(reason));
+    const onWait = (reason: TaskError) => this.#report("starting", "starting", reason);
     const published = this.#options.listPublishedPorts?.();
     return (await executor.waitUntilListening?.(this.#task, onWait, signal, published)) ?? true;
   }

@@ -112,7 +112,13 @@ function parseNewVolumes(names: unknown): Pick<TaskStatus, "newVolumes"> {
 function parseTaskError(error: string, reported: unknown): TaskError {
   const text = error.slice(0, statusTextLengthMax);
   if (!isReasonFor(reported, taskReasonKinds, error)) return taskError(text);
-  const { kind } = reported as TaskReason;
+  const reason = reported as TaskReason;
+  if (reason.kind === "wrong-port") {
+    const { kind, isHealthy, startPeriodMs } = reason;
+    const isValid = typeof isHealthy === "boolean" && isNumber(startPeriodMs);
+    return isValid ? taskError(text, { kind, isHealthy, startPeriodMs }) : taskError(text);
+  }
+  const { kind } = reason;
   const isFromScheduler = kind === "no-suitable-node" || kind === "volume-node-unsuitable";
   return isFromScheduler ? taskError(text) : taskError(text, { kind });
 }

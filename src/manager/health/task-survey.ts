@@ -195,7 +195,7 @@ function noteFailures(
 }
 
 export function isUnready({ status }: Task): boolean {
-  return status.reason?.kind === "not-ready";
+  return status.reason?.kind === "not-ready" || status.reason?.kind === "wrong-port";
 }
 
 function earliest(current: InstantMs | null, at: InstantMs): InstantMs {

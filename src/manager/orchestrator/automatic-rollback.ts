@@ -12,7 +12,7 @@ import type { ReconcileContext } from "./context.ts";
 
 type RollbackContext = Pick<ReconcileContext, "service" | "view" | "now">;
 
-export interface UpdateFailure extends Pick<UpdateStatus, "isCausedByUser"> {
+export interface UpdateFailure extends Pick<UpdateStatus, "isCausedByUser" | "failedTaskId"> {
   /** It begins with "due to", as in Docker. Viewers can read it. */
   readonly cause: string;
   readonly error: string;
@@ -21,7 +21,7 @@ export interface UpdateFailure extends Pick<UpdateStatus, "isCausedByUser"> {
 /** Returns the write that restores the previous spec, or the reason why there is none. */
 export function rollBackAutomatically(
   context: RollbackContext,
-  { cause, error, isCausedByUser }: UpdateFailure,
+  { cause, error, isCausedByUser, failedTaskId }: UpdateFailure,
   details: Partial<UpdateStatus>,
 ): Action | string {
   const { service, view, now } = context;
@@ -36,6 +36,7 @@ export function rollBackAutomatically(
     ...rolledBack(cause, restoration.keepsNewPorts),
     failure: abbreviate(error, 2_000),
     ...(isCausedByUser && { isCausedByUser }),
+    ...(failedTaskId && { failedTaskId }),
     ...details,
   };
   return updateRow("services", service, {

@@ -16,7 +16,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { progressDeadlineMs } from "../common/limits.ts";
 import { isInFuture, isLive, type Slot } from "../common/slots.ts";
-import { hasFailedByExit, hasSucceeded } from "../common/task-outcome.ts";
+import { findStartFailure, hasFailedByExit, hasSucceeded } from "../common/task-outcome.ts";
 import type { ReconcileContext } from "./context.ts";
 import { isInterrupted, isOwnFailure } from "./restart.ts";
 
@@ -65,10 +65,8 @@ export function decideHold(
   );
   const failed = current.find((task) => hasFailedByExit(task) || hasEndedWithNode(task));
   if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
-    const { error } = failed.status;
-    const detailed = error === null ? state : { ...state, abortError: abbreviate(error, 2_000) };
     const reason = `canary task ${failed.id} has ended ${describeEnd(failed)}`;
-    return abort({ ...detailed, failedTaskId: failed.id }, reason, now);
+    return abort(blame(state, failed), reason, now);
   }
   const traffic = currentTraffic(service);
   if (traffic?.verdict === "bad") return abort(state, traffic.comparison, now);
@@ -84,11 +82,8 @@ export function decideHold(
     if (state.phase !== "starting" || isClockBack || (isBlocked && renewAt <= now)) {
       return { state: { ...enterPhase(state, "starting", now), check: null }, message };
     }
-    const deadline = after(state.phaseStartedAt, progressDeadlineMs);
-    builder.requeueAt(deadline);
-    return deadline > now
-      ? { state, message }
-      : abort(state, `the canaries did not start within ${formatMs(progressDeadlineMs)}`, now);
+    const starting = current.filter((task) => isLive(task) && !isWorking(task));
+    return findStartAbort(context, state, starting) ?? { state, message };
   }
   const held =
     state.phase === "holding" && !isClockBack ? state : enterPhase(state, "holding", now);
@@ -104,6 +99,36 @@ export function decideHold(
   builder.requeueAt(promoteAt);
   const condition = `after ${formatMs(promoteAfterMs)} without a failure`;
   return { state: held, message: `observing ${countCanaries(policy)}, to promote ${condition}` };
+}
+
+/** Returns null while the canaries that are starting may still do so. */
+function findStartAbort(
+  { service, now, builder }: ReconcileContext,
+  state: CanaryState,
+  starting: readonly Task[],
+): HoldDecision | null {
+  const deadline = after(state.phaseStartedAt, progressDeadlineMs);
+  const toleratesFailures = service.spec.update?.failureAction === "continue";
+  for (const task of starting) {
+    const failure = findStartFailure(task, now);
+    if (failure === null) continue;
+    if (deadline <= now || (failure.dueAt <= now && !toleratesFailures)) {
+      const reason = `canary task ${task.id} did not start: ${failure.cause}`;
+      return abort({ ...state, failedTaskId: task.id }, reason, now);
+    }
+    if (failure.dueAt > now) builder.requeueAt(failure.dueAt);
+  }
+  builder.requeueAt(deadline);
+  if (deadline > now) return null;
+  const explained = starting.find(({ status }) => status.error !== null);
+  const reason = `the canaries did not start within ${formatMs(progressDeadlineMs)}`;
+  return abort(explained === undefined ? state : blame(state, explained), reason, now);
+}
+
+/** The rows of canaries are removed, so the state keeps the error of the one that has failed. */
+function blame(state: CanaryState, { id, status: { error } }: Task): CanaryState {
+  const detail = error !== null && { abortError: abbreviate(error, 2_000) };
+  return { ...state, ...detail, failedTaskId: id };
 }
 
 /** Canaries that have served too few requests are no verdict, so they stay until more arrive. */

@@ -11,6 +11,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { dependentServiceIds } from "../common/dependencies.ts";
 import { nodeLossReason } from "../common/slots.ts";
+import { findStartFailure } from "../common/task-outcome.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 
 /** Yields the IDs of the services in `mode` that `change` may affect. */
@@ -57,6 +58,8 @@ function isRelevantChange(before: Task | null, after: Task | null, view: View): 
   const isWaitingToStart = after.desired === "ready" && after.status.state === "ready";
   if (isWaitingToStart && after.status.error === null) return true;
   if (after.status.reason?.kind === "replaces-writer") return true;
+  // The deadline of its update has moved closer.
+  if (findStartFailure(after, after.status.at) !== null && isUpdating(after, view)) return true;
   const phase = lifecyclePhase(after);
   // The task fits on no node, so an update need not wait for it.
   const becameUnschedulable =

@@ -32,7 +32,7 @@ import { findDiskHold } from "../common/disk-hold.ts";
 import { blockedSlotPollMs, progressDeadlineMs, trafficHoldMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
-import { hasSucceeded } from "../common/task-outcome.ts";
+import { findStartFailure, hasSucceeded } from "../common/task-outcome.ts";
 import { describeHttpErrors, readRollbackErrors } from "../common/update-errors.ts";
 import { rollBackAutomatically, type UpdateFailure } from "./automatic-rollback.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
@@ -71,8 +71,8 @@ interface SlotProgress {
   readonly tried: boolean;
   /** When the new task started running, failed or timed out. Null until then. */
   readonly settledAt: InstantMs | null;
-  /** The task that counts as this slot's failure. */
-  readonly failed: Task | null;
+  /** Why the slot counts as failed. */
+  readonly failed: UpdateFailure | null;
   /** When the new task times out. */
   readonly deadline: InstantMs | null;
   /** True if the new task currently fits on no node. */
@@ -192,7 +192,8 @@ export function waitsForResponses({ service, now, builder }: ReconcileContext): 
 
 /** If no task of the service shows what has caused a rollback, its message keeps that. */
 function describeRollbackEnd(status: UpdateStatus): UpdateMessage {
-  if (status.wasHeld) return updateMessage(status.message, status.reason);
+  const hasNotStarted = status.failedTaskId !== undefined && status.reason?.kind === "rolled-back";
+  if (status.wasHeld || hasNotStarted) return updateMessage(status.message, status.reason);
   const [completed, errors] = [rollbackCompleted(status), readRollbackErrors(status)];
   if (errors === null || completed.reason?.kind !== "rolled-back") return completed;
   return rolledBack(describeHttpErrors(errors), completed.reason.keepsNewPorts);
@@ -363,7 +364,7 @@ export function slotProgress(
   if (first === undefined) return { ...base, tried: created.some(isLive) };
   const decidingTask = attempts.find((task) => runningAt(task) !== null || endedOnItsOwn(task));
   if (decidingTask !== undefined) {
-    const failed = hasEndedEarly(decidingTask, config) ? decidingTask : null;
+    const failed = hasEndedEarly(decidingTask, config) ? toExitFailure(decidingTask) : null;
     return { ...base, settledAt: runningAt(decidingTask) ?? endedAt(decidingTask), failed };
   }
   // A manager stopped all of the update's tasks in this slot, for example by draining a node. Treat
@@ -377,8 +378,16 @@ export function slotProgress(
     (at, task) => laterInstant(at, task.unblockedAt ?? at),
     slotFreedAt(attempts.find(({ stopReason }) => stopReason !== "node-blocked") ?? first, slot),
   );
-  const deadline = after(startedAt, progressDeadlineMs);
-  if (deadline <= now) return { ...base, settledAt: deadline, failed: first, deadline };
+  const diagnosis = findStartFailure(last, now);
+  const timeoutAt = after(startedAt, progressDeadlineMs);
+  // A rollback restores a version that has worked, so its tasks keep the whole time.
+  const isCutShort =
+    diagnosis !== null && diagnosis.dueAt < timeoutAt && service.updateStatus?.state === "updating";
+  const deadline = isCutShort ? diagnosis.dueAt : timeoutAt;
+  if (deadline <= now) {
+    const failed = toStartFailure(last, diagnosis?.cause ?? null);
+    return { ...base, settledAt: deadline, failed, deadline };
+  }
   const isStuck = last.status.state === "pending" && last.status.error !== null;
   return { ...base, deadline, isStuck };
 }
@@ -415,6 +424,23 @@ function runningAt(task: Task): InstantMs | null {
   return task.status.state === "running" ? endedAt(task) : null;
 }
 
+function toExitFailure({ id, status }: Task): UpdateFailure {
+  return {
+    cause: `due to failure or early termination of task ${id}`,
+    error: status.error ?? `task ${id} ended too early`,
+  };
+}
+
+/** The task loses its error when it is stopped, so the failure keeps the last one. */
+function toStartFailure({ id, status }: Task, diagnosis: string | null): UpdateFailure {
+  const timeout = `it did not run within ${progressDeadlineMs / 60_000} minutes`;
+  return {
+    cause: `due to failure of task ${id} to start: ${diagnosis ?? timeout}`,
+    error: status.error ?? `task ${id} was still ${status.state}, and ${timeout}`,
+    failedTaskId: id,
+  };
+}
+
 function toTrafficFailure(error: string | null): UpdateFailure | null {
   return error === null ? null : { cause: describeHttpErrors(error), error };
 }
@@ -431,12 +457,7 @@ function findTaskFailure(
       found === null || (entry.settledAt ?? 0) > (found.settledAt ?? 0) ? entry : found,
     null,
   );
-  if (last === null || last.failed === null) return null;
-  if (failures.length / total <= config.maxFailureRatio) return null;
-  return {
-    cause: `due to failure or early termination of task ${last.failed.id}`,
-    error: last.failed.status.error ?? `task ${last.failed.id} ended too early`,
-  };
+  return last === null || failures.length / total <= config.maxFailureRatio ? null : last.failed;
 }
 
 /** Pauses the update or rolls it back. */
@@ -444,9 +465,10 @@ function applyFailureAction(
   context: ReconcileContext,
   status: UpdateStatus,
   config: UpdateConfig,
-  { cause, error }: UpdateFailure,
+  failure: UpdateFailure,
 ): UpdatePlan {
   const { service, now } = context;
+  const { cause, error } = failure;
   // A rollback is never rolled back, because that could loop forever.
   if (status.state === "rollback_started") {
     const message = `rollback paused ${cause}`;
@@ -460,7 +482,7 @@ function applyFailureAction(
     return { ...emptyPlan, service: setUpdateState(service, status, "paused", message, now) };
   }
   const traffic = status.traffic?.failure === error && { traffic: status.traffic };
-  const rollback = rollBackAutomatically(context, { cause, error }, { ...traffic });
+  const rollback = rollBackAutomatically(context, failure, { ...traffic });
   if (typeof rollback !== "string") return { ...emptyPlan, service: rollback, rollsBack: true };
   const message = `update paused ${cause}: ${rollback}`;
   return { ...emptyPlan, service: setUpdateState(service, status, "paused", message, now) };
