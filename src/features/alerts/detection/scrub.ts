@@ -10,13 +10,45 @@ const valueLengthMin = 6;
 const secretLengthMax = 8_192;
 const valuesMax = 2_000;
 
-export function scrub(text: string, values: readonly string[]): string {
+/** No object has a longer name. */
+const nameLengthMax = 255;
+
+export function scrub(text: string, values: readonly string[], view: View): string {
+  const hide = (value: string, start: number, whole: string) =>
+    isInName(whole, start, value, view) ? value : hidden;
   return values
     .slice(0, valuesMax)
     .filter((value) => value.length >= valueLengthMin)
     .sort((a, b) => b.length - a.length)
-    .reduce((rest, value) => rest.replaceAll(value, hidden), text)
+    .reduce((rest, value) => rest.replaceAll(value, hide), text)
     .replace(/(?<=:\/\/)[^\s/@]+@/g, `${hidden}@`);
+}
+
+/**
+ * Returns true if the value at `start` only occurs in the name of an object. A value that is a whole
+ * name can still be a password, so it counts as a name only after a word such as "service".
+ */
+function isInName(text: string, start: number, value: string, view: View): boolean {
+  if (!/^[\w-]+$/.test(value)) return false;
+  const end = start + value.length;
+  const before = text.slice(Math.max(0, start - nameLengthMax), start);
+  const prefix = before.split(/[^\w-]/).at(-1) ?? "";
+  const suffix = text.slice(end, end + nameLengthMax).split(/[^\w-]/, 1)[0] ?? "";
+  const name = prefix + value + suffix;
+  const isIntroduced = /\b(service|stack|task|network|volume|secret|config) $/.test(before);
+  return (name !== value || isIntroduced) && isObjectName(name, view);
+}
+
+function isObjectName(name: string, view: View): boolean {
+  const key = name.toLowerCase();
+  return [
+    view.table("services").by("name", key),
+    view.table("services").by("stack", name),
+    view.table("networks").by("name", key),
+    view.table("volumes").by("name", name),
+    view.table("secrets").by("name", key),
+    view.table("configs").by("name", key),
+  ].some((rows) => rows.next().done !== true);
 }
 
 /** Returns each line of a secret, and the value of each line of the form NAME=VALUE. */

@@ -13,7 +13,7 @@ export function findSwarmBackupTroubles(findings: Findings, view: View, now: Ins
   const describe = () => {
     const secret = findSecret(view, getBackupPolicy(view)?.secretName ?? "");
     const cause = [overdue ?? [], failed ?? []].flat().join("; ");
-    return { cause: scrub(cause, listSecretValues(secret)) };
+    return { cause: scrub(cause, listSecretValues(secret), view) };
   };
   const rules = [
     ...(failed === null ? [] : (["SwarmBackupFails"] as const)),

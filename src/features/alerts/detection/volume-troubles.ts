@@ -53,7 +53,9 @@ export function findVolumeTroubles(
       name,
       stack: getVolumeStack(view, volume) ?? "",
     };
-    const describe = () => ({ cause: scrub(explain() ?? "", listBackupValues(labels, view)) });
+    const describe = () => ({
+      cause: scrub(explain() ?? "", listBackupValues(labels, view), view),
+    });
     const node = view.table("nodes").get(volume.nodeId ?? "");
     // Neither a backup nor a copy is possible without the volume's node.
     const cause = topic === "data" || node?.state === "ready" ? null : findNodeCause(node, view);
