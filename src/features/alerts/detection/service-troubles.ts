@@ -84,7 +84,7 @@ function* examineService(
   const route = outage === null && health.wanted > 0 ? findRouteTrouble(service, view) : null;
   if (rules.length === 0 && failure === null && missingMetric === null && route === null) return;
   const subject: Subject = { kind: "service", id, name: spec.name, stack };
-  const hide = (text: string) => scrub(text, listValues(service, view));
+  const hide = (text: string) => scrub(text, listValues(service, view), view);
   if (route !== null) findings.add(key, [{ ...route, subject, specVersion }]);
   if (missingMetric !== null) {
     const describe = () => ({ cause: `the metric ${missingMetric} is missing` });
