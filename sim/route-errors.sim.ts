@@ -178,3 +178,80 @@ test("a paused deployment fails when it is repeated or followed by a bad one, an
     await site.sleep(90_000);
     expect(await must("shoal http ls")).not.toContain("5xx status");
   }));
+
+test("a rollback that breaks a site says so, spares the good revision, and names the way forward", () =>
+  withVisitors(async ({ run, must, deploy, deployAndWait }, site) => {
+    for (const release of [1, 2]) await deploy("continue", release, 200);
+    // Revision 3 causes a few errors, as the restart of a database does, and then works.
+    const restart = site.sleep(6_000).then(async () => {
+      forcedStatus = 500;
+      await site.sleep(3_000);
+      forcedStatus = null;
+    });
+    await Promise.all([deployAndWait("continue", 3, 200), restart]);
+    await site.sleep(5_000);
+    const breaking = site.sleep(1_000).then(() => {
+      forcedStatus = 500;
+    });
+    const [first] = await Promise.all([run("shoal stack rollback --wait shop"), breaking]);
+    expect(first.out).toContain("changes these variables of service shop_web: RELEASE\n");
+    expect(first.err).toMatch(/shop\.test is degraded: (\d+) of \1 requests since the rollback/);
+    expect([first.code, findRollback(first.err)]).toEqual([1, "shoal stack rollback --to 3 shop"]);
+    await site.sleep(30_000);
+    const diagnosis = await must("shoal service explain shop_web");
+    expect(diagnosis).toContain("after revision 4 of stack shop");
+    expect(findRollback(diagnosis)).toBe("shoal stack rollback --to 3 shop");
+    const second = await run("shoal stack rollback --wait shop");
+    expect([second.code, findRollback(second.err)]).toEqual([1, findRollback(first.err)]);
+    expect(await must("shoal stack history shop")).toContain("rollback to revision 1");
+    const healing = site.sleep(1_000).then(() => {
+      forcedStatus = null;
+    });
+    await Promise.all([must(findRollback(second.err).replace("--to", "--wait --to")), healing]);
+  }));
+
+test("a rollback is not judged by the errors of the version that it replaces, nor by passing ones", () =>
+  withVisitors(async ({ run, deploy }, site) => {
+    const rollBack = async () => {
+      const startedAt = site.now();
+      const outcome = await run("shoal stack rollback --wait --to 1 shop");
+      expect(outcome).toMatchObject({ code: 0, err: "" });
+      return site.now() - startedAt;
+    };
+    await deploy("continue", 1, 200);
+    await deploy("continue", 2, 200);
+    const usualMs = await rollBack();
+    await deploy("continue", 3, 500);
+    expect(await rollBack()).toBeLessThan(usualMs + 2_000);
+    await deploy("continue", 4, 200);
+    forcedStatus = 500;
+    const healing = site.sleep(usualMs + 2_000).then(() => {
+      forcedStatus = null;
+    });
+    await Promise.all([rollBack(), healing]);
+  }));
+
+test("errors that outlast a rollback are not blamed on the revision that it has undone", () =>
+  withVisitors(async ({ run, must, deploy }, site) => {
+    await deploy("continue", 1, 200);
+    const breaking = site.sleep(10_000).then(() => {
+      forcedStatus = 500;
+    });
+    await Promise.all([deploy("continue", 2, 200), breaking]);
+    expect(await run("shoal stack rollback --wait shop")).toMatchObject({ code: 1 });
+    const diagnosis = await must("shoal service explain shop_web");
+    expect(diagnosis).toContain("continue after the rollback of stack shop to revision 1");
+    expect(diagnosis).not.toContain("after revision 2");
+    await must(findRollback(diagnosis));
+  }));
+
+test("an abort that leaves a site failing says so", () =>
+  withVisitors(async ({ run, must, deploy }) => {
+    await deploy("pause", 1, 200);
+    await deploy("pause", 2, 500);
+    forcedStatus = 500;
+    const { code, err } = await run("shoal stack abort --wait shop");
+    expect(code).toBe(1);
+    expect(err).toMatch(/shop\.test is degraded.*the outcome of that revision is "/);
+    await must(findRollback(err));
+  }));

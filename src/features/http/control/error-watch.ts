@@ -21,7 +21,12 @@ import { updateRow } from "../../../store/actions.ts";
 import type { Action, Change, View } from "../../../store/types.ts";
 import { countErrors, countResponses, type RouteTraffic } from "../model/traffic.ts";
 import { assumeBaseline, holdAfterElection, isAtomicUpdate } from "./atomic-updates.ts";
-import { confirmErrors, findSuspectedDeployment, hasRoute } from "./failing-routes.ts";
+import {
+  confirmErrors,
+  findSuspectedDeployment,
+  hasRoute,
+  isRolledBackAfter,
+} from "./failing-routes.ts";
 import {
   beginSpell,
   type ErrorSpell,
@@ -48,6 +53,8 @@ import {
 const sweepMs = 10_000;
 /** One update is held this often at most. */
 const holdsMax = 3;
+/** This many responses without errors show that a revision works, although a spell has not ended. */
+const provingRequestsMin = 10;
 
 interface RouteWatch {
   workedAt: InstantMs | null;
@@ -56,6 +63,8 @@ interface RouteWatch {
     origin: Pick<FailingRoute, "since" | "deployment" | "downServiceId">;
     /** Null until the route is known to keep failing. */
     failure: Tally | null;
+    /** When the route was seen to work, if it has had no errors since. */
+    provenAt?: InstantMs | undefined;
   } | null;
 }
 
@@ -203,7 +212,12 @@ export class HttpErrorWatch implements SessionPart {
     const watch = routes.get(route) ?? { workedAt: null, trouble: null };
     routes.set(route, watch);
     const [now, at] = [this.#context.clock.now(), this.#spellClock.now()];
-    if (watch.trouble === null && !isCalm(added)) {
+    // Errors that return with a rollback are not those of the revision that had stopped them.
+    const provenAt = watch.trouble?.provenAt;
+    const isNew = () =>
+      watch.trouble === null ||
+      (provenAt !== undefined && isRolledBackAfter(view, service, provenAt));
+    if (!isCalm(added) && isNew()) {
       const onset = { now, workedAt: watch.workedAt, watchedSince: this.#startedAt };
       const deployment = findSuspectedDeployment(view, service, onset);
       const origin = { since: now, deployment, downServiceId };
@@ -213,6 +227,8 @@ export class HttpErrorWatch implements SessionPart {
     const { trouble } = watch;
     if (trouble === null) return;
     trouble.spell = extendSpell(trouble.spell, added, at);
+    const isProven = trouble.spell.calmRequests >= provingRequestsMin;
+    trouble.provenAt = isProven ? (trouble.provenAt ?? now) : undefined;
     if (!isCalm(added)) {
       const { since, deployment: suspect } = trouble.origin;
       const deployment = suspect && confirmErrors(view, service, suspect, now);

@@ -14,7 +14,7 @@ import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { listServiceRevisions, matchesRevision } from "../../stacks/control/service-revisions.ts";
 import { hasDrifted, listStackRevisions } from "../../stacks/control/stack-revisions.ts";
-import type { ServiceRevision } from "../../stacks/model/revision.ts";
+import type { ServiceRevision, StackRevision } from "../../stacks/model/revision.ts";
 import { reportLagMs } from "./update-traffic.ts";
 
 /** A deployment is not to blame if the route still worked this long after its update had ended. */
@@ -39,15 +39,64 @@ export function findSuspectedDeployment(
   service: Service,
   onset: Onset,
 ): SuspectedDeployment | null {
-  const own = findSuspectedChange(view, service, onset);
-  const stack = getStack(service.spec.labels);
-  if (own !== null || stack === undefined) return own;
-  // A deployment of the stack can break a site by changing only its database or its API.
+  const suspect =
+    findSuspectedChange(view, service, onset) ?? findSuspectedNeighbor(view, service, onset);
+  if (suspect === null) return null;
+  // A revision that has been undone is not to blame for errors that begin afterward.
+  const rollback = findUndoing(view, service, suspect);
+  if (rollback === undefined) return suspect;
+  const goodRevision = rollback.previousOutcome === "deployed" ? rollback.number - 1 : null;
+  return { stack: suspect.stack, revision: rollback.number, goodRevision };
+}
+
+/** A deployment of the stack can break a site by changing only its database or its API. */
+function findSuspectedNeighbor(
+  view: View,
+  { spec }: Service,
+  onset: Onset,
+): SuspectedDeployment | null {
+  const stack = getStack(spec.labels);
+  if (stack === undefined) return null;
   const [first = null] = [...view.table("services").by("stack", stack)]
     .flatMap((other) => findSuspectedChange(view, other, onset) ?? [])
     .filter((deployment) => deployment.stack !== null)
     .sort((a, b) => a.revision - b.revision);
   return first;
+}
+
+/** Returns the first rollback that has undone the suspect, unless a later one has brought it back. */
+function findUndoing(view: View, service: Service, { stack, revision }: SuspectedDeployment) {
+  const later = listRevisions(view, service, stack).filter(({ number }) => number > revision);
+  const undoes = ({ rollbackTo }: StackRevision | ServiceRevision) =>
+    rollbackTo !== null && rollbackTo < revision;
+  return later.length > 0 && later.every(undoes) ? later[0] : undefined;
+}
+
+/** Returns true if the latest revision of the service's stack, or of the service, is a later rollback. */
+export function isRolledBackAfter(view: View, service: Service, at: InstantMs): boolean {
+  return [getStack(service.spec.labels) ?? null, null].some((stack) => {
+    const latest = listRevisions(view, service, stack).at(-1);
+    return latest?.rollbackTo != null && latest.meta.createdAt > at;
+  });
+}
+
+/**
+ * Returns the revision that undoes a stack's rollback, or null. If the route has failed since an
+ * earlier rollback, it undoes that one too.
+ */
+export function findRollForward(
+  view: View,
+  service: Service,
+  route: string,
+  { stack, number }: StackRevision,
+): number | null {
+  const suspect = service.failingRoutes?.find((one) => one.route === route)?.deployment;
+  const revisions = listStackRevisions(view, stack);
+  const earlier = revisions.find(
+    (row) => suspect?.stack === stack && row.number === suspect.revision && row.rollbackTo !== null,
+  );
+  const target = revisions.find((row) => row.number === (earlier?.number ?? number) - 1);
+  return target !== undefined && hasDrifted(view, target) ? target.number : null;
 }
 
 function findSuspectedChange(
@@ -125,8 +174,16 @@ export function confirmErrors(
   return isSettled ? { ...suspect, lastFailedRevision: latest.number } : suspect;
 }
 
-function findLatestRevision(view: View, { id }: Service, { stack }: SuspectedDeployment) {
-  return (stack === null ? listServiceRevisions(view, id) : listStackRevisions(view, stack)).at(-1);
+function findLatestRevision(view: View, service: Service, { stack }: SuspectedDeployment) {
+  return listRevisions(view, service, stack).at(-1);
+}
+
+function listRevisions(
+  view: View,
+  { id }: Service,
+  stack: string | null,
+): readonly (StackRevision | ServiceRevision)[] {
+  return stack === null ? listServiceRevisions(view, id) : listStackRevisions(view, stack);
 }
 
 /** `remedy` completes a sentence that begins with "run". `quote` encloses each command. */
@@ -160,6 +217,21 @@ export function describeFailingRoute(
     return {
       cause: `${cause}; the newer revision ${latest} has had too few requests to judge`,
       remedy: `${command(`http logs --tail 20 ${name}`)} to see its responses, after you have sent some requests to the site`,
+    };
+  }
+  // The errors have outlasted the suspect, so they have another cause, which can be its rollback.
+  const undoing = findUndoing(view, service, deployment);
+  const isRollback = listRevisions(view, service, stack).some(
+    ({ number, rollbackTo }) => number === revision && rollbackTo !== null,
+  );
+  if (undoing !== undefined && !isRollback) {
+    const forward = command(`${kind} rollback --to ${revision} ${owner}`);
+    const wasDeployed = undoing.previousOutcome === "deployed";
+    const canGoForward =
+      wasDeployed && canGoBack(view, service, { ...deployment, goodRevision: revision });
+    return {
+      cause: `${numbers}, and continue after the rollback of ${kind} ${owner} to revision ${undoing.rollbackTo}`,
+      remedy: canGoForward ? `${look}, and ${forward} if the rollback has caused them` : look,
     };
   }
   if (!canGoBack(view, service, deployment)) return { cause, remedy: look };

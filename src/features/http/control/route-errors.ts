@@ -1,9 +1,9 @@
 /** Decides from the responses of a route whether it keeps failing, and when it has recovered. */
+import { failingRateMin } from "../model/traffic.ts";
 import { addTallies, errorRate, noTally, type Tally } from "./tally.ts";
 
 const periodMs = 10_000;
-/** A busy route fails with this error rate and this many errors, in this many periods. */
-const failingRateMin = 0.2;
+/** A busy route fails with `failingRateMin` and this many errors, in this many periods. */
 const errorsMin = 30;
 const badPeriodsMin = 4;
 /** The recent responses are those of this many periods with requests, and at least this many. */

@@ -18,6 +18,7 @@ import {
   latencyQuantileMs,
   noTraffic,
   type RecentTraffic,
+  type RollbackTraffic,
   type TrafficCounts,
   trafficKey,
 } from "../model/traffic.ts";
@@ -92,11 +93,13 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
   }
   const counts = new Map<string, TrafficCounts>();
   const means = new Map<string, number>();
+  const rollbacks = new Map<string, RollbackTraffic>();
   for (const entry of traffic?.routes ?? []) {
     const responses = countResponses(entry.counts);
     if (responses > 0) means.set(trafficKey(entry), Math.round(entry.counts.totalMs / responses));
     const key = `${entry.serviceId}/${entry.route}`;
     counts.set(key, addCounts(counts.get(key) ?? noTraffic, entry.counts));
+    if (entry.sinceRollback !== undefined) rollbacks.set(key, entry.sinceRollback);
     yield;
   }
   const proxyProblem = findProxyProblem(view, user === null);
@@ -115,6 +118,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
       const [Canary, Stable] = [true, false].map((isCanary) =>
         means.get(trafficKey({ route: formatRoute(route), serviceId, isCanary })),
       );
+      const SinceRollback = served && rollbacks.get(`${serviceId}/${formatRoute(route)}`);
       const problems = [
         conflict === null ? proxyProblem : describeConflict(conflict),
         service !== null && Tasks !== null ? findServiceProblem(view, service, Tasks.Ready) : null,
@@ -128,6 +132,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
         TLS: tls,
         ...describeCertificate(host),
         Traffic: traffic && summarizeTraffic(served ?? noTraffic, traffic.windowMs),
+        ...(SinceRollback && { SinceRollback }),
         ...(Canary !== undefined && Stable !== undefined && { MeanMs: { Canary, Stable } }),
         ...judgeRoute(problems),
       });

@@ -25,6 +25,7 @@ import {
 } from "../model/traffic.ts";
 import { addResponses, type CanaryTally, emptyTally, judgeCanaries } from "./canary-traffic.ts";
 import { HttpErrorWatch } from "./error-watch.ts";
+import { RollbackCounter } from "./rollback-traffic.ts";
 
 /** The recent traffic is that of the current period and of this many before it. */
 const periodMs = 10_000;
@@ -38,8 +39,10 @@ export class HttpTraffic implements SessionPart {
   readonly #periods = new Map<number, Map<string, RouteTraffic>>();
   /** The tallies of the services that have canaries, by service ID. */
   readonly #tallies = new Map<string, { specVersion: number; tally: CanaryTally }>();
+  readonly #rollbacks: RollbackCounter;
 
   constructor(context: SessionContext) {
+    this.#rollbacks = new RollbackCounter(context.clock);
     this.#options = { ...context, clock: monotonic(context.clock) };
     this.#startedAt = this.#options.clock.now();
   }
@@ -65,6 +68,7 @@ export class HttpTraffic implements SessionPart {
       accepted.push(sample);
     }
     this.#options.getPart(HttpErrorWatch).record(view, accepted);
+    this.#rollbacks.record(view, accepted);
   }
 
   /** Returns the responses that the proxies have reported in about the last minute. */
@@ -75,7 +79,12 @@ export class HttpTraffic implements SessionPart {
       for (const traffic of period.values()) accumulate(totals, traffic);
     }
     const windowMs = this.#options.clock.now() - Math.max(this.#startedAt, firstPeriod * periodMs);
-    return { windowMs, routes: [...totals.values()] };
+    const view = this.#options.store.view();
+    const routes = [...totals.values()].map((traffic) => {
+      const sinceRollback = this.#rollbacks.read(view, traffic);
+      return sinceRollback === null ? traffic : { ...traffic, sinceRollback };
+    });
+    return { windowMs, routes };
   }
 
   /** Returns the number of the current period. */

@@ -1,4 +1,5 @@
 /** The state of routes and entry nodes, as the API returns it. Times are in RFC 3339 format. */
+import type { RollbackTraffic } from "./traffic.ts";
 
 export const httpApiPath = "/shoal/v1/http";
 
@@ -35,6 +36,8 @@ export interface RouteStatus {
   readonly Issuance: IssuanceStatus | null;
   /** Null if the leader did not answer. */
   readonly Traffic: TrafficStatus | null;
+  /** Set if the latest revision of the stack is a rollback, and the route has had requests since. */
+  readonly SinceRollback?: RollbackTraffic;
   /** The average latencies, if both canaries and other tasks have answered in the last minute. */
   readonly MeanMs?: { readonly Canary: number; readonly Stable: number };
   /** A `waiting` route serves no request. A `degraded` one serves them, but has a problem. */

@@ -5,6 +5,8 @@ export const latencyBoundsMs: readonly number[] = [
   5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000,
 ];
 export const statusClasses: readonly string[] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
+/** A route whose error rate stays at or above this share is degraded. */
+export const failingRateMin = 0.2;
 
 export interface TrafficCounts {
   /** The number of responses in each of `statusClasses`. */
@@ -30,10 +32,20 @@ export interface RouteTraffic {
   readonly counts: TrafficCounts;
 }
 
+/** The responses of a route since the tasks of its stack's latest revision, a rollback, took over. */
+export interface RollbackTraffic {
+  readonly Revision: number;
+  /** A new leader counts from 0 again. */
+  readonly Requests: number;
+  readonly Errors: number;
+  /** The revision that undoes the rollback, or null if none can be restored. */
+  readonly RollForwardTo: number | null;
+}
+
 export interface RecentTraffic {
   /** The time that the counts cover. It is about a minute, and less after an election. */
   readonly windowMs: number;
-  readonly routes: readonly RouteTraffic[];
+  readonly routes: readonly (RouteTraffic & { readonly sinceRollback?: RollbackTraffic })[];
 }
 
 export const noTraffic: TrafficCounts = {

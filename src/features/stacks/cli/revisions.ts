@@ -29,7 +29,11 @@ import {
   waitFlags,
 } from "./flags.ts";
 import { sendReviewed } from "./review.ts";
-import type { WaitGoal } from "./wait.ts";
+import {
+  describeChangedVariables,
+  fetchVariables,
+  requireWorkingRoutes,
+} from "./rollback-report.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
 
@@ -92,7 +96,7 @@ export const stackRollback: CommandSpec = {
     const unused = [planFormatFlag, showValuesFlag].find((flag) => flags.has(flag.name));
     if (unused !== undefined) throw failure("invalid", `--${unused.name} requires --dry-run`);
     const result = await restore(cli, name, "rollback", flags, query);
-    await wait?.(cli, name, toRollbackGoal(result));
+    await waitForRollback(cli, name, wait, result);
     return 0;
   },
 };
@@ -106,7 +110,7 @@ export const stackAbort: CommandSpec = {
   run: async ({ cli, args: [name = ""], flags }) => {
     const wait = parseWaitFlags(flags);
     const result = await restore(cli, name, "abort", flags);
-    await wait?.(cli, name, toRollbackGoal(result));
+    await waitForRollback(cli, name, wait, result);
     return 0;
   },
 };
@@ -138,9 +142,13 @@ async function restore(
 ): Promise<DeploymentJson> {
   const confirmation = new LossConfirmation(cli, flags);
   const [path, body] = [stackPath(name, operation), { Message: flags.text("message") }];
+  const before = await fetchVariables(cli, name);
   const result = await sendReviewed(cli, confirmation, { path, query, body });
   confirmation.warn(result.Warnings);
   printRollback(cli, name, result);
+  for (const line of describeChangedVariables(before, await fetchVariables(cli, name))) {
+    printLine(cli, escapeLine(line));
+  }
   return result;
 }
 
@@ -167,9 +175,16 @@ function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
   for (const line of describeSnapshots(Snapshots)) printLine(cli, line);
 }
 
-function toRollbackGoal({ Revision: revision, Steps, IsRecorded }: DeploymentJson): WaitGoal {
+async function waitForRollback(
+  cli: Cli,
+  name: string,
+  wait: ReturnType<typeof parseWaitFlags>,
+  { Revision: revision, Steps, IsRecorded }: DeploymentJson,
+): Promise<void> {
+  if (wait === null) return;
   const names = Steps.flatMap(({ Kind, Name }) => (Kind === "service" ? Name : []));
-  return { kind: "rollback", revision, names, follows: IsRecorded ? revision : null };
+  await wait(cli, name, { kind: "rollback", revision, names, follows: IsRecorded ? revision : null });
+  await requireWorkingRoutes(cli, name, revision);
 }
 
 export const stackExport: CommandSpec = {
