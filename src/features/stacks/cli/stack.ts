@@ -22,6 +22,7 @@ import {
 } from "./flags.ts";
 import { describeCommit } from "./git-commit.ts";
 import { readInput } from "./input.ts";
+import { warnAboutKilledTasks } from "./killed-tasks.ts";
 import { unbuiltDigest } from "./project-images.ts";
 import { describeBuild, formatNotes } from "./project-output.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
@@ -112,6 +113,7 @@ const deploy: CommandSpec = {
       const command = `shoal stack history ${stack.name}`;
       printLine(cli, `The managers deploy revision ${revision}; "${command}" shows its outcome`);
     }
+    if (wait !== null && since !== undefined) await warnAboutKilledTasks(cli, stack.name, since);
     const { urls, warnings } = wait === null ? early : await readRoutes();
     for (const warning of warnings) if (!early.warnings.includes(warning)) warn(cli, warning);
     for (const url of urls) printLine(cli, url);
