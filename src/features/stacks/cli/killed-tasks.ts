@@ -16,10 +16,9 @@ export async function warnAboutKilledTasks(cli: Cli, stack: string, since: strin
       .engine()
       .json<T[]>("GET", path, { query: { filters: filterQuery({ label, ...filters }) } })
       .catch(() => []);
-  const [services, tasks] = await Promise.all([
-    list<ServiceJson>("/services", {}),
-    list<TaskJson>("/tasks", { "desired-state": { shutdown: true } }),
-  ]);
+  const tasks = await list<TaskJson>("/tasks", { "desired-state": { shutdown: true } });
+  if (!tasks.some((task) => wasKilled(task, since))) return;
+  const services = await list<ServiceJson>("/services", {});
   for (const line of describeKilledTasks(services, tasks, since)) warn(cli, escapeLine(line));
 }
 
@@ -28,13 +27,7 @@ export function describeKilledTasks(
   tasks: readonly TaskJson[],
   since: string,
 ): string[] {
-  const killed = tasks.filter(
-    ({ Status, Spec }) =>
-      Status.State === "shutdown" &&
-      Status.ContainerStatus?.ExitCode === killedExitCode &&
-      Spec.ContainerSpec?.StopGracePeriod !== 0 &&
-      Date.parse(Status.Timestamp ?? "") >= Date.parse(since),
-  );
+  const killed = tasks.filter((task) => wasKilled(task, since));
   return services.flatMap(({ ID, Spec: { Name, UpdateConfig, TaskTemplate } }) => {
     const task = killed.find(({ ServiceID }) => ServiceID === ID);
     if (task === undefined || UpdateConfig?.Order === "start-first") return [];
@@ -46,4 +39,13 @@ export function describeKilledTasks(
       : 'if its program ignores the stop signal because it runs as PID 1, set "init: true"';
     return `service ${Name}: the update waited for a task that did not exit within its stop grace period and was killed; ${remedy}`;
   });
+}
+
+function wasKilled({ Status, Spec }: TaskJson, since: string): boolean {
+  return (
+    Status.State === "shutdown" &&
+    Status.ContainerStatus?.ExitCode === killedExitCode &&
+    Spec.ContainerSpec?.StopGracePeriod !== 0 &&
+    Date.parse(Status.Timestamp ?? "") >= Date.parse(since)
+  );
 }
