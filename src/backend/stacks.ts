@@ -12,6 +12,7 @@ import type {
   RevisionJson,
   StackFileJson,
 } from "../features/stacks/model/stack-plan.ts";
+import type { ConfigKind } from "../model/default-order.ts";
 import type { DeclaredVolume } from "../model/image-volumes.ts";
 import type { NetworkSpec } from "../model/network.ts";
 import type { SecretSpec } from "../model/secret.ts";
@@ -29,6 +30,8 @@ export interface StackDefinition {
   readonly expires?: ExpiryRequest;
   /** The names of the services whose label `shoal.depends_on` stands for the key `depends_on` of a file. */
   readonly servicesWithDependsOn?: readonly string[];
+  /** For each service, the configurations that it has without an order. */
+  readonly orderless?: ReadonlyMap<string, readonly ConfigKind[]>;
   readonly origin?: Origin | undefined;
   readonly localData?: readonly LocalData[] | undefined;
   /** Looks up an image of a project with the caller's rights. If absent, no service gains a volume. */

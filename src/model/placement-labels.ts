@@ -49,10 +49,11 @@ export function usesStartFirstOnDrain({
   labels,
   update,
 }: Pick<ServiceSpec, "labels" | "update">): boolean {
+  // A drain must not wait for room on another node unless a user has asked for that.
+  const stated = update?.isDefaultOrder ? undefined : update?.order;
   // A sticky task cannot start on any other node.
   return (
-    !isSticky({ labels }) &&
-    (readLabel(shoalLabels.drain, labels) ?? update?.order) === "start-first"
+    !isSticky({ labels }) && (readLabel(shoalLabels.drain, labels) ?? stated) === "start-first"
   );
 }
 

@@ -31,6 +31,8 @@ export interface UpdateConfig {
   readonly monitorNs: number;
   readonly maxFailureRatio: number;
   readonly order: "stop-first" | "start-first";
+  /** True if no user has stated the order, so that it gives way where two tasks have no room. */
+  readonly isDefaultOrder?: true;
 }
 export interface ServiceSpec {
   readonly name: string;

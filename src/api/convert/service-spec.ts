@@ -2,7 +2,9 @@
  * Converts a service spec to and from Docker's JSON. The conversion must be lossless, because the
  * Docker CLI updates a service by reading, editing and resending the whole spec.
  */
+
 import { failure } from "../../lib/errors.ts";
+import type { ConfigKind } from "../../model/default-order.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import {
@@ -139,6 +141,15 @@ function readUpdateConfig(
   };
   config.rejectUnknownFields();
   return parsed;
+}
+
+/** Returns the configurations of a valid spec that have no order, which `readServiceSpec` fills in. */
+export function listOrderless(body: unknown): readonly ConfigKind[] {
+  const fields = GoJsonReader.root(body, "service create", "ServiceSpec");
+  const names = { update: "UpdateConfig", rollback: "RollbackConfig" };
+  return (["update", "rollback"] as const).filter(
+    (kind) => fields.object(names[kind])?.text("Order") === "",
+  );
 }
 
 function writeUpdateConfig(config: UpdateConfig): object {

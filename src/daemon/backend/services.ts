@@ -35,6 +35,7 @@ import { userNamespaceWarnings } from "../../manager/user-namespace-warnings.ts"
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
+import { keepDefaultOrder } from "../../model/default-order.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -90,8 +91,9 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         const now = clock.now();
         if (rollback) return { ...rollBackService(view, reference, version, now), warnings: [] };
         if (requested === null) throw failure("invalid", "service update: the spec is missing");
-        const spec = withNodeNetworkNames(options.localNetworks, requested);
-        refuseLocalNetworks(options.localNetworks, view, spec);
+        const named = withNodeNetworkNames(options.localNetworks, requested);
+        refuseLocalNetworks(options.localNetworks, view, named);
+        const spec = keepDefaultOrder(named, lookUp(view, "services", reference).spec);
         const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
         return {
           ...updated,

@@ -4,6 +4,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import type { Node } from "../../model/node.ts";
 import { portKey } from "../../model/port.ts";
 import type { Service } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { createCandidate } from "../../scheduler/candidate.ts";
 import { findRejectingFilter } from "../../scheduler/filters.ts";
@@ -14,16 +15,17 @@ import { meetsConstraints } from "../common/constraints.ts";
 import { dataLocation } from "../common/data-location.ts";
 import { keepsDatabase } from "../common/databases.ts";
 import { isDirty } from "../common/dirty.ts";
-import { isLive, type Slot } from "../common/slots.ts";
+import { hasStopped, isLive, type Slot } from "../common/slots.ts";
 import { handsOverData } from "../common/succession.ts";
 import { findVolumeNodeId } from "../common/task-volumes.ts";
 import { slotHasOneWriter } from "../common/writers.ts";
+import type { ReconcileContext } from "./context.ts";
 import { homeNodeId } from "./homes.ts";
 
 /**
  * Returns false if the service's own tasks block the slot's next task on every node, through a
- * host-mode port, the per-node replica limit or a volume with one writer. A start-first update would then deadlock, with each
- * task waiting for the other.
+ * host-mode port, the per-node replica limit or a volume with one writer. A start-first update
+ * would then deadlock, with each task waiting for the other.
  */
 export function canStartFirst(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
   if (slotHasOneWriter(service, slot.number, view) || handsOverData(service, slot, view))
@@ -63,6 +65,28 @@ export function canStartFirst(service: Service, slot: Slot, view: View, now: Ins
   return candidateNodes(service, slot, view).some(hasRoom);
 }
 
+/**
+ * Returns true if the new task of a slot has found no node, and would fit in the place of the old
+ * one. An order that a user has stated keeps the old task instead.
+ */
+export function needsRoomOf(
+  { service, view, now }: Pick<ReconcileContext, "service" | "view" | "now">,
+  old: Task | undefined,
+  next: Task | undefined,
+): boolean {
+  const { spec, updateStatus } = service;
+  const config = updateStatus?.state === "rollback_started" ? spec.rollback : spec.update;
+  if (config?.isDefaultOrder !== true || next?.status.reason?.kind !== "no-suitable-node")
+    return false;
+  const node = view.table("nodes").get(old?.nodeId ?? "");
+  if (node?.state !== "ready" || fitsOn(service, node, view, now)) return false;
+  // The old task of another slot is about to leave its room.
+  for (const task of view.table("tasks").by("service", service.id)) {
+    if (!isLive(task) && !hasStopped(task, view)) return false;
+  }
+  return fitsOn(service, node, view, now, old);
+}
+
 /** Returns whether a task on the node has one of the ports, although its service has changed since. */
 function isPortTaken(nodeId: string, keys: ReadonlySet<string>, view: View): boolean {
   return [...view.table("tasks").by("node", nodeId)].some((task) => {
@@ -88,11 +112,18 @@ export function isEligible({ spec }: Service, node: Node): boolean {
   return node.spec.availability === "active" && meetsConstraints(spec.task.placement, node);
 }
 
-/** Returns true if a new task of the service fits beside the tasks that the node has. */
-export function fitsOn(service: Service, node: Node, view: View, now: InstantMs): boolean {
+/** Returns true if a new task of the service fits beside the node's tasks other than `leaving`. */
+export function fitsOn(
+  service: Service,
+  node: Node,
+  view: View,
+  now: InstantMs,
+  leaving?: Task,
+): boolean {
   const requirements = serviceRequirements(service);
   // If the node is not ready, the new task waits for it, and the old task keeps serving meanwhile.
   const ready = { ...node, state: "ready" } as const;
-  const nodeView = buildNodeView(ready, view.table("tasks").by("node", node.id), now);
+  const tasks = [...view.table("tasks").by("node", node.id)].filter(({ id }) => id !== leaving?.id);
+  const nodeView = buildNodeView(ready, tasks, now);
   return findRejectingFilter(requirements, createCandidate(nodeView, requirements)) === null;
 }

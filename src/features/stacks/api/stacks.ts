@@ -5,7 +5,7 @@ import type { ApiContext } from "../../../api/context.ts";
 import { GoJsonReader } from "../../../api/convert/go-json-reader.ts";
 import { readNetworkSpec } from "../../../api/convert/network.ts";
 import { readFileSpec } from "../../../api/convert/secret.ts";
-import { readServiceSpec } from "../../../api/convert/service-spec.ts";
+import { listOrderless, readServiceSpec } from "../../../api/convert/service-spec.ts";
 import { stackBodyBytesMax, stackObjectsMax } from "../../../api/limits.ts";
 import { clientSignal, sendJson } from "../../../api/reply.ts";
 import {
@@ -21,6 +21,7 @@ import { readRollback } from "../../../api/routes/services.ts";
 import type { DeploymentOptions, PlanOptions, StackDefinition } from "../../../backend/stacks.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
+import type { ConfigKind } from "../../../model/default-order.ts";
 import type { NetworkSpec } from "../../../model/network.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { checkLogPatterns } from "../../../patterns/log-patterns.ts";
@@ -242,13 +243,19 @@ async function readStackRequest(
   const fields = GoJsonReader.root(body, "stack deploy", "StackRequest");
   const credentials = fields.textMap("RegistryAuth");
   const expires = fields.textOrNull("Expires");
+  const orderless = new Map<string, readonly ConfigKind[]>();
   const stack = {
     name,
     expires: expires === null ? null : parseExpiry(expires),
     networks: await readObjects(fields, "Networks", readOverlayNetwork),
     secrets: await readObjects(fields, "Secrets", (item) => readFileSpec(item, "secret")),
     configs: await readObjects(fields, "Configs", (item) => readFileSpec(item, "config")),
-    services: await readObjects(fields, "Services", (item) => readService(item, credentials)),
+    services: await readObjects(fields, "Services", async (item) => {
+      const spec = await readService(item, credentials);
+      orderless.set(spec.name, listOrderless(item));
+      return spec;
+    }),
+    orderless,
     prune: fields.flag("Prune"),
     servicesWithDependsOn: fields.strings("ServicesWithDependsOn"),
     ...readOrigin(fields.object("Origin")),

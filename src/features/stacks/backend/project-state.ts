@@ -29,7 +29,8 @@ export async function prepareSteps(
   if (!isProject(current, name, services)) return listPlainSteps;
   const stored = [...current.table("services").by("stack", name)].map(({ spec }) => spec);
   const images = await lookUpImages(stack, services, stored);
-  return (view) => keepProjectState({ view, stack: name, images }, listSteps(view, stack), context);
+  const project = { stack: name, images, orderless: stack.orderless };
+  return (view) => keepProjectState({ ...project, view }, listSteps(view, stack), context);
 }
 
 async function lookUpImages(

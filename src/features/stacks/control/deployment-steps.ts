@@ -21,6 +21,7 @@ import {
   rollBackService,
   updateService,
 } from "../../../manager/control/services.ts";
+import { keepDefaultOrder } from "../../../model/default-order.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
 import { isClusterNetwork } from "../../../model/endpoint.ts";
 import type { NetworkSpec } from "../../../model/network.ts";
@@ -272,6 +273,7 @@ function decideService(
   const stable = origin === "revision" && before !== null ? findRunningSpec(view, before) : null;
   const stored = origin === "update" ? undefined : (stable ?? before?.spec);
   if (stored !== undefined) spec = withStoredValues(spec, stored);
+  if (origin === "update" && before !== null) spec = keepDefaultOrder(spec, before.spec);
   spec = keepDecidedCount(spec, before);
   if (user !== null && origin === "revision") spec = hideForeignNetworks(view, user, spec);
   if (user !== null) spec = prepareServiceSpec(user, view, before, spec);

@@ -3,6 +3,7 @@
 import type { StackDefinition } from "../../../backend/stacks.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Steps } from "../../../lib/steps.ts";
+import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import { isEquivalentSpec, normalizeSpec } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
@@ -12,6 +13,7 @@ import type {
   FieldChangeJson,
   ObjectPlanJson,
   PlanJson,
+  PlanWarningJson,
   ServicePlanJson,
 } from "../model/stack-plan.ts";
 import { planAtomicDeployment } from "./atomic/begin.ts";
@@ -136,8 +138,19 @@ function describeService(
         : context.listChanges(before && comparable(view, before), comparable(written, after)),
     Tasks,
     Unschedulable: unschedulable.get(name) ?? [],
-    Warnings: [...lostData, ...(byService.get(name) ?? [])],
+    Warnings: [
+      ...lostData,
+      ...(byService.get(name) ?? []),
+      ...(after === null ? [] : describeDefaultOrder(view, after)),
+    ],
   };
+}
+
+function describeDefaultOrder(view: View, after: Service): PlanWarningJson[] {
+  if (after.spec.update?.isDefaultOrder !== true || !hasOutdatedTasks(view, after)) return [];
+  const Message =
+    "each new task starts before the old one stops, if a node has room for it, because the service has a route and writes no volume; to prevent that, set deploy.update_config.order to stop-first";
+  return [{ Kind: "other", Message, IsRoutine: true }];
 }
 
 function describeObject(view: View, { step, id, action }: RehearsedStep): ObjectPlanJson[] {

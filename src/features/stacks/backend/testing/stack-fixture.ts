@@ -2,7 +2,7 @@
 
 import { readNetworkSpec } from "../../../../api/convert/network.ts";
 import { readFileSpec } from "../../../../api/convert/secret.ts";
-import { readServiceSpec } from "../../../../api/convert/service-spec.ts";
+import { listOrderless, readServiceSpec } from "../../../../api/convert/service-spec.ts";
 import type { StackDefinition } from "../../../../backend/stacks.ts";
 import {
   type ClusterBackendOptions,
@@ -58,6 +58,7 @@ export function defineStack(text: string, prune = false, name = "st"): StackDefi
     secrets: readFiles("secret"),
     configs: readFiles("config"),
     services: stack.services.map((body) => readServiceSpec(body, "service create")),
+    orderless: new Map(stack.services.map((body) => [body.Name ?? "", listOrderless(body)])),
     prune,
   };
 }

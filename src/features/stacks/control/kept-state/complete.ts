@@ -1,12 +1,15 @@
 /**
  * Adds what Compose keeps over a restart to the services of a project: a volume for each `VOLUME` of
  * the image, and a host name. Both are stored in the spec, from which later deployments take them.
+ * The default update order depends on these volumes, so it is added here too.
  */
+
 import { isDeepEqual } from "../../../../lib/deep-equal.ts";
 import { ShoalError } from "../../../../lib/errors.ts";
 import { isDirty } from "../../../../manager/common/dirty.ts";
 import { managersHaveLevel } from "../../../../manager/common/feature-levels.ts";
 import { isLive } from "../../../../manager/common/slots.ts";
+import { withDefaultOrder, withoutNewDefaultOrder } from "../../../../model/default-order.ts";
 import { readOwnNames } from "../../../../model/etc-entries.ts";
 import { featureLevels } from "../../../../model/feature-level.ts";
 import { projectLabel } from "../../../../model/image.ts";
@@ -86,6 +89,7 @@ export function keepProjectState(
       hostnameOwners.set(hostname, step.name);
       spec = withContainer(spec, { hostname });
     }
+    spec = withDefaultOrder(spec, state.orderless?.get(step.name) ?? []);
     const warnings = [
       ...kept.warnings,
       ...(predecessor ? [] : describeOrphan(state, step, similar)),
@@ -118,7 +122,10 @@ function withoutAdditions(spec: ServiceSpec, requested: ServiceSpec, stored: Ser
   const isStored = ({ source, target }: Mount) =>
     findMountAt(earlier.mounts, target)?.source === source;
   return withContainer(
-    { ...spec, labels: projectLabel in stored.labels ? spec.labels : unlabelled },
+    {
+      ...withoutNewDefaultOrder(spec, requested, stored),
+      labels: projectLabel in stored.labels ? spec.labels : unlabelled,
+    },
     {
       hostname: hostname === earlier.hostname ? hostname : own.hostname,
       mounts: mounts.filter((mount) => own.mounts.includes(mount) || isStored(mount)),

@@ -1,5 +1,6 @@
 /** What the decisions about the kept volumes and host names of a project share. */
 
+import type { ConfigKind } from "../../../../model/default-order.ts";
 import type { DeclaredVolume } from "../../../../model/image-volumes.ts";
 import { isJob, type Service, type ServiceSpec } from "../../../../model/service.ts";
 import { compareAge, type Mount, type Task, type TaskSpec } from "../../../../model/task.ts";
@@ -13,6 +14,8 @@ export interface ProjectState {
   readonly view: View;
   readonly stack: string;
   readonly images: ImageLookups;
+  /** For each service, the configurations that it has without an order. */
+  readonly orderless?: ReadonlyMap<string, readonly ConfigKind[]> | undefined;
 }
 
 export interface RunningTask extends Task {
