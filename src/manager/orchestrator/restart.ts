@@ -35,6 +35,7 @@ import {
 } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { homeNodeId } from "./homes.ts";
+import { needsRoomOf } from "./start-first.ts";
 import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
 
 /**
@@ -259,7 +260,8 @@ function stopSurplus(context: ReconcileContext, slot: Slot): boolean {
   const next = upToDate[0]?.status;
   // The node has found a database in a volume of both tasks, so the new one cannot start first.
   const isDue = next?.state === "running" || next?.reason?.kind === "replaces-writer";
-  const surplus = [...upToDate.slice(1), ...(isDue ? dirty : dirty.slice(1))];
+  const stopsAll = isDue || needsRoomOf(context, dirty[0], upToDate[0]);
+  const surplus = [...upToDate.slice(1), ...(stopsAll ? dirty : dirty.slice(1))];
   context.builder.add([
     ...surplus.map((task) => setDesiredState(task, "shutdown", context.now)),
     ...passOnHostname(dirty[0], upToDate[0]),
