@@ -44,7 +44,14 @@ export interface ProxyHost {
   readonly stack?: string;
   /** The key, followed by the chain. Null while the host has no certificate. */
   readonly pem: string | null;
-  readonly routes: readonly { readonly path: string; readonly target: RouteTarget }[];
+  readonly routes: readonly ProxyRoute[];
+}
+
+export interface ProxyRoute {
+  readonly path: string;
+  readonly target: RouteTarget;
+  /** The other service, while a deployment hands the route over. */
+  readonly standby?: RouteTarget;
 }
 
 export interface ProxyService {

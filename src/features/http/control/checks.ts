@@ -197,9 +197,13 @@ function checkNeighbor(
 ): void {
   const shared = [...listRouteNames(other)].find((route) => routeNames.has(route));
   if (shared !== undefined) {
+    const renaming =
+      getOwner({ spec }) === ""
+        ? ""
+        : "; if the service was renamed, deploy the stack with --prune";
     throw refuse(
       spec,
-      `service ${other.name} already has the route ${shared}; remove it there first, or choose another path`,
+      `service ${other.name} already has the route ${shared}; remove it there first, or choose another path${renaming}`,
     );
   }
   const specs = [spec, other];

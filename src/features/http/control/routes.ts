@@ -1,5 +1,6 @@
 /** Resolves the routes of a host name, and converts them to what the proxies receive. */
 
+import { present } from "../../../lib/assert.ts";
 import { hasNeverStarted } from "../../../manager/control/rollback-target.ts";
 import { canaryShare } from "../../../model/canary.ts";
 import { findTcpScheme, isPlainHttp, readRouting } from "../../../model/http-routes.ts";
@@ -14,6 +15,7 @@ import { findClosingLabel } from "../model/ignored-labels.ts";
 import { isBelow } from "../model/label-parsers.ts";
 import { readSiteRules } from "../model/site-rules.ts";
 import { findAuthService } from "./forward-auth.ts";
+import { findHandover } from "./handovers.ts";
 import { decideClaim, getOwner, listClaimants } from "./hosts.ts";
 import { findLoginState } from "./login.ts";
 import { findBuiltInTarget, findPasswords, getHttpSettings, getHttpState } from "./lookup.ts";
@@ -23,6 +25,8 @@ export interface ResolvedRoute {
   readonly host: string;
   readonly path: string;
   readonly target: RouteTarget;
+  /** The other service, while a deployment hands the route over. */
+  readonly standby?: RouteTarget;
   /** The service whose label has the route. Null for Shoal's own routes. */
   readonly service: Service | null;
   /** Why the route is not served although its service has it, or null. */
@@ -43,19 +47,38 @@ export function resolveRoutes(view: View, host: string): readonly ResolvedRoute[
     });
   }
   const owner = decideClaim(view, host)?.stack;
-  const served = new Set<string>();
   const claimants = listClaimants(view, host).map(asServed);
-  const answeredPaths = claimants
-    .filter((service) => !hasNeverStarted(service) && getOwner(service) === owner)
-    .flatMap((service) => listTargets(service, host).map(({ path }) => path));
-  for (const service of claimants) {
+  const own = claimants.filter((service) => getOwner(service) === owner);
+  const { leaving, unready } = findHandover(view, owner ?? "", own);
+  const listPaths = (services: readonly Service[]) =>
+    services
+      .filter((service) => !hasNeverStarted(service))
+      .flatMap((service) => listTargets(service, host).map(({ path }) => path));
+  const [answeredPaths, leavingPaths] = [listPaths(own), listPaths([...leaving])];
+  // The first service that has a path gets it, so those that leave come between the others.
+  const rank = (one: Service) => (unready.has(one) ? 2 : leaving.has(one) ? 1 : 0);
+  const served = new Map<string, { readonly index: number; readonly service: Service }>();
+  for (const service of claimants.toSorted((a, b) => rank(a) - rank(b))) {
     const isOwner = name === undefined && getOwner(service) === owner;
+    // A service that may not start yet, or is not ready, takes no requests from one that answers them.
+    const taken = hasNeverStarted(service)
+      ? answeredPaths
+      : unready.has(service)
+        ? leavingPaths
+        : [];
     for (const { path, target } of listTargets(service, host)) {
-      // A service that may not start yet takes no requests from one that answers them.
-      if (hasNeverStarted(service) && answeredPaths.some((one) => isBelow(path, one))) continue;
-      const duplicate = served.has(path) ? "an older service of its stack has this route" : null;
+      const first = served.get(path);
+      if (isOwner && first && leaving.has(first.service) !== leaving.has(service)) {
+        routes[first.index] = {
+          ...present(routes[first.index], "a served route"),
+          standby: target,
+        };
+        continue;
+      }
+      if (taken.some((one) => isBelow(path, one))) continue;
+      const duplicate = first ? "an older service of its stack has this route" : null;
       const conflict = isOwner ? duplicate : `${host} belongs to another stack`;
-      if (conflict === null) served.add(path);
+      if (conflict === null) served.set(path, { index: routes.length, service });
       routes.push({ host, path, target, service, conflict });
     }
   }
@@ -87,7 +110,7 @@ export function toProxyHost(view: View, name: string): ProxyHost | null {
   if (claim === null) return null;
   const routes = resolveRoutes(view, name)
     .filter(({ conflict }) => conflict === null)
-    .map(({ path, target }) => ({ path, target }));
+    .map(({ path, target, standby }) => ({ path, target, ...(standby && { standby }) }));
   if (routes.length === 0) return null;
   return { name, stack: claim.stack, ...describeTls(view, name, claim.source), routes };
 }

@@ -17,6 +17,7 @@ import { listClaimedHosts } from "../../../model/served-spec.ts";
 import type { Change, View } from "../../../store/types.ts";
 import type { ProxyHost, ProxyService } from "../../../wire/http.ts";
 import { isServingEntry } from "./entry-nodes.ts";
+import { listHandoverServices } from "./handovers.ts";
 import { hasSameLabels } from "./hosts.ts";
 import { closeIfRuled, toProxyHost, toProxyService, toProxySettings } from "./routes.ts";
 
@@ -66,7 +67,10 @@ export class HttpSessions implements SessionPart {
   }
 
   observe(change: Change, view: View): void {
-    this.#isStale = this.#markStale(change, view) || this.#isStale;
+    for (const service of listHandoverServices(change, view)) {
+      for (const host of listClaimedHosts(service)) this.#hosts.stale.add(host);
+    }
+    this.#isStale = this.#markStale(change, view) || this.#isStale || this.#hosts.stale.size > 0;
     if (this.#isStale) this.#requestFlush();
   }
 

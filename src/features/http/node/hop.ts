@@ -9,8 +9,10 @@
  *
  * Each frontend also has its own retries. `hop` repeats connections, and `web` repeats a request once.
  */
+
 import type { AccessLogEntry } from "../model/proxy.ts";
 import { clientIdleMs, oldProcessMsMax } from "./limits.ts";
+import { handoverRoutePrefix } from "./map-fields.ts";
 import { countResponses, trackRequest } from "./rules/counting.ts";
 import { asleepStatus, chooseWake, mustStayAsleep, trackVisit } from "./rules/sleep.ts";
 import { grpcSuffix, wakingBackend } from "./slots.ts";
@@ -173,16 +175,19 @@ function renderListener(
 
 /**
  * Reads the route again, because its tasks may have changed since `web` did. Without a backend, such as
- * for a route that another service has taken meanwhile, the answer is 503.
+ * for a route that another service has taken meanwhile without a handover, the answer is 503.
  */
 function chooseBackend(): string[] {
+  const isSameService = `{ ${field("service")},strcmp(txn.service) eq 0 }`;
+  const handedOver = `str(${handoverRoutePrefix}),concat(,txn.service,/),concat(,txn.domain),concat(,txn.prefix,/),map_beg(routes.map)`;
   const isCanary = `${routeHas("canary")} ${is("group", "c")} || { ${field("share")} -m str 100 }`;
   return [
     ...hopVariables.map((name, index) => set(name, `req.fhdr(${hopHeader}),field(${index + 1},|)`)),
     `http-request del-header ${hopHeader}`,
     trackVisit("http-request", "service"),
     set("route", "var(txn.domain),concat(,txn.prefix,/),map_beg(routes.map)"),
-    `http-request allow unless { ${field("service")},strcmp(txn.service) eq 0 }`,
+    set("route", handedOver, `!${isSameService}`),
+    `http-request allow unless ${isSameService}`,
     set("status", `str(${asleepStatus})`, mustStayAsleep),
     when("http-request allow", has("status")),
     set("timeout", field("timeout")),

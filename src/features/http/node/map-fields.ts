@@ -16,6 +16,12 @@ export type MapName = (typeof mapNames)[number];
 /** With a host name and a slash, it is the key of that host's login path in routes.map. No request has such a host. */
 export const loginRoutePrefix = "?login/";
 
+/**
+ * With a service's ID, a slash and the key of a route that is being handed over, it is the key of that
+ * service's version of the route.
+ */
+export const handoverRoutePrefix = "?handover/";
+
 export const siteFields = ["name", "https", "acme", "paths", "shares", "fallback"] as const;
 export type SiteField = (typeof siteFields)[number];
 

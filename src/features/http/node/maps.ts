@@ -12,6 +12,7 @@ import { formatHopValue } from "./hop.ts";
 import {
   formatRoute,
   formatSite,
+  handoverRoutePrefix,
   loginRoutePrefix,
   type MapName,
   type RouteValue,
@@ -34,6 +35,7 @@ type FindTasks = (serviceId: string, port: number) => RouteValue | undefined;
 export function planMaps(
   table: RouteTable,
   findTasks: FindTasks,
+  servedIds: ReadonlySet<string>,
 ): Record<MapName, ReadonlyMap<string, string>> {
   const { settings, services } = table;
   const index = indexRoutes(table);
@@ -41,13 +43,21 @@ export function planMaps(
   const routes = new Map<string, string>();
   for (const host of table.hosts.values()) {
     hosts.set(host.name, planSite(host, table));
-    for (const { path, target } of host.routes) {
-      const value =
-        target.kind === "service"
-          ? planServiceRoute(target, path, table, index, findTasks)
-          : planOwnRoute(target, settings);
-      if (value === null) continue;
-      routes.set(`${host.name}${path}/`, formatRoute({ ...value, path: path || "/" }));
+    for (const { path, target, standby } of host.routes) {
+      const add = (prefix: string, one: RouteTarget) => {
+        const value =
+          one.kind === "service"
+            ? planServiceRoute(one, path, table, index, findTasks)
+            : planOwnRoute(one, settings);
+        if (value === null) return;
+        routes.set(`${prefix}${host.name}${path}/`, formatRoute({ ...value, path: path || "/" }));
+      };
+      for (const one of standby === undefined ? [] : [target, standby]) {
+        if (one.kind === "service") add(`${handoverRoutePrefix}${one.serviceId}/`, one);
+      }
+      // A node can receive the route before the tasks that have become ready for it.
+      const hasTasks = (one: RouteTarget) => one.kind !== "service" || servedIds.has(one.serviceId);
+      add("", standby !== undefined && !hasTasks(target) && hasTasks(standby) ? standby : target);
     }
     const login = planLoginRoute(host, table);
     if (login !== null) routes.set(`${loginRoutePrefix}${host.name}/`, formatRoute(login));
@@ -77,11 +87,13 @@ type RouteIndex = ReadonlyMap<string, readonly { host: string; path: string; por
 function indexRoutes({ hosts }: RouteTable): RouteIndex {
   const index = new Map<string, { host: string; path: string; port: number }[]>();
   for (const { name: host, routes } of hosts.values()) {
-    for (const { path, target } of routes) {
-      if (target.kind !== "service" || target.tcp !== undefined) continue;
-      const list = index.get(target.serviceId) ?? [];
-      list.push({ host, path, port: target.port });
-      index.set(target.serviceId, list);
+    for (const { path, target, standby } of routes) {
+      for (const one of [target, standby]) {
+        if (one?.kind !== "service" || one.tcp !== undefined) continue;
+        const list = index.get(one.serviceId) ?? [];
+        list.push({ host, path, port: one.port });
+        index.set(one.serviceId, list);
+      }
     }
   }
   return index;

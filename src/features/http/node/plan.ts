@@ -94,7 +94,7 @@ export function planProxy(input: PlanInput): ProxyPlan {
   for (const host of input.hosts.values()) {
     if (host.pem !== null) certificates.set(certificateFile(host), host);
   }
-  const maps = planMaps(input, (serviceId, port) => {
+  const findTasks = (serviceId: string, port: number) => {
     const key = groupKey(serviceId, port);
     const [group, canarySlot] = [groups.get(key), slots.assigned[canaryKey(key)]];
     return (
@@ -105,7 +105,8 @@ export function planProxy(input: PlanInput): ProxyPlan {
         ...group.sleep,
       }
     );
-  });
+  };
+  const maps = planMaps(input, findTasks, servedIds);
   return { maps, servers, distantServers, certificates, slots, servedIds, routesTcp };
 }
 

@@ -113,7 +113,7 @@ test("after an upgrade, the order comes with the next change of the tasks", asyn
   const { description } = swarm.cluster.store.view().table("nodes").get("n1") ?? expect.fail();
   const older = testDescription({ ...description, featureLevel: featureLevels.safeEdits - 1 });
   swarm.cluster.setNode("n1", {
-    manager: { raftId: 1, address: "" },
+    manager: { raftId: "1", address: "" },
     description: older,
   });
   await swarm.deployProject(file());

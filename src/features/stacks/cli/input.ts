@@ -155,6 +155,6 @@ async function warnAboutOrphans(cli: Cli, { name, services }: DesiredStack): Pro
   const orphans = existing.flatMap(({ Spec: { Name } }) => (defined.has(Name) ? [] : (Name ?? [])));
   if (orphans.length === 0) return [];
   return [
-    `found orphan services, which the project does not define or enable, and which keep running: ${orphans.sort().join(", ")}; remove them with --prune, and add --atomic=false if a new service takes over their ports or host names`,
+    `found orphan services, which the project does not define or enable, and which keep running: ${orphans.sort().join(", ")}; remove them with --prune, and add --atomic=false if a new service takes over their published ports`,
   ];
 }

@@ -51,7 +51,7 @@ import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { findFailedCopy } from "../../volumes/control/initial-copies/state.ts";
 import type { LossJson } from "../model/loss.ts";
 import type { PlanAction } from "../model/stack-plan.ts";
-import { hideServices, joinGroups } from "./joint-write.ts";
+import { hideRoutes, hideServices, joinGroups } from "./joint-write.ts";
 
 export type DeploymentStep = { readonly name: string } & (
   | { readonly kind: "remove-service" }
@@ -75,6 +75,8 @@ export type DeploymentStep = { readonly name: string } & (
       readonly findings?: Findings;
       /** The steps of other services that are written in the same group. */
       readonly together?: readonly DeploymentStep[];
+      /** The names of the services that the deployment removes later, and whose routes this one may take. */
+      readonly pruned?: ReadonlySet<string>;
     }
 );
 
@@ -169,7 +171,7 @@ export function decideStep(view: View, step: DeploymentStep, context: StepContex
     case "config":
       return decideFile(view, step, context);
     case "service":
-      return decideServices(view, step, context);
+      return decideServices(step.pruned ? hideRoutes(view, step.pruned) : view, step, context);
   }
 }
 

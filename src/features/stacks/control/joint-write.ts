@@ -10,7 +10,28 @@ import { filterTable } from "../../access/control/visibility.ts";
 /** Returns the view without the named services, whose current specs must not count. */
 export function hideServices(view: View, names: readonly string[]): View {
   const hidden = new Set(names);
-  const services = filterTable(view.table("services"), ({ spec }) => !hidden.has(spec.name));
+  return withServices(
+    view,
+    filterTable(view.table("services"), ({ spec }) => !hidden.has(spec.name)),
+  );
+}
+
+/** Returns a view in which the named services claim no host name. */
+export function hideRoutes(view: View, names: ReadonlySet<string>): View {
+  const all = view.table("services");
+  const others = filterTable(all, ({ spec }) => !names.has(spec.name));
+  const by: typeof all.by = (index, value) =>
+    (index === "http-host" ? others : all).by(index, value);
+  return withServices(
+    view,
+    Object.assign(
+      filterTable(all, () => true),
+      { by },
+    ),
+  );
+}
+
+function withServices(view: View, services: TableView<"services">): View {
   return {
     ...view,
     table: (name) =>

@@ -4,6 +4,7 @@ import { testClients } from "./client-suite.ts";
 import { testFailures } from "./failure-suite.ts";
 import { testForwardAuth } from "./forward-auth-suite.ts";
 import { testGrpc } from "./grpc-suite.ts";
+import { testHandovers } from "./handover-suite.ts";
 import { testLogins } from "./login-suite.ts";
 import { testReloads } from "./reload-suite.ts";
 import { testRoutes } from "./route-suite.ts";
@@ -23,5 +24,6 @@ export function testProxy(program: string): void {
   describe("gRPC", () => testGrpc(program));
   describe("stalled calls", () => testStalledCalls(program));
   describe("sleep", () => testSleep(program));
+  describe("handovers", () => testHandovers(program));
   describe("reloads", () => testReloads(program));
 }

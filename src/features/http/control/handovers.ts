@@ -1,0 +1,56 @@
+/**
+ * An atomic deployment removes a pruned service at its end, so another service can have the same
+ * route meanwhile, as after a rename. This file decides which of them gets the requests.
+ */
+import { isDirty } from "../../../manager/common/dirty.ts";
+import { isLive } from "../../../manager/common/slots.ts";
+import type { Service } from "../../../model/service.ts";
+import type { Change, View } from "../../../store/types.ts";
+import { getOwner } from "./hosts.ts";
+import { isReadyTask } from "./serving-tasks.ts";
+
+/** Returns the IDs of the services that the stack's deployment will remove, unless it fails. */
+function listRemovals(view: View, stack: string): readonly string[] {
+  for (const revision of view.table("stackRevisions").by("active", "yes")) {
+    if (revision.stack === stack) return revision.rollout?.removals ?? [];
+  }
+  return [];
+}
+
+/** Returns the stack whose result of `listRemovals` the change may alter. */
+function findDeployedStack({ table, before, after }: Change): string | undefined {
+  if (table !== "stackRevisions") return undefined;
+  return [before, after].find((row) => row?.rollout?.removals.length)?.stack;
+}
+
+/** Returns the services whose routes the change may hand over, or take back. */
+export function listHandoverServices(change: Change, view: View): Iterable<Service> {
+  const stack = findDeployedStack(change);
+  if (stack !== undefined) return view.table("services").by("stack", stack);
+  const task = change.table === "tasks" ? (change.after ?? change.before) : null;
+  const service = task && view.table("services").get(task.serviceId);
+  return service && listRemovals(view, getOwner(service)).length > 0 ? [service] : [];
+}
+
+export interface Handover {
+  /** The services that the deployment removes. */
+  readonly leaving: ReadonlySet<Service>;
+  /** The other services that are not ready to take requests from them. */
+  readonly unready: ReadonlySet<Service>;
+}
+
+/** `services` belong to `stack`, and have the same host name. */
+export function findHandover(view: View, stack: string, services: readonly Service[]): Handover {
+  const removals = new Set(services.length > 1 ? listRemovals(view, stack) : []);
+  const leaving = new Set(services.filter(({ id }) => removals.has(id)));
+  const staying = leaving.size === 0 ? [] : services.filter((one) => !leaving.has(one));
+  return { leaving, unready: new Set(staying.filter((service) => !isReady(view, service))) };
+}
+
+/** The first replica alone might not cope with all requests. */
+function isReady(view: View, service: Service): boolean {
+  const { mode } = service.spec;
+  const tasks = [...view.table("tasks").by("service", service.id)].filter(isLive);
+  const ready = tasks.filter((task) => isReadyTask(task, view) && !isDirty(task, service, view));
+  return ready.length >= Math.max(1, mode.kind === "replicated" ? mode.replicas : tasks.length);
+}

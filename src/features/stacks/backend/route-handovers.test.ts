@@ -1,0 +1,101 @@
+/** Verifies that a renamed service takes its route over when it is ready. */
+import { expect, test } from "vitest";
+import { startLeader } from "../../../manager/testing/route-leader.ts";
+import { httpHostController } from "../../http/control/hosts.ts";
+import { resolveRoutes } from "../../http/control/routes.ts";
+import { ReleaseFixture } from "./testing/release-fixture.ts";
+import { defineStack, noOptions } from "./testing/stack-fixture.ts";
+
+const service = (name: string, image = "app", route = "a.test:80") =>
+  `  ${name}: {image: ${image}, deploy: {replicas: 2, labels: {shoal.http: "${route}"}}}\n`;
+const file = (...services: string[]) => `services:\n${services.join("")}`;
+
+/** `served` receives each state of the route: its service, and the number of tasks that serve it. */
+async function start(text = file(service("backend")), path = "") {
+  const swarm = new ReleaseFixture([httpHostController]);
+  await swarm.deployAtomically(text);
+  const served: string[] = [];
+  const { store } = swarm.cluster;
+  const note = () => {
+    const routes = resolveRoutes(store.view(), "a.test");
+    const route = routes.find((one) => one.path === path) ?? routes[0];
+    const tasks = swarm.cluster.running(route?.service?.id ?? "");
+    const count = tasks.filter(({ serviceLabels }) => "shoal.http" in serviceLabels).length;
+    const conflicts = routes.flatMap(({ conflict }) => conflict ?? []);
+    const state = [route?.service?.spec.name, Math.min(count, 2), ...conflicts].join(" ");
+    if (served.at(-1) !== state) served.push(state);
+  };
+  note();
+  store.watch(note);
+  const listNames = () => [...store.view().table("services").all()].map(({ spec }) => spec.name);
+  return { swarm, served, listNames };
+}
+
+test("the old service has the route until all tasks of the new one are ready", async () => {
+  const { swarm, served, listNames } = await start();
+  await swarm.deployAtomically(file(service("api")), true);
+  expect(served).toEqual(["st_backend 2", "st_api 2"]);
+  expect([listNames(), await swarm.outcomes()]).toEqual([["st_api"], ["deployed", "deployed"]]);
+});
+
+test("the proxies receive the new service before the old one is removed, and again the old one after a failure", async () => {
+  const { swarm, served, listNames } = await start();
+  const leader = startLeader(swarm.cluster, ["n1", "n2", "n3"]);
+  const old = swarm.service("st_backend").id;
+  const tasks = swarm.cluster.running(old).map(({ id }) => id);
+  await swarm.deployAtomically(file(service("api", "crash")), true);
+  const sent = leader
+    .agent("n1")
+    .sent.flatMap((message) => (message.kind === "http" ? message.hosts : []))
+    .flatMap(({ routes }) => routes)
+    .map(({ target }) => target.kind === "service" && target.serviceId === old);
+  expect(sent.filter((one, index) => one !== sent[index - 1]).slice(0, 3)).toEqual([
+    true,
+    false,
+    true,
+  ]);
+  expect([sent.at(-1), new Set(served)]).toEqual([true, new Set(["st_backend 2", "st_api 2"])]);
+  expect(listNames()).toEqual(["st_backend"]);
+  expect(swarm.cluster.running(old).map(({ id }) => id)).toEqual(tasks);
+});
+
+test("a service that is older than the pruned one also waits until it is ready", async () => {
+  const { swarm, served } = await start(file("  api: {image: app}\n", service("backend")));
+  await swarm.deployAtomically(file(service("api")), true);
+  expect(served).toEqual(["st_backend 2", "st_api 2"]);
+});
+
+test("a path below the old route also waits", async () => {
+  const { swarm, served } = await start(undefined, "/api");
+  await swarm.deployAtomically(file(service("api", "app", "a.test/api:80")), true);
+  expect(served).toEqual(["st_backend 2", "st_api 2"]);
+});
+
+test("a deployment that replaces the renaming one completes it", async () => {
+  const { swarm, served, listNames } = await start();
+  await swarm.begin(file(service("api")), true);
+  await swarm.deployAtomically(file(service("api", "other")), true);
+  expect([served, listNames()]).toEqual([["st_backend 2", "st_api 2"], ["st_api"]]);
+});
+
+test("without --prune, the refusal advises it", async () => {
+  const { swarm } = await start();
+  await expect(swarm.begin(file(service("api")))).rejects.toThrow(
+    /st_backend already has the route.* deploy the stack with --prune$/,
+  );
+});
+
+test("neither a second service nor another stack gets the route", async () => {
+  const { swarm } = await start();
+  await expect(swarm.begin(file(service("api"), service("web")), true)).rejects.toThrow(
+    "already has the route",
+  );
+  const other = (text: string) =>
+    swarm.backend.stacks.deploy(defineStack(text, true, "blog"), {
+      ...noOptions,
+      atomic: { wantsBackup: false },
+    });
+  await other(file(service("backend", "app", "b.test:80")));
+  await swarm.begin(file(service("api")), true);
+  await expect(other(file(service("api")))).rejects.toThrow("belongs to another stack");
+});
