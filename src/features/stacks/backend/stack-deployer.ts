@@ -37,6 +37,7 @@ import {
   isUnscheduledJob,
   type StepContext,
 } from "../control/deployment-steps.ts";
+import { rehearseAtomically } from "../control/late-removals.ts";
 import {
   type KnownHoldings,
   listKnownHoldings,
@@ -492,25 +493,6 @@ export class StackDeployer {
         ? `stack ${stack} is partly deployed, so deploy it again or roll it back`
         : `the managers undo the deployment; see "shoal stack history ${stack}"`;
     return failure(described.code, `${described.message}; ${outlook}`);
-  }
-}
-
-/** An atomic deployment prunes last, so its services cannot take the ports or the quota of those. */
-function* rehearseAtomically(
-  scratch: ScratchStore,
-  steps: readonly DeploymentStep[],
-  context: StepContext,
-): Steps<readonly RehearsedStep[]> {
-  const removals = steps.filter(({ kind }) => kind === "remove-service");
-  const others = steps.filter(({ kind }) => kind !== "remove-service");
-  try {
-    const written = yield* rehearseSteps(scratch, others, context);
-    return [...written, ...(yield* rehearseSteps(scratch, removals, context))];
-  } catch (error) {
-    const pruned = removals.find(({ name }) => String(error).includes(name));
-    if (!(error instanceof ShoalError) || pruned === undefined) throw error;
-    const remark = `an atomic deployment removes service ${pruned.name} only after it has created the others, so deploy with --prune --atomic=false`;
-    throw failure(error.code, `${error.message}; ${remark}`);
   }
 }
 
