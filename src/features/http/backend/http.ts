@@ -77,10 +77,11 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
         query.isProxy,
         query.stack,
       );
-      if (!query.isProxy) audit?.noteStacks(listRoutedStacks(view, selection.services));
+      if (!query.isProxy) audit?.noteStacks(listRoutedStacks(view, selection.scope.services));
+      if (query.stack !== undefined) audit?.noteStacks([query.stack]);
       const merged = new MergedAccessLogs(
         { store: swarm.manager().store, read: options.readAccessLog ?? readNodeLog, clock },
-        { ...query, services: selection.services },
+        { ...query, ...selection.scope },
       );
       return (async function* () {
         for await (const record of merged.records(signal)) {

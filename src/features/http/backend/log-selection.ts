@@ -4,15 +4,15 @@ import { failure } from "../../../lib/errors.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
 import { restrictView } from "../../access/control/visibility.ts";
-import { deny, getStack, type UserSpec } from "../../access/model/user.ts";
-import type { AccessLogRecord } from "../model/access-log.ts";
+import { deny, getGrantTime, getStack, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import { type AccessLogRecord, compileLogScope, type LogScope } from "../model/access-log.ts";
+import type { AccessLogEntry } from "../model/proxy.ts";
 
 /** The names are part of a URL, which the nodes limit to 16 KiB. */
-const serviceNamesLengthMax = 12_000;
+const namesLengthMax = 12_000;
 
 export interface LogSelection {
-  /** The names of the services, or null for all requests. */
-  readonly services: readonly string[] | null;
+  readonly scope: LogScope;
   /** Returns what the caller may see of a record, or null. */
   present(record: AccessLogRecord): AccessLogRecord | null;
 }
@@ -31,7 +31,7 @@ export function selectLogs(
     throw failure("invalid", "the proxy's messages belong to no service; omit the service");
   }
   if (user === null && (reference ?? stack) === undefined)
-    return { services: null, present: (record) => record };
+    return { scope: { services: null }, present: (record) => record };
   const visible = user === null ? view : restrictView(view, user);
   const table = visible.table("services");
   const candidates =
@@ -41,25 +41,42 @@ export function selectLogs(
   const rows = candidates.filter(
     ({ spec }) => stack === undefined || getStack(spec.labels) === stack,
   );
-  if (stack !== undefined && rows.length === 0)
-    throw failure(
-      "not-found",
-      reference === null ? `stack ${stack} not found` : `the service is not in stack ${stack}`,
-    );
+  if (stack !== undefined && rows.length === 0) {
+    if (reference !== null) throw failure("not-found", `the service is not in stack ${stack}`);
+    const hasHistory = view.table("stackRevisions").count("stack", stack) > 0;
+    if (!hasHistory || (user !== null && !ownsStack(user, stack)))
+      throw failure("not-found", `stack ${stack} not found`);
+  }
   const createdAt = new Map(rows.map(({ spec, meta }) => [spec.name, meta.createdAt]));
   const services = [...createdAt.keys()];
-  if (services.join(" ").length > serviceNamesLengthMax) {
+  const stacks = stack === undefined ? (user?.stacks ?? []) : [stack];
+  if ([...services, ...stacks].join(" ").length > namesLengthMax) {
     throw failure("invalid", `reading the logs of ${services.length} services: name one of them`);
   }
+  const scope = { services, ...(reference === null && { stacks }) };
+  const isInScope = compileLogScope(scope);
+  const mayRead = user === null ? () => true : compileRights(view, user, createdAt);
   return {
-    services,
+    scope,
     present(record) {
-      if (user === null) return record;
       // The cause can name the node's files.
-      if ("Error" in record) return { ...record, Error: "an admin can see the cause" };
-      // An earlier service of the same name may have been an admin's.
-      const since = "Request" in record ? createdAt.get(record.Request?.service) : undefined;
-      return since !== undefined && Date.parse(record.Time) >= since ? record : null;
+      if ("Error" in record)
+        return user === null ? record : { ...record, Error: "an admin can see the cause" };
+      if (!("Request" in record)) return null;
+      const { Request, Time } = record;
+      return isInScope(Request) && mayRead(Request, Date.parse(Time)) ? record : null;
     },
+  };
+}
+
+/** An earlier stack or service of the same name may have been another team's. */
+function compileRights(view: View, user: UserSpec, createdAt: ReadonlyMap<string, number>) {
+  const grants = [...view.table("users").by("name", user.name)].flatMap((row) =>
+    row.spec.stacks.map((pattern) => ({ stacks: [pattern], since: getGrantTime(row, pattern) })),
+  );
+  return ({ service, stack }: AccessLogEntry, at: number): boolean => {
+    if (stack !== undefined && !ownsStack(user, stack)) return false;
+    if (at >= (createdAt.get(service) ?? Number.POSITIVE_INFINITY)) return true;
+    return grants.some((grant) => at >= grant.since && ownsStack(grant, stack));
   };
 }

@@ -1,5 +1,6 @@
 /** The records of `shoal http logs`, and the query with which a manager requests them from a node. */
-import type { LogFilters } from "./log-filter.ts";
+import { coversStack } from "../../access/model/quota.ts";
+import type { LogFilters, RequestTest } from "./log-filter.ts";
 import type { AccessLogEntry } from "./proxy.ts";
 
 /**
@@ -16,7 +17,7 @@ export interface AccessLogQuery {
   readonly tail: number;
   readonly sinceNs: bigint | null;
   readonly untilNs?: bigint;
-  /** The manager turns it into the names of services. */
+  /** The manager turns it into a `LogScope`. */
   readonly stack?: string;
   /** If true, the records are the proxy's own messages instead of requests. */
   readonly isProxy: boolean;
@@ -24,9 +25,21 @@ export interface AccessLogQuery {
   readonly filters?: LogFilters;
 }
 
-export interface NodeLogQuery extends AccessLogQuery {
+export interface LogScope {
   /** The names of the services, or null for all requests. */
   readonly services: readonly string[] | null;
+  /** Names or patterns of stacks. They replace `services` for a request whose stack was recorded. */
+  readonly stacks?: readonly string[];
+}
+
+export interface NodeLogQuery extends AccessLogQuery, LogScope {}
+
+export function compileLogScope({ services, stacks }: LogScope): RequestTest {
+  const names = services && new Set(services);
+  return ({ service, stack }) =>
+    stacks === undefined || stack === undefined
+      ? (names?.has(service) ?? true)
+      : stacks.some((name) => coversStack(name, stack));
 }
 
 /** A node sends one of these on each line. `Time` is in RFC 3339 format. */
@@ -50,12 +63,14 @@ export function writeNodeLogQuery(query: NodeLogQuery): URLSearchParams {
     ...(query.sinceNs !== null && { since: String(query.sinceNs) }),
     ...(query.untilNs !== undefined && { until: String(query.untilNs) }),
     ...(query.services !== null && { services: query.services.join(" ") }),
+    ...(query.stacks && { stacks: JSON.stringify(query.stacks) }),
     ...(query.filters && { filters: JSON.stringify(query.filters) }),
   });
 }
 
 export function readNodeLogQuery(query: URLSearchParams): NodeLogQuery {
   const [since, until, filters] = [query.get("since"), query.get("until"), query.get("filters")];
+  const stacks = query.get("stacks");
   return {
     follow: query.get("follow") === "true",
     isProxy: query.get("proxy") === "true",
@@ -63,6 +78,7 @@ export function readNodeLogQuery(query: URLSearchParams): NodeLogQuery {
     sinceNs: since === null ? null : BigInt(since),
     ...(until !== null && { untilNs: BigInt(until) }),
     services: query.get("services")?.split(" ") ?? null,
+    ...(stacks !== null && { stacks: JSON.parse(stacks) as string[] }),
     ...(filters !== null && { filters: JSON.parse(filters) as LogFilters }),
   };
 }

@@ -12,6 +12,8 @@ export const accessLogFilesMax = 5;
 export interface AccessLogEntry {
   /** The service's name. */
   readonly service: string;
+  /** The service's stack at that time. Earlier releases did not record it. */
+  readonly stack?: string;
   readonly client: string;
   readonly method: string;
   readonly host: string;

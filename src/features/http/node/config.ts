@@ -55,6 +55,7 @@ const ciphers = ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305"]
 const logFormat = `{${[
   ...[
     ["service", "name"],
+    ["stack", "stack"],
     ["client", "client"],
     ["host", "host"],
     ["uri", "uri"],

@@ -141,6 +141,7 @@ export function renderQuestions(socket: string, connectionsMax: number, logForma
       set("host", "req.fhdr(host)"),
       set("uri", "pathq"),
       set("name", field("name")),
+      set("stack", field("stack")),
       set("counted", "var(txn.service)"),
       trackRequest(),
     ],

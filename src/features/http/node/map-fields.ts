@@ -61,6 +61,8 @@ export const routeFields = [
   "sleep",
   "ignores",
   "agents",
+  // It is only written to the access log.
+  "stack",
 ] as const;
 export type RouteField = (typeof routeFields)[number];
 

@@ -43,6 +43,8 @@ export function planMaps(
   const routes = new Map<string, string>();
   for (const host of table.hosts.values()) {
     hosts.set(host.name, planSite(host, table));
+    // The label of a stack can have any text, which must not become a field or a command.
+    const stack = /^[\w.-]{1,63}$/.test(host.stack ?? "") ? host.stack : null;
     for (const { path, target, standby } of host.routes) {
       const add = (prefix: string, one: RouteTarget) => {
         const value =
@@ -50,7 +52,10 @@ export function planMaps(
             ? planServiceRoute(one, path, table, index, findTasks)
             : planOwnRoute(one, settings);
         if (value === null) return;
-        routes.set(`${prefix}${host.name}${path}/`, formatRoute({ ...value, path: path || "/" }));
+        routes.set(
+          `${prefix}${host.name}${path}/`,
+          formatRoute({ ...value, path: path || "/", stack }),
+        );
       };
       for (const one of standby === undefined ? [] : [target, standby]) {
         if (one.kind === "service") add(`${handoverRoutePrefix}${one.serviceId}/`, one);
@@ -60,7 +65,8 @@ export function planMaps(
       add("", standby !== undefined && !hasTasks(target) && hasTasks(standby) ? standby : target);
     }
     const login = planLoginRoute(host, table);
-    if (login !== null) routes.set(`${loginRoutePrefix}${host.name}/`, formatRoute(login));
+    if (login !== null)
+      routes.set(`${loginRoutePrefix}${host.name}/`, formatRoute({ ...login, stack }));
   }
   const texts = new Map<string, string>();
   for (const service of services.values()) {

@@ -31,6 +31,7 @@ export interface TcpOptions {
 /** The fields are those of a request's line. */
 const logFormat = `{${[
   '"service":"%[var(txn.name),json(utf8s)]","client":"%[var(txn.client)]"',
+  '"stack":"%[var(txn.stack),json(utf8s)]"',
   '"host":"%[var(txn.host),json(utf8s)]","uri":"-","method":"-","protocol":"TCP"',
   '"status":0,"bytes":%B,"ms":%Tt,"task":"%s","state":"%ts"',
 ].join(",")}}`;
@@ -114,6 +115,7 @@ function chooseTasks(): string[] {
   return [
     set("client", "src"),
     set("name", field("name")),
+    set("stack", field("stack")),
     set("counted", field("service")),
     set("prefix", field("path")),
     set("hex", "var(txn.client),hex"),

@@ -5,7 +5,12 @@ import { readJsonFileLog } from "../../../../engine/adapters/containers/logs/jso
 import type { ContainerLogLine } from "../../../../engine/containers/logs.ts";
 import { parseTimestampNs } from "../../../../engine/rfc3339.ts";
 import { errorMessage } from "../../../../lib/errors.ts";
-import { type NodeLogQuery, type NodeLogRecord, readNodeLogQuery } from "../../model/access-log.ts";
+import {
+  compileLogScope,
+  type NodeLogQuery,
+  type NodeLogRecord,
+  readNodeLogQuery,
+} from "../../model/access-log.ts";
 import { compileLogFilters } from "../../model/log-filter.ts";
 import type { AccessLogEntry } from "../../model/proxy.ts";
 import { applyHopToLog } from "../hop.ts";
@@ -46,16 +51,16 @@ export async function* serveAccessLog(
 
 type Selector = (line: ContainerLogLine) => NodeLogRecord | null;
 
-function createSelector({ isProxy, services, filters = {} }: NodeLogQuery): Selector {
+function createSelector({ isProxy, filters = {}, ...scope }: NodeLogQuery): Selector {
   const matches = compileLogFilters(filters);
-  const names = services === null ? null : new Set(services);
+  const isInScope = compileLogScope(scope);
   return ({ stream, time: Time, line }) => {
     const text = decoder.decode(line).trimEnd();
     // HAProxy also writes some of its own messages to stdout.
     const isRequest = stream === "stdout" && text.startsWith("{");
     if (isProxy) return isRequest ? null : { Time, Message: text };
     const Request = isRequest ? parseEntry(text) : null;
-    if (Request === null || names?.has(Request.service) === false) return null;
+    if (Request === null || !isInScope(Request)) return null;
     return matches(Request) ? { Time, Request } : null;
   };
 }
@@ -66,8 +71,10 @@ export function parseEntry(text: string): AccessLogEntry | null {
     const {
       hop,
       id: _,
-      ...entry
+      stack,
+      ...fields
     } = JSON.parse(text) as AccessLogEntry & { hop?: string; id?: string };
+    const entry = stack && stack !== "-" ? { ...fields, stack } : fields;
     // The lines of earlier releases are complete.
     return hop === undefined ? entry : applyHopToLog(entry, hop);
   } catch {

@@ -59,6 +59,7 @@ export function findRoute(): string[] {
     set("route", lookUp, has("fallback")),
     set("kind", field("kind")),
     set("name", field("name")),
+    set("stack", field("stack")),
     set("service", field("service")),
     set("prefix", field("path")),
     set("rules", "bool(1)", has("route"), routeHas("rules")),

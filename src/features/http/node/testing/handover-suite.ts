@@ -29,6 +29,8 @@ export function testHandovers(program: string): void {
     await proxy.addTask("new", "new");
     await proxy.apply();
     expect(await proxy.get("a.test")).toMatchObject({ status: 200, body: "new" });
+    const readLog = () => proxy.readLog().map(({ service, stack }) => `${service} ${stack}`);
+    await expect.poll(readLog).toEqual(["old shop", "new shop"]);
   });
 
   test("no request fails at the moment at which the route changes", async () => {
