@@ -21,6 +21,16 @@ export interface Answer {
 
 const requestTimeoutMs = 20_000;
 
+export const testApp: string = join(checkout, "dist/cluster-tests/http/app.js");
+
+/** Returns the paths that `testApp` needs. `docker service update` would sort them, and replace the tasks. */
+export function listAppPaths(): readonly string[] {
+  const paths = ["/lib", "/lib64", dirname(dirname(process.execPath)), checkout];
+  return [...new Set([...paths, realpathSync(join(checkout, "node_modules"))])]
+    .filter((path) => existsSync(path))
+    .sort();
+}
+
 export class HttpSites {
   readonly services: Services;
   /** The addresses of all nodes. `create` sets them. */
@@ -38,20 +48,17 @@ export class HttpSites {
 
   /** Runs the test application with the route `NAME.test`, and waits until every node serves it. */
   async create(name: string, ...flags: string[]): Promise<void> {
-    const paths = ["/lib", "/lib64", dirname(dirname(process.execPath)), checkout];
-    const mounts = [...new Set([...paths, realpathSync(join(checkout, "node_modules"))])]
-      .filter((path) => existsSync(path))
-      // `docker service update` sorts the mounts, which would replace the tasks.
-      .sort()
-      .flatMap((path) => ["--mount", `type=bind,src=${path},dst=${path},readonly`]);
+    const mounts = listAppPaths().flatMap((path) => [
+      "--mount",
+      `type=bind,src=${path},dst=${path},readonly`,
+    ]);
     const route = ["--label", `shoal.http=${name}.test:8000`];
     const stop = ["--stop-signal", "TERM"];
-    const app = join(checkout, "dist/cluster-tests/http/app.js");
     await this.services.create(
       name,
       [...mounts, ...route, ...stop, ...flags],
       process.execPath,
-      app,
+      testApp,
     );
     this.addresses = [...(await this.services.swarm.addresses()).values()];
     this.ca ||= await until("the swarm's CA", () => this.shoal("http", "ca"));
