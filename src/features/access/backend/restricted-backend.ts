@@ -17,6 +17,7 @@ import { mapInSteps } from "../../../lib/steps.ts";
 import { runInSlices } from "../../../lib/time-slices.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
+import { keepDefaultOrder } from "../../../model/default-order.ts";
 import { isClusterNetwork } from "../../../model/endpoint.ts";
 import type { NetworkSpec } from "../../../model/network.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
@@ -207,7 +208,8 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
     create: async (spec) => redactErrors(scope, services.create(admitNewService(scope, spec))),
     async update(reference, version, requested, options) {
       const before = find(reference);
-      const spec = requested && prepareServiceSpec(user, view(), before, requested);
+      const kept = requested && keepDefaultOrder(requested, before.spec);
+      const spec = kept && prepareServiceSpec(user, view(), before, kept);
       const resulting = options.rollback ? before.previousSpec : spec;
       if (resulting !== null) checkService(user, view(), before, resulting);
       const update = services.update(before.id, version, spec, {
