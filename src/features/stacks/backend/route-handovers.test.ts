@@ -4,7 +4,7 @@ import { startLeader } from "../../../manager/testing/route-leader.ts";
 import { httpHostController } from "../../http/control/hosts.ts";
 import { resolveRoutes } from "../../http/control/routes.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
-import { defineStack, noOptions } from "./testing/stack-fixture.ts";
+import { defineStack, noOptions, planOptions } from "./testing/stack-fixture.ts";
 
 const service = (name: string, image = "app", route = "a.test:80") =>
   `  ${name}: {image: ${image}, deploy: {replicas: 2, labels: {shoal.http: "${route}"}}}\n`;
@@ -33,6 +33,9 @@ async function start(text = file(service("backend")), path = "") {
 
 test("the old service has the route until all tasks of the new one are ready", async () => {
   const { swarm, served, listNames } = await start();
+  const renamed = defineStack(file(service("api")), true);
+  const plan = await swarm.backend.stacks.plan(renamed, { ...planOptions, isAtomic: true });
+  expect(JSON.stringify(plan)).toContain("takes the route a.test over from service st_backend");
   await swarm.deployAtomically(file(service("api")), true);
   expect(served).toEqual(["st_backend 2", "st_api 2"]);
   expect([listNames(), await swarm.outcomes()]).toEqual([["st_api"], ["deployed", "deployed"]]);

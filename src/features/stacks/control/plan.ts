@@ -3,7 +3,6 @@
 import type { StackDefinition } from "../../../backend/stacks.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Steps } from "../../../lib/steps.ts";
-import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
 import type { Service, ServiceSpec } from "../../../model/service.ts";
 import { isEquivalentSpec, normalizeSpec } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
@@ -13,7 +12,6 @@ import type {
   FieldChangeJson,
   ObjectPlanJson,
   PlanJson,
-  PlanWarningJson,
   ServicePlanJson,
 } from "../model/stack-plan.ts";
 import { planAtomicDeployment } from "./atomic/begin.ts";
@@ -24,6 +22,7 @@ import {
   visibleRows,
 } from "./deployment-steps.ts";
 import { withoutImpliedChange } from "./implied-labels.ts";
+import { prepareRouteNotes } from "./plan-notes.ts";
 import { listWrittenServices, predictTasks, type WrittenService } from "./prediction.ts";
 import { type RehearsedStep, rehearseSteps, ScratchStore } from "./rehearsal.ts";
 import { archiveSpec } from "./service-revisions.ts";
@@ -66,8 +65,11 @@ export function* computePlan(
   };
   const warnings = yield* findWarnings(deployment, context);
   const services: ServicePlanJson[] = [];
+  const listNotes = prepareRouteNotes(view, changed, context.isAtomic === true);
   for (const one of changed) {
-    const service = describeService(one, deployment, warnings, context);
+    const described = describeService(one, deployment, warnings, context);
+    const notes = one.after === null ? [] : listNotes(one.after);
+    const service = { ...described, Warnings: [...described.Warnings, ...notes] };
     services.push(definition ? withoutImpliedChange(service, view, definition) : service);
     yield;
   }
@@ -138,19 +140,8 @@ function describeService(
         : context.listChanges(before && comparable(view, before), comparable(written, after)),
     Tasks,
     Unschedulable: unschedulable.get(name) ?? [],
-    Warnings: [
-      ...lostData,
-      ...(byService.get(name) ?? []),
-      ...(after === null ? [] : describeDefaultOrder(view, after)),
-    ],
+    Warnings: [...lostData, ...(byService.get(name) ?? [])],
   };
-}
-
-function describeDefaultOrder(view: View, after: Service): PlanWarningJson[] {
-  if (after.spec.update?.isDefaultOrder !== true || !hasOutdatedTasks(view, after)) return [];
-  const Message =
-    "each new task starts before the old one stops, if a node has room for it, because the service has a route and writes no volume; to prevent that, set deploy.update_config.order to stop-first";
-  return [{ Kind: "other", Message, IsRoutine: true }];
 }
 
 function describeObject(view: View, { step, id, action }: RehearsedStep): ObjectPlanJson[] {
