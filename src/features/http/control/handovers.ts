@@ -11,16 +11,14 @@ import { isReadyTask } from "./serving-tasks.ts";
 
 /** Returns the IDs of the services that the stack's deployment will remove, unless it fails. */
 function listRemovals(view: View, stack: string): readonly string[] {
-  for (const revision of view.table("stackRevisions").by("active", "yes")) {
-    if (revision.stack === stack) return revision.rollout?.removals ?? [];
-  }
-  return [];
+  const [deployment] = view.table("deployments").by("open", `stack/${stack}`);
+  return deployment?.failure === null ? (deployment.atomic?.removals ?? []) : [];
 }
 
 /** Returns the stack whose result of `listRemovals` the change may alter. */
 function findDeployedStack({ table, before, after }: Change): string | undefined {
-  if (table !== "stackRevisions") return undefined;
-  return [before, after].find((row) => row?.rollout?.removals.length)?.stack;
+  if (table !== "deployments") return undefined;
+  return [before, after].find((row) => row?.atomic?.removals.length)?.subject.id;
 }
 
 /** Returns the services whose routes the change may hand over, or take back. */

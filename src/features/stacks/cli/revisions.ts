@@ -183,7 +183,12 @@ async function waitForRollback(
 ): Promise<void> {
   if (wait === null) return;
   const names = Steps.flatMap(({ Kind, Name }) => (Kind === "service" ? Name : []));
-  await wait(cli, name, { kind: "rollback", revision, names, follows: IsRecorded ? revision : null });
+  await wait(cli, name, {
+    kind: "rollback",
+    revision,
+    names,
+    follows: IsRecorded ? revision : null,
+  });
   await requireWorkingRoutes(cli, name, revision);
 }
 

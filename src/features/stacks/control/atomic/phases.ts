@@ -113,8 +113,10 @@ function findStepsDeadline({ deployment, services }: AtomicContext): InstantMs {
   const timeouts = services
     .filter(({ spec }) => isJob(spec) || readLabel(shoalLabels.preStart, spec.labels) !== null)
     .map(({ spec }) => readLabel(shoalLabels.timeout, spec.labels) ?? defaultStepsTimeoutMs);
+  // A run starts when its wait for an earlier one ends.
+  const starts = services.flatMap(({ job }) => (job?.scheduledAt ? [] : (job?.startedAt ?? [])));
   return after(
-    getPhase(deployment).startedAt,
+    starts.reduce(laterInstant, getPhase(deployment).startedAt),
     timeouts.reduce((sum, ms) => sum + ms, progressDeadlineMs),
   );
 }

@@ -12,11 +12,15 @@ import {
 } from "../../../../manager/common/dependencies.ts";
 import { isDirty } from "../../../../manager/common/dirty.ts";
 import { progressDeadlineMs, unplaceableMsMax } from "../../../../manager/common/limits.ts";
-import { isAwaitedJob } from "../../../../manager/common/migrations.ts";
+import { describeRunFailure, findRunWaitReason } from "../../../../manager/common/migrations.ts";
 import { groupBySlot, isLive } from "../../../../manager/common/slots.ts";
-import { hasFailedByExit, hasSucceeded } from "../../../../manager/common/task-outcome.ts";
+import {
+  findStartFailure,
+  hasFailedByExit,
+  hasSucceeded,
+} from "../../../../manager/common/task-outcome.ts";
 import { hasOutdatedTasks } from "../../../../manager/control/rollback-target.ts";
-import { runEndedAt } from "../../../../manager/orchestrator/jobs.ts";
+import { isRetriedWithoutLimit, runEndedAt } from "../../../../manager/orchestrator/jobs.ts";
 import { endedAt, isFinished } from "../../../../manager/orchestrator/restart.ts";
 import { isJob, type Service, type UpdateStatus } from "../../../../model/service.ts";
 import { isAsleep } from "../../../../model/sleep.ts";
@@ -66,7 +70,7 @@ export function* judgeService(context: JudgeContext, service: Service): Steps<Ve
   const { release, updateStatus: status, job } = service;
   const stop = findStop(context, service);
   if (stop !== null) return stop;
-  if (release != null) return { state: "waiting" };
+  if (release != null || findRunWaitReason(service) !== null) return { state: "waiting" };
   if (job?.scheduledAt !== undefined || job?.restoredAt !== undefined || isAsleep(service)) {
     return { state: "deployed" };
   }
@@ -146,13 +150,9 @@ function* judgeUpdate(
 function judgeJob(context: JudgeContext, service: Service, tasks: readonly Task[]): Verdict {
   const { view } = context;
   if (hasCompleted(service, view)) return { state: "deployed" };
-  const clause = "the job has failed";
-  // A global job has no tasks until the orchestrator has seen it.
-  if (tasks.length > 0 && runEndedAt(service, view) !== null) return { state: "failed", clause };
-  // The restart policy of another job could repeat it for ever.
-  const isBounded =
-    (service.spec.task.restart?.maxAttempts ?? 0) > 0 || isAwaitedJob(view, service);
-  if (!isBounded && tasks.some(hasFailedByExit)) return { state: "crashing", clause };
+  const clause = describeRunFailure(service) ?? "the job has failed";
+  if (runEndedAt(service, view) !== null) return { state: "failed", clause };
+  if (tasks.some(isRetriedWithoutLimit)) return { state: "crashing", clause };
   const stuck = findBlockedTask(context, tasks) ?? findLateTask(context, service, tasks);
   return stuck ?? { state: "starting" };
 }
@@ -253,7 +253,12 @@ function findLateTask(
   service: Service,
   tasks: readonly Task[],
 ): Trouble | null {
-  const { view } = context;
+  const { view, now } = context;
+  for (const task of tasks) {
+    const failure = findStartFailure(task, now);
+    if (failure === null || failure.dueAt > now) continue;
+    return { state: "failed", clause: `task ${task.id} is not ready: ${failure.cause}` };
+  }
   const late = tasks.find(
     (task) =>
       isLive(task) &&

@@ -3,7 +3,7 @@
 import type { InstantMs } from "../../../../lib/clock.ts";
 import type { Steps } from "../../../../lib/steps.ts";
 import { withOneOffTasks } from "../../../../manager/common/all-tasks.ts";
-import { isSameVersion } from "../../../../manager/control/next-release.ts";
+import { isSameVersion } from "../../../../manager/control/rollback-target.ts";
 import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { findCheckJob } from "../../../../model/canary.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
