@@ -212,7 +212,9 @@ export class Episode {
     }
     // A recovered swarm may have forgotten which messages it has sent.
     if (verb.isFinal) return;
-    operator.requests.check(await operator.look());
+    const after = await operator.look();
+    operator.requests.check(after);
+    await operator.deployments.check(operator, after);
     operator.alerts.check(operator.site.inbox);
     operator.runs.check();
   }

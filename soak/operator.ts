@@ -6,7 +6,9 @@ import { StackBook } from "./book.ts";
 import { EditBook } from "./compose/book.ts";
 import type { Theme } from "./edits.ts";
 import { AlertJudge } from "./judges/alerts.ts";
+import { readHistory } from "./judges/atomic.ts";
 import { listChanges, type TracedChange } from "./judges/changes.ts";
+import { checkWait, DeploymentJudge } from "./judges/deployments.ts";
 import { HealingJudge } from "./judges/healing.ts";
 import { RequestJudge } from "./judges/requests.ts";
 import { RunJudge } from "./judges/runs.ts";
@@ -51,6 +53,7 @@ export class Operator {
   readonly requests: RequestJudge = new RequestJudge();
   readonly alerts: AlertJudge;
   readonly runs: RunJudge;
+  readonly deployments: DeploymentJudge = new DeploymentJudge();
   readonly healing: HealingJudge = new HealingJudge();
   /** The active fault of each sick node. */
   readonly faults: Map<string, Fault> = new Map();
@@ -132,7 +135,11 @@ export class Operator {
       this.alerts.noteAbort(words.at(-1) ?? "", this.site.now());
     const timeoutMs = options.timeoutMs ?? limitMs;
     const call = { user, node, words, input, directory, env, timeoutMs, wantsPreamble };
+    const stack =
+      /^shoal stack (deploy|rollback|abort) .*--(wait|timeout)/.test(line) && words.at(-1);
+    const earlier = stack && !this.isDisturbed ? await readHistory(this, stack) : null;
     const outcome = await this.site.run(call);
+    if (stack && earlier) checkWait(earlier, (await readHistory(this, stack)) ?? [], outcome);
     if (outcome.code !== 0) this.note(`# exit ${outcome.code}: ${lastLine(outcome)}`);
     if (this.site.isEarlierBuild && /unknown (command|flag)/.test(outcome.err)) {
       throw new StepSkipped();

@@ -24,6 +24,8 @@ export const promises = {
   "failing-updates": "An update whose new tasks fail a route's requests gets its failure action.",
   atomic:
     "After a failed atomic deployment, every service runs the last good revision and can heal.",
+  results:
+    "The result of a deployment never changes, and the wait, the history, `shoal service explain`, the alerts and the dashboard agree on it.",
   healing: "What holds back a new version never keeps lost tasks of the old one from returning.",
   "unchanged-source": "Unchanged source replaces no task.",
   "failed-builds": "A failed build changes nothing.",

@@ -23,7 +23,7 @@ export const alertCalmMs = 4_000;
 /** A message can arrive this long after its trouble was last seen. */
 const memoryMs = 180_000;
 const culpritPattern =
-  /(?:the release of service|failure of job|in all services; service) ([\w-]+)/;
+  /(?:the release of service|failure of job|(?:in all services|not undone); service) ([\w-]+)/;
 
 /** The kinds of trouble with its own subject that justify each rule. A fault justifies any. */
 const justifications: Readonly<Record<string, readonly string[]>> = {
@@ -123,7 +123,7 @@ export class AlertJudge {
     // A service is also rolled back if what it waits for fails, or with its whole stack.
     const [, culprit] = culpritPattern.exec(entry.Cause ?? "") ?? [];
     // An aborted canary fails an atomic deployment, and the alert tells of the other services.
-    const isUndone = /undone in all services/.test(entry.Cause ?? "");
+    const isUndone = /^revision \d+ was (not )?undone/.test(entry.Cause ?? "");
     const kinds = [...(justifications[Rule] ?? []), ...(isUndone ? ["aborted"] : [])];
     const times = kinds.flatMap((kind) =>
       [Subject.Name, culprit].map((name) => this.#seenAt.get(`${kind} ${name}`)),

@@ -1,7 +1,7 @@
 /** Describes what a rollback does not undo. */
 
 import { hasReleaseSteps } from "../../../manager/common/passed-steps.ts";
-import { findRunningStep } from "../../../manager/common/update-hold.ts";
+import { findRunningMigration } from "../../../manager/common/migrations.ts";
 import { isJob } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { type DeploymentStep, findStackService } from "../control/deployment-steps.ts";
@@ -29,11 +29,13 @@ export function describeKeptData(
   };
 }
 
-/** A rollback lets a step finish, so a user who is about to restore data must know of it. */
+/** A rollback lets a migration finish, so a user who is about to restore data must know of it. */
 export function warnAboutRunningSteps(view: View, stack: string): string[] {
-  return [...view.table("services").by("stack", stack)].flatMap(({ id, spec: { name } }) => {
-    const step = findRunningStep(view, id);
-    if (step === undefined) return [];
-    return `release step ${step.id} of service ${name} keeps running; "shoal service abort ${name}" stops it`;
+  return [...view.table("services").by("stack", stack)].flatMap((service) => {
+    const { name } = service.spec;
+    const task = findRunningMigration(view, service);
+    if (task === undefined) return [];
+    const subject = task.oneOff ? `release step ${task.id} of service` : `task ${task.id} of job`;
+    return `${subject} ${name} keeps running; "shoal service abort ${name}" stops it`;
   });
 }

@@ -163,3 +163,36 @@ test("a wait outlasts a broken connection, and then says that the deployment con
     /ECONNRESET; the outcome is unknown.*stack history st/,
   );
 });
+
+test("the second of two deployments waits for the migration, and each is told about the other", async () => {
+  const { stack, deploy } = await open();
+  const withJob = (image: string) => `services:
+  web: {image: '${image}', depends_on: {migrate: {condition: service_completed_successfully}}}
+  migrate: {image: '${image}', deploy: {mode: replicated-job, restart_policy: {condition: none}}}`;
+  await stack.deployAtomically(withJob("app:1"));
+  const first = deploy(withJob("slow:2"), "--atomic", "--wait", "--message", "first");
+  await expect.poll(() => stack.runs, { timeout: 10_000 }).toContain("st_migrate slow:2");
+  const second = await deploy(withJob("app:3"), "--atomic", "--message", "second");
+  expect(second.err).toContain(
+    "revision 2 by root is still being deployed; this deployment replaces it, but first waits for the migration of st_migrate to end",
+  );
+  expect(await first).toMatchObject({
+    code: 1,
+    err: expect.stringContaining("has replaced it: revision 3 by root (second)"),
+  });
+  await stack.cluster.clock.advance(700_000);
+  expect(await stack.outcomes()).toEqual(["deployed", "superseded", "deployed"]);
+  expect(stack.events).not.toContain("stop st_migrate slow:2");
+});
+
+test("a deployment that has succeeded names an unchanged service that has failed", async () => {
+  const { stack, deploy } = await open();
+  const withWeb = (image: string) => `services:
+  web: {image: '${image}'}
+  db: {image: 'db:1', deploy: {restart_policy: {condition: none}}}`;
+  await stack.deploy(withWeb("app:1"));
+  await stack.kill("st_db");
+  const { code, err } = await deploy(withWeb("app:2"), "--wait");
+  expect([code, await stack.outcomes()]).toEqual([1, ["deployed", "deployed"]]);
+  expect(err).toContain("revision 2 is deployed, but has not changed st_db: 0 of 1 running");
+});

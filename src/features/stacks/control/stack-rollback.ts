@@ -3,7 +3,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
-import { isOnTrial } from "../../../manager/control/rollback-target.ts";
+import { isOnTrial, lacksRollbackTarget } from "../../../manager/control/rollback-target.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
 import type { Service } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
@@ -103,7 +103,13 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   // No revision has succeeded, and the first one created the stack. Parts of it may still run,
   // unless it was atomic.
   const earlier = revisions.slice(0, -1).filter((one) => !readDeployment(view, one, now).atomic);
-  const ended = earlier.findLast((revision) => getOutcome(revision) !== "superseded") ?? earlier[0];
+  const hasStarted = ({ name }: ArchivedSpec) => {
+    const service = findStackService(view, stack, name);
+    return service === undefined || !lacksRollbackTarget(view, service);
+  };
+  const ended =
+    earlier.findLast((revision) => getOutcome(revision) !== "superseded") ??
+    (earlier[0]?.services?.every(hasStarted) ? earlier[0] : undefined);
   const partialSteps = ended && undoRevisions(view, stack, revisions, ended, now);
   if (partialSteps) return { target: null, steps: partialSteps, warnings: [], isPartial: true };
   const canarySteps = [...view.table("services").by("stack", stack)].flatMap((service) => {

@@ -1,0 +1,272 @@
+/** The record of a deployment and its readers, with the real controllers. */
+
+import { describe, expect, test } from "vitest";
+import { present } from "../../../lib/assert.ts";
+import { runToCompletion } from "../../../lib/steps.ts";
+import { testDescription } from "../../../manager/testing/rows.ts";
+import { currentLevel, featureLevels } from "../../../model/feature-level.ts";
+import { updateRow } from "../../../store/actions.ts";
+import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
+import { describeTrouble, Findings } from "../../alerts/detection/trouble.ts";
+import { ReleaseFixture } from "./testing/release-fixture.ts";
+import { defineStack, noOptions } from "./testing/stack-fixture.ts";
+
+const minuteMs = 60_000;
+const web = (image: string, rest = "") => `services:\n  web: {image: '${image}'${rest}}\n`;
+
+class Fixture extends ReleaseFixture {
+  /** Begins a deployment that is not atomic, and does not let time pass. */
+  beginPlainly(text: string) {
+    return this.backend.stacks.deploy(defineStack(text), noOptions);
+  }
+
+  pass(ms: number): Promise<void> {
+    return this.cluster.clock.advance(ms);
+  }
+
+  async latest() {
+    return present((await this.backend.stacks.history("st")).at(-1), "a revision");
+  }
+
+  async explain(name: string) {
+    return [...(await this.backend.services.health(name)).values()][0]?.deployment;
+  }
+
+  /** Returns the subject and the cause of each alert that would be raised. */
+  alerts(): string[] {
+    const findings = new Findings(false);
+    const { store, clock } = this.cluster;
+    runToCompletion(findServiceTroubles(findings, store.view(), clock.now()));
+    const byKey = new Map(findings.troubles.map((trouble) => [trouble.key, trouble]));
+    return [...byKey.values()].map(
+      (one) => `${one.subject.kind} ${one.subject.name}: ${describeTrouble(one).cause}`,
+    );
+  }
+
+  setManagerLevel(featureLevel: number): void {
+    const description = testDescription({ hostname: "n1", featureLevel });
+    const manager = { raftId: "n1", address: "n1:2377" } as never;
+    this.cluster.setNode("n1", { role: "manager", manager, description });
+  }
+
+  countRows(): number {
+    return this.cluster.store.view().table("deployments").size;
+  }
+}
+
+describe("a result", () => {
+  test.each([true, false])("stays when a task crashes later (atomic: %s)", async (isAtomic) => {
+    const stack = new Fixture();
+    await (isAtomic ? stack.begin(web("app:1")) : stack.beginPlainly(web("app:1")));
+    await stack.pass(1_000);
+    expect(await stack.outcomes()).toEqual(["updating"]);
+    await stack.pass(19_000);
+    const { Deployment: record } = await stack.latest();
+    const task = present(stack.liveTasks()[0], "a task");
+    const now = stack.cluster.clock.now();
+    const status = { ...task.status, state: "failed", at: now, appliedAt: now } as const;
+    stack.cluster.proposer.commit([updateRow("tasks", task, { status })]);
+    for (const ms of [1_000, 5_000, 40_000]) {
+      await stack.pass(ms);
+      expect(await stack.latest()).toMatchObject({ Outcome: "deployed", Deployment: record });
+      expect(await stack.explain("st_web")).toMatchObject({ revision: 1, outcome: "deployed" });
+      expect(await stack.backend.stacks.serviceHistory("st_web")).toMatchObject([
+        { Outcome: "deployed" },
+      ]);
+    }
+  });
+
+  test("follows one watch of the new version, and has the times of the phases", async () => {
+    const stack = new Fixture();
+    await stack.deployAtomically(web("app:1"));
+    await stack.begin(web("app:2"));
+    await stack.pass(5_500);
+    const { Phases = [], Result } = (await stack.latest()).Deployment ?? {};
+    expect(Phases.map(({ Name }) => Name)).toEqual(["writing", "images", "steps", "update"]);
+    const watchedMs = Date.parse(Result?.EndedAt ?? "") - Date.parse(Phases[3]?.StartedAt ?? "");
+    expect([Result?.Outcome, Math.round(watchedMs / 1_000)]).toEqual(["deployed", 5]);
+  });
+
+  test("waits for a service that crashes at first, unless the deployment is atomic", async () => {
+    const stack = new Fixture();
+    await stack.deploy(web("crash:1"));
+    expect(await stack.latest()).toMatchObject({
+      Outcome: "failing",
+      Details: "service st_web: its tasks do not keep running: task: non-zero exit (3)",
+    });
+    stack.cluster.plan = { ...stack.cluster.plan, end: () => null };
+    await stack.pass(2 * minuteMs);
+    expect(await stack.latest()).toMatchObject({ Outcome: "deployed", Details: "" });
+  });
+
+  test("stays failed after a recovery, but the stack then returns to that revision", async () => {
+    const stack = new Fixture();
+    const { plan } = stack.cluster;
+    await stack.deploy(web("app:0"));
+    await stack.deploy(`${web("app:1")}  api: {image: 'crash:1'}`);
+    await stack.pass(11 * minuteMs);
+    expect(await stack.outcomes()).toEqual(["deployed", "failed"]);
+    stack.cluster.plan = {
+      ...plan,
+      end: (task) => (task.serviceName === "st_api" ? null : (plan.end?.(task) ?? null)),
+    };
+    await stack.pass(3 * minuteMs);
+    expect((await stack.latest()).Details).toMatch(/its services have recovered$/);
+    await stack.deployAtomically(`${web("crash:2")}  api: {image: 'crash:1'}`);
+    expect(await stack.outcomes()).toEqual(["deployed", "failed", "rolled back", "deployed"]);
+    expect([stack.images("st_web"), stack.images("st_api")]).toEqual([["app:1"], ["crash:1"]]);
+  });
+
+  test("is not written while a failure has paused the update", async () => {
+    const stack = new Fixture();
+    await stack.deploy(web("app:1"));
+    await stack.deploy(web("crash:2"));
+    expect((await stack.latest()).Deployment).toMatchObject({ Hold: "failure", Result: null });
+    stack.cluster.plan = { ...stack.cluster.plan, end: () => null };
+    await stack.backend.services.controlRollout("st_web", "resume");
+    await stack.pass(2 * minuteMs);
+    expect(await stack.outcomes()).toEqual(["deployed", "deployed"]);
+  });
+
+  test("of a deployment whose writes never end is incomplete", async () => {
+    const stack = new Fixture();
+    await stack.deploy(web("app:1"));
+    stack.linearize = () =>
+      stack.countRows() < 2 ? Promise.resolve() : new Promise<void>(() => {});
+    void stack.beginPlainly(web("app:2"));
+    await expect.poll(() => stack.countRows()).toBe(2);
+    stack.linearize = async () => {};
+    await stack.pass(2 * minuteMs);
+    expect((await stack.latest()).Deployment?.Result?.Outcome).toBe("incomplete");
+  });
+});
+
+test("the update of one service is a deployment with one member", async () => {
+  const stack = new Fixture();
+  await stack.deploy(web("app:1", ", deploy: {update_config: {failure_action: rollback}}"));
+  for (const image of ["app:2", "crash:3"]) {
+    await stack.update("st_web", (spec) => ({
+      ...spec,
+      task: { ...spec.task, container: { ...spec.task.container, image } },
+    }));
+  }
+  const history = await stack.backend.stacks.serviceHistory("st_web");
+  expect(history.map(({ Outcome }) => Outcome)).toEqual(["deployed", "deployed", "rolled back"]);
+  expect(await stack.explain("st_web")).toEqual({
+    stack: null,
+    revision: 3,
+    outcome: "rolled back",
+    failedService: "st_web",
+  });
+  expect([await stack.outcomes(), stack.countRows()]).toEqual([["deployed"], 3]);
+  await stack.backend.services.remove("st_web");
+  await stack.settle();
+  expect(stack.countRows()).toBe(0);
+});
+
+describe("a failed atomic deployment has one alert, which names", () => {
+  const others = `
+  web: {image: 'app:1', depends_on: {db: {condition: service_healthy}}, pre_start: [{command: [migrate]}]}
+  admin: {image: 'admin:1'}
+  front: {image: 'front:1'}`;
+
+  test("the database that has failed the first deployment", async () => {
+    const stack = new Fixture();
+    await stack.deployAtomically(`services:\n  db: {image: 'crash:1'}${others}`);
+    expect(stack.alerts()).toEqual([
+      expect.stringMatching(/^stack st: revision 1 was not undone; service st_db: .*exit \(3\)$/),
+    ]);
+  });
+
+  test.each([
+    ["a changed service", "  front: {image: 'crash:2'}", "st_front"],
+    [
+      "a new service that the rollback has removed",
+      "  front: {image: 'front:1'}\n  backend: {image: 'crash:1', environment: {A: backend}}",
+      "st_backend",
+    ],
+  ])("%s, and not the unchanged database", async (_, changed, name) => {
+    const stack = new Fixture();
+    const file = `services:\n  db: {image: 'db:1'}${others}`;
+    await stack.deployAtomically(file);
+    await stack.begin(file.replace("  front: {image: 'front:1'}", changed));
+    await stack.settle();
+    expect(stack.alerts()).toEqual([
+      expect.stringContaining(`stack st: revision 2 was undone in all services; service ${name}: `),
+    ]);
+    await stack.pass(2 * minuteMs);
+    expect(stack.alerts()).toEqual([]);
+  });
+});
+
+test("the summary of a revision lasts for 30 days", async () => {
+  const stack = new Fixture();
+  await stack.deployAtomically(web("app:0"));
+  await stack.deployAtomically(web("crash:1"));
+  for (let count = 0; count < 10; count++) await stack.deploy(web(`app:${count + 2}`));
+  expect((await stack.backend.stacks.history("st"))[1]).toMatchObject({
+    Revision: 2,
+    Outcome: "rolled back",
+    Details: expect.stringMatching(/^service st_web: .*; only its summary is stored$/),
+    Services: [{ Name: "st_web", Image: "crash:1" }],
+    IsSummary: true,
+  });
+  await expect(stack.backend.stacks.rollBack("st", 1, noOptions)).rejects.toThrow(
+    "its revisions are 4, 5,",
+  );
+  await stack.pass(31 * 24 * 60 * minuteMs);
+  await stack.deploy(web("app:12"));
+  expect((await stack.backend.stacks.history("st"))[0]?.Revision).toBe(4);
+});
+
+test("an abort does not return to a first revision whose steps never ran", async () => {
+  const stack = new Fixture();
+  const file = (image: string, step: string) => web(image, `, pre_start: [{command: [${step}]}]`);
+  await stack.deploy(file("app:1", "slow"));
+  await stack.deploy(file("app:2", "slow"));
+  await expect(stack.backend.stacks.abort("st", noOptions)).rejects.toThrow(
+    "the stack did not run before it",
+  );
+});
+
+describe("a swarm with a manager of an earlier release", () => {
+  const canary = ", deploy: {labels: {shoal.canary: '1'}}";
+  const step = (command: string) => `, pre_start: [{command: [${command}]}]`;
+
+  test.each([
+    ["a running step", web("app:2", step("slow")), true, "updating", "deployed"],
+    ["a failed step", web("app:2", step("broken")), true, "rolled back", "rolled back"],
+    ["a held canary", web("app:2", canary), true, "updating", "updating"],
+    ["a held canary", web("app:2", canary), false, "updating", "updating"],
+    ["a paused update", web("crash:2"), false, "paused", "paused"],
+    ["a finished update", web("app:2"), false, "deployed", "deployed"],
+  ])("records %s after its upgrade (%#)", async (name, file, isAtomic, before, after) => {
+    const stack = new Fixture();
+    stack.setManagerLevel(featureLevels.releases);
+    await stack.deployAtomically(web("app:1"));
+    await (isAtomic ? stack.deployAtomically(file) : stack.deploy(file));
+    const outcomes = await stack.outcomes();
+    expect([outcomes[1], stack.countRows()]).toEqual([before, 0]);
+    const listWorking = () =>
+      stack.liveTasks().flatMap(({ id, spec }) => (spec.container.image === "crash:2" ? [] : id));
+    const tasks = listWorking();
+
+    stack.setManagerLevel(currentLevel);
+    await stack.pass(10_000);
+    const history = await stack.backend.stacks.history("st");
+    expect(history.map(({ Outcome }) => Outcome)).toEqual(outcomes);
+    expect(history.every(({ Deployment }) => Deployment !== undefined)).toBe(true);
+    expect(listWorking()).toEqual(tasks);
+
+    await stack.pass(11 * minuteMs);
+    expect((await stack.outcomes())[1]).toBe(after);
+    if (name !== "a held canary") return;
+    expect((await stack.latest()).Deployment?.Hold).toBe("promotion");
+    await stack.backend.stacks.promote("st");
+    await stack.settle();
+    expect([await stack.outcomes(), stack.images("st_web")]).toEqual([
+      ["deployed", "deployed"],
+      ["app:2"],
+    ]);
+  });
+});
