@@ -45,6 +45,25 @@ test("the Docker CLI waits for a job, lists its progress, and reruns it", async 
   await services.containersGone("three");
 });
 
+test("a job that becomes awaited survives its health check, and its next run waits", async () => {
+  const job = ["--mode", "replicated-job", "--restart-condition", "none"];
+  const check = ["--health-cmd", "false", "--health-interval", "4s", "--health-retries", "1"];
+  await services.create("migrate", [...job, ...check], "sh", "-c", "echo START; sleep 7; echo END");
+  const log = async () =>
+    (await services.docker("service", "logs", "--raw", "--timestamps", "migrate"))
+      .split("\n")
+      .sort()
+      .flatMap((line) => line.match(/START|END/) ?? []);
+  await until("the start of the job", async () => ((await log()).length > 0 ? true : null));
+  await services.create("app", ["--label", "shoal.depends_on=migrate:completed"], "sleep", "600");
+  await services.docker("service", "update", "-d", "--no-resolve-image", "--force", "migrate");
+  const isDone = (rows: Look) => (completed(rows).length === 2 ? true : null);
+  await services.until("migrate", "two runs", isDone, 40_000);
+  expect(await log()).toEqual(["START", "END", "START", "END"]);
+  await services.remove("app");
+  await services.remove("migrate");
+}, 60_000);
+
 test("a global job skips a drained node until it is active", async () => {
   const [, drained = ""] = swarm.managers;
   await services.docker("node", "update", "--availability", "drain", drained);

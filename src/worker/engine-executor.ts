@@ -184,10 +184,10 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
         signal.throwIfAborted();
       }
     },
-    async wait(taskId, signal) {
+    async wait(taskId, signal, isSpared) {
       const id = taskContainerId(taskId);
       const { health, healthcheck } = await engine.waitUntilUnhealthy(id, signal);
-      if (health?.status !== "unhealthy") return await engine.wait(id, signal);
+      if (health?.status !== "unhealthy" || isSpared?.()) return await engine.wait(id, signal);
       // Clients compare the error of an ordinary health check with Docker's text.
       const probe = isHealthProbe(healthcheck?.test ?? []) ? (await engine.get(id)).health : null;
       const reason = probe?.results.findLast(({ exitCode }) => exitCode !== 0)?.output.trim();

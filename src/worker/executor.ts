@@ -105,10 +105,10 @@ export interface Executor {
     publishedPorts?: readonly number[],
   ): Promise<boolean>;
   /**
-   * Resolves when the container has exited. An unhealthy container is stopped. Rejects with
-   * "not-found" if there is no container.
+   * Resolves when the container has exited. An unhealthy container is stopped, unless `isSpared`
+   * returns true by then. Rejects with "not-found" if there is no container.
    */
-  wait(taskId: string, signal: AbortSignal): Promise<TaskExit>;
+  wait(taskId: string, signal: AbortSignal, isSpared?: () => boolean): Promise<TaskExit>;
   /** Tells whether a task that has just exited has filled the node's disk. It never rejects. */
   hasFilledDisk?(taskId: string): Promise<boolean>;
   /**

@@ -77,6 +77,8 @@ export class TaskRunner {
   /** Interrupts the wait between two steps. */
   #wake: (() => void) | null = null;
   #changeCount = 0;
+  /** The managers disable the health check of a job that becomes awaited while its container runs. */
+  readonly #isSpared = () => this.#task.spec.container.health?.test[0] === "NONE";
 
   /** `status` is the task's last status before the daemon restarted, or null for a new task. */
   constructor(options: RunnerOptions, task: AssignedTask, status: TaskStatus | null) {
@@ -235,7 +237,7 @@ export class TaskRunner {
         this.#report("starting", "starting", warning === undefined ? {} : { warning });
         if (!(await this.#runAbortable((signal) => this.#waitUntilUsable(signal)))) {
           return await this.#reportExit(
-            await this.#runAbortable((signal) => executor.wait(id, signal)),
+            await this.#runAbortable((signal) => executor.wait(id, signal, this.#isSpared)),
           );
         }
         const exit = await this.#waitUntilReady();
@@ -306,7 +308,7 @@ export class TaskRunner {
       return false;
     };
     const exit = probe && (await waitWithReadiness(executor, id, probe, onChange, signal));
-    return exit ?? (await executor.wait(id, signal));
+    return exit ?? (await executor.wait(id, signal, this.#isSpared));
   }
 
   #throwIfBlocked(step: "prepare" | "start"): void {

@@ -187,6 +187,7 @@ function isUnchangedForAssignedNode(before: Task | null, after: Task | null): bo
     before.nodeId === after.nodeId &&
     before.desired === after.desired &&
     before.hostnameSuffix === after.hostnameSuffix &&
+    (before.migration === undefined) === (after.migration === undefined) &&
     isSuspended(before) === isSuspended(after) &&
     isJsonEqual(before.attachments, after.attachments) &&
     isTerminal(before.status.state) === isTerminal(after.status.state) &&

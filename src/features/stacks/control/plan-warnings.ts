@@ -193,12 +193,3 @@ export function describeReleaseSteps(
   const Message = `${subject} first${cause}${downtime}`;
   return [{ Kind: "job", Message, ...(cause === "" && downtime === "" && { IsRoutine: true }) }];
 }
-
-export function describeJobRun(view: View, before: Service, after: Service): PlanWarningJson[] {
-  if (before.job?.iteration === after.job?.iteration) return [];
-  const isRunning = [...view.table("tasks").by("service", before.id)].some(
-    ({ status, desired }) => status.state === "running" && desired !== "shutdown",
-  );
-  const Message = "the job runs again, and any run that is in progress is stopped";
-  return [{ Kind: "job", Message, ...(!isRunning && { IsRoutine: true }) }];
-}
