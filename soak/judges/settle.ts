@@ -54,7 +54,7 @@ const patienceMs: Readonly<Record<string, number>> = {
 const actionsMax = 5;
 /** A service with no good version to return to waits for a deployment if a fault or a rollback ends its release. */
 const needsDeploymentPattern =
-  /no version has passed|outcome unknown|did not (start|finish) within|fits on no node|failure of revision/;
+  /no version has passed|outcome unknown|did not (start|finish) within|fits on no node|failure of revision|paused due to (failure of (job|the release)|a user's rollback)/;
 const dataLossPattern = /^shoal volume (promote|restore|forget|adopt)/;
 
 export async function healAll(operator: Operator): Promise<void> {
