@@ -1,7 +1,7 @@
 /** Describes what a rollback does not undo. */
 
-import { hasReleaseSteps } from "../../../manager/common/passed-steps.ts";
 import { findRunningMigration } from "../../../manager/common/migrations.ts";
+import { hasReleaseSteps } from "../../../manager/common/passed-steps.ts";
 import { isJob } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { type DeploymentStep, findStackService } from "../control/deployment-steps.ts";
