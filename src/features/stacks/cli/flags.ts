@@ -8,6 +8,7 @@ import { failure } from "../../../lib/errors.ts";
 import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { resolveModes } from "../files/deploy/deploy-plan.ts";
 import type { StackOptions } from "./deploy.ts";
+import { requireWorkingRoutes } from "./rollback-report.ts";
 import { type WaitGoal, waitForServices } from "./wait.ts";
 import { waitForDeployment } from "./wait-deployment.ts";
 import { WaitReport } from "./wait-report.ts";
@@ -162,6 +163,7 @@ export function parseWaitFlags(
       const end = await (follows
         ? waitForDeployment(wait, follows, goal)
         : waitForServices(wait, goal));
+      if (goal.kind === "rollback") await requireWorkingRoutes(cli, stack, goal.revision);
       report.say("end", `Stack ${stack} ${end}`);
     } finally {
       if (cli.signal.aborted && goal.kind === "deploy") {

@@ -29,11 +29,7 @@ import {
   waitFlags,
 } from "./flags.ts";
 import { sendReviewed } from "./review.ts";
-import {
-  describeChangedVariables,
-  fetchVariables,
-  requireWorkingRoutes,
-} from "./rollback-report.ts";
+import { describeChangedVariables, fetchVariables } from "./rollback-report.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
 
@@ -189,7 +185,6 @@ async function waitForRollback(
     names,
     follows: IsRecorded ? revision : null,
   });
-  await requireWorkingRoutes(cli, name, revision);
 }
 
 export const stackExport: CommandSpec = {

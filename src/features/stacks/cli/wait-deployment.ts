@@ -12,6 +12,7 @@ import { describeSnapshots, phaseTexts } from "../model/rollout-text.ts";
 import type { DeploymentRecordJson, RevisionJson, RolloutJson } from "../model/stack-plan.ts";
 import { createRolloutReader } from "./earlier-rollouts.ts";
 import type { ServiceProgress } from "./progress.ts";
+import { requireWorkingRoutes } from "./rollback-report.ts";
 import {
   fetchHistory,
   fetchStack,
@@ -211,7 +212,11 @@ async function followRestoration(wait: Wait, number: number): Promise<string> {
       await (next.Deployment
         ? waitForDeployment(wait, next.Revision, goal)
         : waitForServices(wait, goal));
-      return `the stack has returned to ${target}`;
+      const degradation = await requireWorkingRoutes(cli, stack, next.Revision).then(
+        () => "",
+        (error: unknown) => `; ${errorMessage(error)}`,
+      );
+      return `the stack has returned to ${target}${degradation}`;
     }
     if (cli.now() >= wait.deadline)
       throw failure("unavailable", `see "shoal stack history ${stack}"`);
