@@ -123,7 +123,7 @@ export class AlertJudge {
     // A service is also rolled back if what it waits for fails, or with its whole stack.
     const [, culprit] = culpritPattern.exec(entry.Cause ?? "") ?? [];
     // An aborted canary fails an atomic deployment, and the alert tells of the other services.
-    const isUndone = /^revision \d+ was (not )?undone/.test(entry.Cause ?? "");
+    const isUndone = /^revision \d+ of stack \S+ was (not )?undone/.test(entry.Cause ?? "");
     const kinds = [...(justifications[Rule] ?? []), ...(isUndone ? ["aborted"] : [])];
     const times = kinds.flatMap((kind) =>
       [Subject.Name, culprit].map((name) => this.#seenAt.get(`${kind} ${name}`)),

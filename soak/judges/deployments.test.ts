@@ -34,7 +34,11 @@ test.for<[FinalOutcome | null, FinalOutcome | null, boolean]>([
 
 const explained = { Stack: "shop", Revision: 1, Outcome: "deployed", FailedService: "" };
 const Subject = { Kind: "stack", ID: "", Name: "shop", Stack: "shop" } as const;
-const alert = { Subject, Cause: "revision 1 was not undone; it crashed", StartedAt: at };
+const alert = {
+  Subject,
+  Cause: "revision 1 of stack shop was not undone; it crashed",
+  StartedAt: at,
+};
 
 test.for<[string, FinalOutcome, (revisions: RevisionJson[]) => void]>([
   [

@@ -94,7 +94,8 @@ export function checkAlerts(
   entries: readonly Pick<ReceivedEntry, "Subject" | "Cause" | "StartedAt">[],
 ): void {
   for (const entry of entries.filter(({ Subject }) => Subject.Kind === "stack")) {
-    const [, number, not] = /^revision (\d+) was (not )?undone/.exec(entry.Cause) ?? [];
+    const [, number, not] =
+      /^revision (\d+) of stack \S+ was (not )?undone/.exec(entry.Cause) ?? [];
     const revision = history.find(({ Revision }) => Revision === Number(number));
     const result = entry.Subject.Name === stack ? revision?.Deployment?.Result : null;
     if (result == null || Date.parse(result.EndedAt) > Date.parse(entry.StartedAt)) continue;

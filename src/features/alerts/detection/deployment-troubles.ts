@@ -115,7 +115,7 @@ export class DeploymentTroubles {
     const logs = culprit && fillName(alertRules.SwarmUpdateRolledBack.advice, culprit.spec.name);
     return {
       summary: `The deployment of stack ${stack} has failed${serviceName ? ` in service ${serviceName}` : ""}${isUndone ? " and was rolled back" : ""}`,
-      cause: `revision ${number} ${state}; ${subject}${scrub(message.slice(subject.length) + detail, values, this.#view)}`,
+      cause: `revision ${number} of stack ${stack} ${state}; ${subject}${scrub(message.slice(subject.length) + detail, values, this.#view)}`,
       advice: `Correct the cause, and deploy the stack again. ${logs ?? history}`,
     };
   }

@@ -12,7 +12,7 @@ import { isReadyTask } from "./serving-tasks.ts";
 /** Returns the IDs of the services that the stack's deployment will remove, unless it fails. */
 function listRemovals(view: View, stack: string): readonly string[] {
   const [deployment] = view.table("deployments").by("open", `stack/${stack}`);
-  return deployment?.failure === null ? (deployment.atomic?.removals ?? []) : [];
+  return deployment?.atomic?.removals ?? [];
 }
 
 /** Returns the stack whose result of `listRemovals` the change may alter. */

@@ -217,7 +217,11 @@ describe("a failed release", () => {
     await stack.deployAtomically(file("app:2", { web: "crash:2", labels: "shoal.canary: '1'" }));
     const { Task: task } = (await stack.backend.stacks.history("st"))[1]?.Rollout ?? {};
     expect(task?.Service).toBe("st_web");
-    expect(describeAlerts(stack).map(({ cause }) => cause)).toContain(
+    expect(
+      describeAlerts(stack)
+        .map(({ cause }) => cause)
+        .join("\n"),
+    ).toBe(
       `revision 2 of stack st was undone in all services; service st_web: canaries aborted: canary task ${task?.ID} has ended (failed) with exit code 3: task: non-zero exit (3)`,
     );
   });

@@ -174,7 +174,9 @@ describe("a failed atomic deployment has one alert, which names", () => {
     const stack = new Fixture();
     await stack.deployAtomically(`services:\n  db: {image: 'crash:1'}${others}`);
     expect(stack.alerts()).toEqual([
-      expect.stringMatching(/^stack st: revision 1 was not undone; service st_db: .*exit \(3\)$/),
+      expect.stringMatching(
+        /^stack st: revision 1 of stack st was not undone; service st_db: .*exit \(3\)$/,
+      ),
     ]);
   });
 
@@ -192,7 +194,9 @@ describe("a failed atomic deployment has one alert, which names", () => {
     await stack.begin(file.replace("  front: {image: 'front:1'}", changed));
     await stack.settle();
     expect(stack.alerts()).toEqual([
-      expect.stringContaining(`stack st: revision 2 was undone in all services; service ${name}: `),
+      expect.stringContaining(
+        `stack st: revision 2 of stack st was undone in all services; service ${name}: `,
+      ),
     ]);
     await stack.pass(2 * minuteMs);
     expect(stack.alerts()).toEqual([]);

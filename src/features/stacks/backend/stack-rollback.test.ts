@@ -414,7 +414,7 @@ test("a promotion applies to all canaries of the stack, or to none", async () =>
   await abort();
   expect(running()).toBe("v1 v1 | v1");
   await deploy("v3", canary, "v3", api("v3"));
-  expect(await promote()).toEqual({ Services: ["st_api", "st_web"] });
+  expect(await promote()).toEqual({ Services: ["st_api", "st_web"], Revision: 4 });
   expect(new Set(swarm.liveTasks().map(({ spec }) => spec.container.image))).toEqual(
     new Set(["v3:latest"]),
   );
