@@ -5,6 +5,7 @@
 import { expect, test } from "vitest";
 import { timedOutCode } from "../soak/site.ts";
 import { backupSecret, images } from "../soak/stack-file.ts";
+import { type RolloutPhase, toRollout } from "../src/features/stacks/model/rollout.ts";
 import type { RevisionJson } from "../src/features/stacks/model/stack-plan.ts";
 import { present } from "../src/lib/assert.ts";
 import type { TaskSpec } from "../src/model/task.ts";
@@ -112,6 +113,12 @@ function listRevisions({ view }: ScriptedSwarm) {
   return [...view.table("stackRevisions").all()].sort((a, b) => a.number - b.number);
 }
 
+/** Returns the phase of an atomic deployment as the API reports it. */
+function findPhase({ view }: ScriptedSwarm, number: number): RolloutPhase | undefined {
+  const deployment = view.table("deployments").get(`stack/shop/${number}`);
+  return deployment && toRollout(deployment)?.phase;
+}
+
 /** Returns true if the specs and the tasks of the application have this release. */
 function hasRelease(swarm: ScriptedSwarm, release: number): boolean {
   const specs = [...swarm.view.table("services").all()].map(({ spec }) => spec);
@@ -158,7 +165,7 @@ for (const [seed, { kind, fault, phase }] of cases.entries()) {
       const isInPhase = () => {
         const revisions = listRevisions(swarm);
         if (phase === "return") return revisions.length === revisionCount;
-        if (revisions[before]?.rollout?.phase !== phase) return false;
+        if (findPhase(swarm, before + 1) !== phase) return false;
         if (phase === "steps") return listSteps(swarm, "begin").includes(2);
         const isNew = swarm.tasks("shop_web").some(({ spec }) => releaseOf(spec) === 2);
         return phase !== "update" || isNew;
@@ -203,7 +210,7 @@ for (const [seed, { kind, fault, phase }] of cases.entries()) {
       const cause = causes[kind];
       if (fault === "loss of the step's node") expect(output).toContain("outcome unknown");
       else if (cause !== undefined) {
-        expect(listRevisions(swarm)[before]?.rollout?.phase).toBe("failed");
+        expect(findPhase(swarm, before + 1)).toBe("failed");
         if (fault !== "Ctrl-C") expect(output).toMatch(cause);
       }
       const unexplained = failures.filter(

@@ -9,7 +9,7 @@ import {
   recordRevisions,
   removeEmptyStackHistory,
 } from "../../features/stacks/control/service-revisions.ts";
-import type { Author } from "../../features/stacks/model/revision.ts";
+import type { Author } from "../../features/stacks/model/revision-source.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { commit } from "../../manager/control/commit.ts";

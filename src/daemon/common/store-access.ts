@@ -3,7 +3,7 @@
 import type { OnCommit } from "../../backend/access.ts";
 import type { UserSpec } from "../../features/access/model/user.ts";
 import type { Identity } from "../../features/login/model/identity.ts";
-import type { Author, RevisionSource } from "../../features/stacks/model/revision.ts";
+import type { Author, RevisionSource } from "../../features/stacks/model/revision-source.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";

@@ -106,16 +106,12 @@ export class DeploymentTroubles {
     ];
     const values = specs.flatMap((spec) => (spec ? listTaskValues(spec.task, this.#view) : []));
     const detail = error === undefined || message.includes(error) ? "" : `: ${error}`;
-    // The rollback may have removed the service, whose name the redaction would then not recognize.
-    const subject = message.startsWith(`service ${serviceName}: `)
-      ? `service ${serviceName}: `
-      : "";
     const state = isUndone ? "was undone in all services" : "was not undone";
     const history = `"shoal stack history ${stack}" shows the revisions.`;
     const logs = culprit && fillName(alertRules.SwarmUpdateRolledBack.advice, culprit.spec.name);
     return {
       summary: `The deployment of stack ${stack} has failed${serviceName ? ` in service ${serviceName}` : ""}${isUndone ? " and was rolled back" : ""}`,
-      cause: `revision ${number} of stack ${stack} ${state}; ${subject}${scrub(message.slice(subject.length) + detail, values, this.#view)}`,
+      cause: `revision ${number} of stack ${stack} ${state}; ${scrub(message + detail, values, this.#view, serviceName)}`,
       advice: `Correct the cause, and deploy the stack again. ${logs ?? history}`,
     };
   }

@@ -13,9 +13,16 @@ const valuesMax = 2_000;
 /** No object has a longer name. */
 const nameLengthMax = 255;
 
-export function scrub(text: string, values: readonly string[], view: View): string {
+/** `removedName` names an object that the text mentions, and that may have been removed since. */
+export function scrub(
+  text: string,
+  values: readonly string[],
+  view: View,
+  removedName?: string,
+): string {
+  const isKnown = (name: string) => name === removedName || isObjectName(name, view);
   const hide = (value: string, start: number, whole: string) =>
-    isInName(whole, start, value, view) ? value : hidden;
+    isInName(whole, start, value, isKnown) ? value : hidden;
   return values
     .slice(0, valuesMax)
     .filter((value) => value.length >= valueLengthMin)
@@ -28,7 +35,12 @@ export function scrub(text: string, values: readonly string[], view: View): stri
  * Returns true if the value at `start` only occurs in the name of an object. A value that is a whole
  * name can still be a password, so it counts as a name only after a word such as "service".
  */
-function isInName(text: string, start: number, value: string, view: View): boolean {
+function isInName(
+  text: string,
+  start: number,
+  value: string,
+  isKnown: (name: string) => boolean,
+): boolean {
   if (!/^[\w-]+$/.test(value)) return false;
   const end = start + value.length;
   const before = text.slice(Math.max(0, start - nameLengthMax), start);
@@ -36,7 +48,7 @@ function isInName(text: string, start: number, value: string, view: View): boole
   const suffix = text.slice(end, end + nameLengthMax).split(/[^\w-]/, 1)[0] ?? "";
   const name = prefix + value + suffix;
   const isIntroduced = /\b(service|stack|task|network|volume|secret|config) $/.test(before);
-  return (name !== value || isIntroduced) && isObjectName(name, view);
+  return (name !== value || isIntroduced) && isKnown(name);
 }
 
 function isObjectName(name: string, view: View): boolean {

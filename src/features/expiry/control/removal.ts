@@ -18,11 +18,6 @@ import { isLocalDriver } from "../../../model/volume-driver.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, Tables, View } from "../../../store/types.ts";
 import { getStack, listPatterns, ownsStack } from "../../access/model/user.ts";
-import {
-  listServiceRevisions,
-  removeServiceRevisions,
-  removeStackHistory,
-} from "../../stacks/control/service-revisions.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import {
@@ -170,14 +165,24 @@ function record(row: Removing, all: readonly Step[]): ActionGroup {
 
 /** The revisions go first, so that an atomic deployment in progress writes nothing more. */
 function listServiceSteps(view: View, { stack }: Removing): readonly Step[] {
-  const history = removeStackHistory(view, stack);
+  const removeDeployments = (subject: string) =>
+    [...view.table("deployments").by("subject", subject)].map((row) =>
+      removeRow("deployments", row),
+    );
+  const revisions = [...view.table("stackRevisions").by("stack", stack)];
+  const history = [
+    ...revisions.map((revision) => removeRow("stackRevisions", revision)),
+    ...removeDeployments(`stack/${stack}`),
+  ];
   const services = [...view.table("services").by("stack", stack)].slice(0, batchSize);
   return [
     ...(history.length > 0 ? [{ group: history }] : []),
     ...services.map((service): Step => {
+      const versions = [...view.table("serviceRevisions").by("service", service.id)];
       const group = [
         removeRow("services", service),
-        ...removeServiceRevisions(view, listServiceRevisions(view, service.id)),
+        ...versions.map((revision) => removeRow("serviceRevisions", revision)),
+        ...removeDeployments(`service/${service.id}`),
       ];
       return { group, outcome: { kind: "service", name: service.spec.name } };
     }),

@@ -14,11 +14,8 @@ import { alertRules, fillName, type RuleName } from "../../alerts/model/rules.ts
 import { toLine } from "../../alerts/model/text.ts";
 import { findStoredDeployment } from "../../stacks/control/deployment/records.ts";
 import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
-import type {
-  RevisionSource,
-  ServiceRevision,
-  StackRevision,
-} from "../../stacks/model/revision.ts";
+import type { ServiceRevision, StackRevision } from "../../stacks/model/revision.ts";
+import type { RevisionSource } from "../../stacks/model/revision-source.ts";
 import { isActivePhase } from "../../stacks/model/rollout.ts";
 import { hostnameOf } from "../../volumes/control/lookup.ts";
 import type { HistoryEvent } from "../model/batch.ts";

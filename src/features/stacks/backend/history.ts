@@ -19,14 +19,14 @@ import { adviseOnVolumes } from "../control/kept-state/first-start.ts";
 import { adviseOnStack } from "../control/left-behind.ts";
 import { judgeVersion, listServiceRevisions } from "../control/service-revisions.ts";
 import { listStackRevisions, wasEdited } from "../control/stack-revisions.ts";
-import { type Deployment, getOutcome, isAtomic } from "../model/deployment.ts";
 import {
-  type ArchivedSpec,
-  describeAuthor,
+  type Deployment,
+  getOutcome,
+  isAtomic,
   type RevisionOutcome,
-  type RevisionSource,
-  type StackRevision,
-} from "../model/revision.ts";
+} from "../model/deployment.ts";
+import type { ArchivedSpec, StackRevision } from "../model/revision.ts";
+import { describeAuthor, type RevisionSource } from "../model/revision-source.ts";
 import { toRollout } from "../model/rollout.ts";
 import type { DeploymentRecordJson, RevisionJson, RolloutJson } from "../model/stack-plan.ts";
 

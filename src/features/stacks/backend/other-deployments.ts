@@ -8,7 +8,7 @@ import { judgeMembers, toJudgeContext } from "../control/deployment/members.ts";
 import { readDeployment } from "../control/deployment/records.ts";
 import { listStackRevisions } from "../control/stack-revisions.ts";
 import { isAtomic, isWriting } from "../model/deployment.ts";
-import { describeAuthor } from "../model/revision.ts";
+import { describeAuthor } from "../model/revision-source.ts";
 
 export function warnAboutOtherDeployment(view: View, stack: string, now: InstantMs): string[] {
   const revision = listStackRevisions(view, stack).at(-1);

@@ -15,15 +15,14 @@ import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
 import { insertRow, removeRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
-import { type FinalOutcome, toDeploymentId } from "../model/deployment.ts";
+import { type FinalOutcome, type RevisionOutcome, toDeploymentId } from "../model/deployment.ts";
 import {
   type ArchivedSpec,
-  type RevisionOutcome,
-  type RevisionSource,
   revisionSpecBytesMax,
   revisionsMax,
   type ServiceRevision,
 } from "../model/revision.ts";
+import type { RevisionSource } from "../model/revision-source.ts";
 import { judgeService } from "./deployment/judge.ts";
 import { findStackService } from "./deployment-steps.ts";
 

@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
-import type { RevisionOutcome, RevisionSource } from "./revision.ts";
+import type { RevisionSource } from "./revision-source.ts";
 
 /** A row has the ID of the revision that it deploys, with the kind of that revision before it. */
 export interface Deployment extends Stored {
@@ -59,6 +59,20 @@ export interface Member {
   /** It stays null if the deployment ends first. Another one then judges that revision. */
   readonly outcome: FinalOutcome | null;
 }
+
+export type RevisionOutcome =
+  | "deployed"
+  | "updating"
+  /** A service has a failure that may still heal, or the leader determines what is undone. */
+  | "failing"
+  | "paused"
+  | "rolled back"
+  /** Some services of a stack were rolled back, and others keep their changes. */
+  | "partly rolled back"
+  /** The next revision began before the update had finished. */
+  | "superseded"
+  | "incomplete"
+  | "failed";
 
 export type FinalOutcome = Exclude<RevisionOutcome, "updating" | "failing">;
 

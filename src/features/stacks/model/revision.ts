@@ -2,8 +2,9 @@
 
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
-import { formatUser, type Identity, writeIdentity } from "../../login/model/identity.ts";
+import type { RevisionOutcome } from "./deployment.ts";
 import type { Origin } from "./origin.ts";
+import type { RevisionSource } from "./revision-source.ts";
 import type { Rollout } from "./rollout.ts";
 
 /** @limit Stacks and revisions: Revisions of a service or a stack. The oldest one is removed. */
@@ -29,23 +30,6 @@ export const stackRevisionBytesMax: number = 1024 * 1024;
  * instead.
  */
 export const stackFileBytesMax: number = 256 * 1024;
-
-export interface Author {
-  readonly user: string;
-  /** The person or the pipeline that had logged in as the user. */
-  readonly identity?: Identity;
-}
-
-export function describeAuthor({ user, identity }: Author): string {
-  return formatUser(user, identity && writeIdentity(identity));
-}
-
-/** The origin of a change. */
-export interface RevisionSource extends Author {
-  readonly message: string;
-  /** The revision that the change restores, if it is a rollback to one. */
-  readonly rollbackTo: number | null;
-}
 
 /** A spec as a revision stores it. It refers to networks by name, because they may be created again. */
 export type ArchivedSpec = ServiceSpec;
@@ -87,17 +71,3 @@ export type ServiceOutcomes = readonly {
   readonly name: string;
   readonly outcome: RevisionOutcome;
 }[];
-
-export type RevisionOutcome =
-  | "deployed"
-  | "updating"
-  /** A service has a failure that may still heal, or the leader determines what is undone. */
-  | "failing"
-  | "paused"
-  | "rolled back"
-  /** Some services of a stack were rolled back, and others keep their changes. */
-  | "partly rolled back"
-  /** The next revision began before the update had finished. */
-  | "superseded"
-  | "incomplete"
-  | "failed";

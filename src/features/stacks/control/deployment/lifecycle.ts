@@ -14,18 +14,18 @@ import {
   isAtomic,
   isWriting,
   type Member,
+  type RevisionOutcome,
   summariesMax,
   summarizedServicesMax,
   toDeploymentId,
 } from "../../model/deployment.ts";
 import {
-  type RevisionOutcome,
-  type RevisionSource,
   revisionsMax,
   type StackRevision,
   stackFileBytesMax,
   stackRevisionBytesMax,
 } from "../../model/revision.ts";
+import type { RevisionSource } from "../../model/revision-source.ts";
 import { toRollout } from "../../model/rollout.ts";
 import { findStackService } from "../deployment-steps.ts";
 import { describePreviousRevision } from "../earlier-releases/outcomes.ts";

@@ -2,13 +2,14 @@
 
 import type { InstantMs } from "../../../../lib/clock.ts";
 import type { View } from "../../../../store/types.ts";
+import type { RevisionOutcome } from "../../model/deployment.ts";
 import {
   type Deployment,
   type FinalOutcome,
   type PhaseName,
   toDeploymentId,
 } from "../../model/deployment.ts";
-import type { RevisionOutcome, StackRevision } from "../../model/revision.ts";
+import type { StackRevision } from "../../model/revision.ts";
 import { isActivePhase, type RolloutPhase } from "../../model/rollout.ts";
 import { findStackService } from "../deployment-steps.ts";
 import { listServiceRevisions } from "../service-revisions.ts";

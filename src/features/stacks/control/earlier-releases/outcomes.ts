@@ -5,9 +5,9 @@ import { differsOnlyInScale } from "../../../../manager/control/rollback-target.
 import { findCheckJob } from "../../../../model/canary.ts";
 import { isJob } from "../../../../model/service.ts";
 import type { View } from "../../../../store/types.ts";
+import type { RevisionOutcome } from "../../model/deployment.ts";
 import type {
   ArchivedSpec,
-  RevisionOutcome,
   ServiceOutcomes,
   ServiceRevision,
   StackRevision,
