@@ -205,6 +205,8 @@ for (const [seed, { kind, fault, phase }] of cases.entries()) {
         if (history.length === revisionCount && history.at(-1)?.Outcome === "deployed") break;
         expect(site.now(), JSON.stringify(history)).toBeLessThan(deadline);
       }
+      // A deployment can end before the loss of a node is noticed.
+      if (lostNode !== "") await site.sleep(Math.max(0, lostAt + detectionMsMax - site.now()));
       const { failures } = await stopOrders();
 
       const cause = causes[kind];

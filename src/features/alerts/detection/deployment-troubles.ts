@@ -4,7 +4,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { isVersionAdmitted, listDependencies } from "../../../manager/common/dependencies.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { isHeld } from "../../../manager/common/update-hold.ts";
-import type { Service } from "../../../model/service.ts";
+import { isJob, type Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { findLastAttempt, type LastAttempt } from "../../stacks/control/deployment/history.ts";
 import { findStackService } from "../../stacks/control/deployment-steps.ts";
@@ -53,9 +53,12 @@ export class DeploymentTroubles {
     const view = this.#view;
     const { deployment, isUndone } = this.#attempts.get(stack) ?? {};
     const member = deployment?.members.find(({ name }) => name === service.spec.name);
-    if (!deployment?.failure || member === undefined || isUndone || rules.length === 0)
-      return false;
+    if (deployment === undefined || member === undefined || rules.length === 0) return false;
     if (member.revisionId !== findRevisionId(view, stack, member.name)) return false;
+    // The alert of a failed job has no delay, so it would precede that of the deployment.
+    const isRun = isJob(service.spec) && service.job?.scheduledAt === undefined;
+    if (isRun && isAtomic(deployment) && (deployment.result === null || isUndone)) return true;
+    if (deployment.failure === null || isUndone) return false;
     const revision = view.table("serviceRevisions").get(member.revisionId ?? "");
     const hasWorked = revision && findSettledOutcome(view, revision) === "deployed";
     if (hasWorked && service.release == null) return false;

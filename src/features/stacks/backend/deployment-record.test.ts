@@ -203,6 +203,68 @@ describe("a failed atomic deployment has one alert, which names", () => {
   });
 });
 
+describe("a migration", () => {
+  const file = (command: string, image = "app:1") =>
+    `${web(image, ", depends_on: {migrate: {condition: service_completed_successfully}}")}  migrate: {image: '${image}', command: [${command}], deploy: {mode: replicated-job, restart_policy: {condition: none}}}`;
+  const listOutcomes = async (stack: Fixture) =>
+    (await stack.backend.stacks.serviceHistory("st_migrate")).map(({ Outcome }) => Outcome);
+
+  test.each([
+    ["in the first deployment", []],
+    ["after a good one", [file("good", "app:0")]],
+    ["for the second time", [file("broken", "app:0")]],
+    ["again without a change", [file("broken")]],
+  ])("that fails %s has only the alert of its stack", async (_, earlier) => {
+    const stack = new Fixture();
+    for (const text of earlier) await stack.deployAtomically(text);
+    await stack.begin(file("broken"));
+    const subjects = new Set<string>();
+    for (let count = 0; count < 200; count++) {
+      await stack.pass(250);
+      for (const alert of stack.alerts()) subjects.add(alert.split(":")[0] ?? "");
+    }
+    // The alert of a failed job is sent at once, but that of a service without tasks only later.
+    expect(subjects).not.toContain("service st_migrate");
+    expect(stack.alerts()).toEqual([expect.stringMatching(/^stack st: /)]);
+  });
+
+  test("that is aborted while it runs does not count as deployed", async () => {
+    const stack = new Fixture();
+    await stack.deployAtomically(file("good"));
+    await stack.deployAtomically(file("slow", "app:2"));
+    await stack.backend.stacks.abort("st", noOptions);
+    await stack.settle();
+    expect((await listOutcomes(stack))[1]).toBe("superseded");
+  });
+
+  test("that succeeds in a later deployment counts as deployed", async () => {
+    const stack = new Fixture();
+    await stack.deployAtomically(file("broken"));
+    expect(await listOutcomes(stack)).toEqual(["failed"]);
+    stack.cluster.plan = {
+      ...stack.cluster.plan,
+      end: (task) => (task.serviceName === "st_web" ? null : { afterMs: 500, state: "complete" }),
+    };
+    await stack.deployAtomically(file("broken"));
+    expect(await stack.outcomes()).toEqual(["failed", "deployed"]);
+    expect(await listOutcomes(stack)).toEqual(["deployed"]);
+  });
+
+  test("is named in the plan of a deployment that would wait for it", async () => {
+    const stack = new Fixture();
+    await stack.deployAtomically(file("good"));
+    await stack.deployAtomically(file("slow", "app:2"));
+    const plan = await stack.backend.stacks.plan(defineStack(file("good", "app:3")), {
+      showValues: false,
+      signal: new AbortController().signal,
+    });
+    expect(plan.Services.flatMap(({ Warnings }) => Warnings)).toEqual([
+      { Kind: "job", Message: expect.stringContaining("runs again after its running task") },
+      { Kind: "other", Message: "the update waits for job st_migrate", IsRoutine: true },
+    ]);
+  });
+});
+
 test("the summary of a revision lasts for 30 days", async () => {
   const stack = new Fixture();
   await stack.deployAtomically(web("app:0"));

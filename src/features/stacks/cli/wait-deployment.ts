@@ -60,7 +60,8 @@ export async function waitForDeployment(
     if (outcome !== undefined && record.Failure === null) throw describeReplacement(wait, seen);
     if (outcome !== undefined || record.Hold === "failure" || (record.Hold === "user" && !atomic)) {
       const problems = await explainProblems(wait, listCauses(seen), seen.state, sinceOf(goal));
-      throw failure("failed-precondition", `stack ${stack} failed: ${problems}`);
+      const verdict = outcome === undefined && record.Hold === "user" ? "is paused" : "failed";
+      throw failure("failed-precondition", `stack ${stack} ${verdict}: ${problems}`);
     }
     if (record.Hold === "promotion" && goal.kind === "deploy") {
       const advice = `To continue or undo the whole deployment, run "shoal stack promote ${stack}" or "shoal stack abort ${stack}"`;

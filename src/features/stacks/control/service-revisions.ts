@@ -10,7 +10,12 @@ import { withKeptState, withRecordedHostname } from "../../../manager/common/kep
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
+import {
+  isJob,
+  type Service,
+  type ServiceSpec,
+  specVersionOfThisWrite,
+} from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
 import { insertRow, removeRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
@@ -138,22 +143,29 @@ export function judgeVersion(
   const latest = listServiceRevisions(view, service.id).at(-1);
   if (latest && findSettledOutcome(view, latest) === "deployed") return "deployed";
   const context = { view, now, rollbacksAfter: Infinity, startedAt: now, requeueAt: () => {} };
-  const standing = standings[runToCompletion(judgeService(context, service)).state];
+  const { state } = runToCompletion(judgeService(context, service));
+  // Only its end shows that a job works.
+  if (state === "starting" && isJob(service.spec)) return "updating";
+  const standing = standings[state];
   // A later change of the scale that still waits does not count against the version.
   const isRolledOut = () => isOnlyScaled(service) && !hasOutdatedTasks(view, service);
   return standing === "updating" && isRolledOut() ? "deployed" : standing;
 }
 
-/** Returns the first outcome that a deployment has stored for the revision before a Raft index, or null. */
+/**
+ * Returns `deployed` if a deployment has stored that for the revision before a Raft index, and else the
+ * first outcome, or null. A later deployment may repeat a revision that has failed.
+ */
 export function findSettledOutcome(
   view: View,
   { id }: ServiceRevision,
   beforeIndex: number = Number.POSITIVE_INFINITY,
 ): FinalOutcome | null {
-  const [first] = [...view.table("deployments").by("judges", id)]
+  const outcomes = [...view.table("deployments").by("judges", id)]
     .filter(({ result }) => result !== null && result.index < beforeIndex)
-    .sort((a, b) => (a.result?.index ?? 0) - (b.result?.index ?? 0));
-  return first?.members.find(({ revisionId }) => revisionId === id)?.outcome ?? null;
+    .sort((a, b) => (a.result?.index ?? 0) - (b.result?.index ?? 0))
+    .map(({ members }) => members.find(({ revisionId }) => revisionId === id)?.outcome);
+  return outcomes.includes("deployed") ? "deployed" : (outcomes[0] ?? null);
 }
 
 /** Returns the ID of the latest revision of a stack's service, or null. */
