@@ -377,8 +377,9 @@ async function liftQuota(operator: Operator, book: StackBook): Promise<void> {
 }
 
 /** Returns the quoted commands of a verdict that have no placeholder. */
-function findCommands({ Advice, Error: cause }: Verdict): readonly string[] {
-  return readOffers(`${Advice} ${cause}`)
+function findCommands({ State, Summary, Advice, Error: cause }: Verdict): readonly string[] {
+  // The message of some holds already names the commands, so the advice does not repeat them.
+  return readOffers(`${Advice || (State === "held" ? Summary : "")} ${cause}`)
     .map(({ line }) => line)
     .filter((line) => !hasPlaceholder(line));
 }
