@@ -184,6 +184,26 @@ test("an alert that is sent after its trouble has stopped says so, and advises n
   ]);
 });
 
+test("the advice to roll a paused update back is withdrawn when the next update begins", () => {
+  const swarm = new Swarm();
+  const spec = aServiceSpec("web", { mode: { kind: "replicated", replicas: 0 } });
+  const paused = {
+    state: "paused",
+    startedAt: instant(0),
+    completedAt: null,
+    message: "",
+  } as const;
+  const service = aService("s", { spec, previousSpec: spec, specVersion: 1, updateStatus: paused });
+  swarm.commit(insertRow("services", service));
+  swarm.pass(6);
+  const listAdvice = () =>
+    [...swarm.store.view().table("alerts").all()].map(({ advice }) => advice);
+  expect(listAdvice()).toEqual([expect.stringContaining("docker service rollback web")]);
+  swarm.set("services", "s", { specVersion: 2, updateStatus: { ...paused, state: "updating" } });
+  swarm.pass(0.2);
+  expect(listAdvice()).toEqual([expect.stringMatching(/^The service has been changed since/)]);
+});
+
 test("a receiver that was down hears of the trouble that came and went", () => {
   const swarm = new Swarm();
   swarm.isReceiverUp = false;

@@ -71,7 +71,8 @@ export class AlertTracker {
         (present.has(key)
           ? continueAlert(alert, lasting.get(key), moment.now)
           : calmAlert(alert, view, absentMs, timing, moment.now)) ??
-        (isUndecided && !present.has(key) ? dropRecovered(alert, downNames) : null);
+        (isUndecided && !present.has(key) ? dropRecovered(alert, downNames) : null) ??
+        (lasting.has(key) ? null : withdrawAdvice(alert, view));
       const isSilenced = !alert.wasSilenced && findSilenceEnd(view, alert, moment.now) !== null;
       if (changes !== null || isSilenced) {
         const silence = isSilenced && { wasSilenced: true };
@@ -132,6 +133,15 @@ function dropRecovered({ down = [] }: Alert, downNames: ReadonlySet<string>): Ch
   return remaining.length < down.length ? { down: remaining } : null;
 }
 
+/** The advice for one version of a service, such as a rollback, could undo the next one. */
+function withdrawAdvice({ subject, specVersion, advice }: Alert, view: View): Changes | null {
+  const service = subject.kind === "service" ? view.table("services").get(subject.id) : undefined;
+  if (service === undefined || specVersion === 0 || service.specVersion === specVersion)
+    return null;
+  const next = `The service has been changed since. "shoal service explain ${service.spec.name}" shows its state.`;
+  return advice === next ? null : { advice: next };
+}
+
 function readTrouble(trouble: Trouble) {
   const { rule, subject, origin = null, specVersion = 0, down = [], lineage } = trouble;
   const { severity } = alertRules[rule];
@@ -172,7 +182,8 @@ function continueAlert(alert: Alert, trouble: Trouble | undefined, now: InstantM
 }
 
 /** The command that recovers a volume must not be offered again after it has run. */
-function isOutdated({ subject, cause, advice }: Alert, trouble: Trouble): boolean {
+function isOutdated({ subject, cause, advice, specVersion }: Alert, trouble: Trouble): boolean {
+  if (subject.kind === "service" && (trouble.specVersion ?? 0) !== specVersion) return true;
   if (subject.kind === "node") return describeTrouble(trouble).advice !== advice;
   const offered = listCommands(cause);
   if (offered.length === 0) return false;
