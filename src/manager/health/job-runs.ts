@@ -41,6 +41,30 @@ export function* countSkippedRuns(service: Service, now: InstantMs): Steps<numbe
   return count;
 }
 
+/** A rollback lets a running migration finish, so its task can still fail afterward. */
+export function judgeRestoredJob(
+  { id, spec }: Service,
+  restoredAt: InstantMs,
+  view: View,
+): Verdict {
+  const advice = `"docker service update --force ${spec.name}" runs the job.`;
+  for (const { id: taskId, migration, status } of view.table("tasks").by("service", id)) {
+    if (migration === undefined || status.state !== "failed") continue;
+    if ((status.appliedAt ?? status.at) <= restoredAt) continue;
+    return {
+      state: "failed",
+      summary: `task ${taskId} has failed after the rollback of its deployment`,
+      error: status.error,
+      advice: `Read "docker service logs ${taskId}", and check what the job has changed. ${advice}`,
+    };
+  }
+  return {
+    state: "completed",
+    summary: "a rollback has restored the job without running it",
+    advice,
+  };
+}
+
 /** Returns the verdict on a run that waits for an earlier one, has given up that wait or was aborted. */
 export function judgeHeldRun(service: Service, view: View): Verdict | null {
   const { job, spec } = service;

@@ -35,7 +35,7 @@ import {
   judgeFailedRelease,
   judgeWaitingUpdate,
 } from "./held-updates.ts";
-import { countSkippedRuns, judgeHeldRun, withOverrun } from "./job-runs.ts";
+import { countSkippedRuns, judgeHeldRun, judgeRestoredJob, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
 /** How long a verdict is reused while the service and its tasks are unchanged. */
@@ -285,12 +285,7 @@ function judgeJob(
     return { state: "running", summary: `task ${earlier.id} still runs`, advice };
   }
   if (job?.restoredAt !== undefined && !isScheduled && live === 0 && completed < total) {
-    const advice = `"docker service update --force ${spec.name}" runs the job.`;
-    return {
-      state: "completed",
-      summary: "a rollback has restored the job without running it",
-      advice,
-    };
+    return judgeRestoredJob(service, job.restoredAt, view);
   }
   if (isScheduled && job.startedAt === null) return { state: "scheduled", summary: nextRun };
   if (live > 0 || completed + abandonedSlots < total) {

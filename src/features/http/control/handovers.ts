@@ -1,24 +1,25 @@
 /**
- * An atomic deployment removes a pruned service at its end, so another service can have the same
+ * An atomic deployment or a rollback removes a service at its end, so another service can have the same
  * route meanwhile, as after a rename. This file decides which of them gets the requests.
  */
 import { isDirty } from "../../../manager/common/dirty.ts";
 import { isLive } from "../../../manager/common/slots.ts";
 import type { Service } from "../../../model/service.ts";
 import type { Change, View } from "../../../store/types.ts";
+import { listRemovals } from "../../stacks/model/deployment.ts";
 import { getOwner } from "./hosts.ts";
 import { isReadyTask } from "./serving-tasks.ts";
 
 /** Returns the IDs of the services that the stack's deployment will remove, unless it fails. */
-function listRemovals(view: View, stack: string): readonly string[] {
+function listLeaving(view: View, stack: string): readonly string[] {
   const [deployment] = view.table("deployments").by("open", `stack/${stack}`);
-  return deployment?.atomic?.removals ?? [];
+  return deployment ? listRemovals(deployment) : [];
 }
 
-/** Returns the stack whose result of `listRemovals` the change may alter. */
+/** Returns the stack whose result of `listLeaving` the change may alter. */
 function findDeployedStack({ table, before, after }: Change): string | undefined {
   if (table !== "deployments") return undefined;
-  return [before, after].find((row) => row?.atomic?.removals.length)?.subject.id;
+  return [before, after].find((row) => row && listRemovals(row).length > 0)?.subject.id;
 }
 
 /** Returns the services whose routes the change may hand over, or take back. */
@@ -27,7 +28,7 @@ export function listHandoverServices(change: Change, view: View): Iterable<Servi
   if (stack !== undefined) return view.table("services").by("stack", stack);
   const task = change.table === "tasks" ? (change.after ?? change.before) : null;
   const service = task && view.table("services").get(task.serviceId);
-  return service && listRemovals(view, getOwner(service)).length > 0 ? [service] : [];
+  return service && listLeaving(view, getOwner(service)).length > 0 ? [service] : [];
 }
 
 export interface Handover {
@@ -39,7 +40,7 @@ export interface Handover {
 
 /** `services` belong to `stack`, and have the same host name. */
 export function findHandover(view: View, stack: string, services: readonly Service[]): Handover {
-  const removals = new Set(services.length > 1 ? listRemovals(view, stack) : []);
+  const removals = new Set(services.length > 1 ? listLeaving(view, stack) : []);
   const leaving = new Set(services.filter(({ id }) => removals.has(id)));
   const staying = leaving.size === 0 ? [] : services.filter((one) => !leaving.has(one));
   return { leaving, unready: new Set(staying.filter((service) => !isReady(view, service))) };

@@ -237,6 +237,17 @@ describe("a migration", () => {
     expect((await listOutcomes(stack))[1]).toBe("superseded");
   });
 
+  test("that fails after the abort of its deployment has an alert", async () => {
+    const stack = new Fixture();
+    await stack.deployAtomically(file("good"));
+    await stack.deployAtomically(file("slow-broken", "app:2"));
+    await stack.backend.stacks.abort("st", noOptions);
+    await stack.pass(10 * minuteMs);
+    expect(stack.alerts()).toEqual([
+      expect.stringMatching(/^service st_migrate: .*has failed after the rollback/),
+    ]);
+  });
+
   test("that succeeds in a later deployment counts as deployed", async () => {
     const stack = new Fixture();
     await stack.deployAtomically(file("broken"));
@@ -278,7 +289,7 @@ test("the summary of a revision lasts for 30 days", async () => {
     IsSummary: true,
   });
   await expect(stack.backend.stacks.rollBack("st", 1, noOptions)).rejects.toThrow(
-    "its revisions are 4, 5,",
+    "only its summary is stored; the revisions that can be restored are 4, 5,",
   );
   await stack.pass(31 * 24 * 60 * minuteMs);
   await stack.deploy(web("app:12"));

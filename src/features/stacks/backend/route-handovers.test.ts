@@ -81,6 +81,37 @@ test("a deployment that replaces the renaming one completes it", async () => {
   expect([served, listNames()]).toEqual([["st_backend 2", "st_api 2"], ["st_api"]]);
 });
 
+test("a rollback across the rename also waits until the restored service is ready", async () => {
+  const { swarm, served, listNames } = await start();
+  await swarm.deployAtomically(file(service("api")), true);
+  const { Steps } = await swarm.backend.stacks.rollBack("st", null, noOptions);
+  expect(Steps.at(-1)).toMatchObject({ Name: "st_api", Action: "remove", IsDeferred: true });
+  await swarm.settle();
+  expect(served).toEqual(["st_backend 2", "st_api 2", "st_backend 2"]);
+  expect([listNames(), (await swarm.outcomes()).at(-1)]).toEqual([["st_backend"], "deployed"]);
+});
+
+test.each([
+  ["the restored service, without --prune", "backend", false],
+  ["the leaving service", "api", true],
+])("a deployment of %s can replace that rollback", async (_, name, prune) => {
+  const { swarm, served, listNames } = await start();
+  await swarm.deployAtomically(file(service("api")), true);
+  await swarm.backend.stacks.rollBack("st", null, noOptions);
+  await swarm.deployAtomically(file(service(name)), prune);
+  expect([listNames(), served.at(-1)]).toEqual([[`st_${name}`], `st_${name} 2`]);
+  expect(served.filter((state) => !state.endsWith(" 2"))).toEqual([]);
+});
+
+test("a rollback removes the renamed service first if it has the same published port", async () => {
+  const published = (name: string) => service(name).replace("image:", "ports: ['8080:80'], image:");
+  const { swarm, listNames } = await start(file(published("backend")));
+  await swarm.backend.stacks.deploy(defineStack(file(published("api")), true), noOptions);
+  await swarm.settle();
+  await swarm.backend.stacks.rollBack("st", null, noOptions);
+  expect(listNames()).toEqual(["st_backend"]);
+});
+
 test("without --prune, the refusal advises it", async () => {
   const { swarm } = await start();
   await expect(swarm.begin(file(service("api")))).rejects.toThrow(

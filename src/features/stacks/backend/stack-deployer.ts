@@ -37,7 +37,11 @@ import {
   isUnscheduledJob,
   type StepContext,
 } from "../control/deployment-steps.ts";
-import { rehearseAtomically } from "../control/late-removals.ts";
+import {
+  rehearseAtomically,
+  rehearseRouteReturn,
+  withLeftRemovals,
+} from "../control/late-removals.ts";
 import {
   type KnownHoldings,
   listKnownHoldings,
@@ -322,12 +326,23 @@ export class StackDeployer {
     const context = { ...this.createContext(stack), lifetime };
     // Only quotas, and a user's right to the anonymous volume of a task, depend on the tasks.
     const needsTasks = context.user !== null || findQuotas(view, stack).length > 0;
-    const scratch = yield* ScratchStore.copy(view, context.now, needsTasks);
-    scratch.write([lifetime.group]);
-    const rehearsed = yield* (atomic ? rehearseAtomically : rehearseSteps)(scratch, steps, context);
+    function* createScratch(): Steps<ScratchStore> {
+      const copy = yield* ScratchStore.copy(view, context.now, needsTasks);
+      copy.write([lifetime.group]);
+      return copy;
+    }
     const names = listServiceNames(steps);
     const latest = listStackRevisions(view, stack).at(-1);
     const previous = latest && readDeployment(view, latest, context.now);
+    const allSteps = withLeftRemovals(view, previous, steps);
+    const isRollback = rollbackTo !== null || selection.isAbort === true;
+    const routeReturn =
+      isRollback && !atomic && recordsDeployments(view)
+        ? yield* rehearseRouteReturn(view, stack, allSteps, createScratch, context)
+        : null;
+    const scratch = routeReturn?.scratch ?? (yield* createScratch());
+    const rehearse = atomic ? rehearseAtomically : rehearseSteps;
+    const rehearsed = routeReturn?.rehearsed ?? (yield* rehearse(scratch, allSteps, context));
     const isFileStored = Buffer.byteLength(JSON.stringify(selection.file)) <= stackFileBytesMax;
     const file = isFileStored ? selection.file : null;
     const repeatsLatest =
@@ -359,7 +374,6 @@ export class StackDeployer {
       managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && isNew && !joins;
     const written = scratch.view();
     const fallback = planned === null ? [] : yield* warnAboutFallback(view, stack, context);
-    const isRollback = rollbackTo !== null || selection.isAbort === true;
     const other =
       recordsRevision && !isRollback ? warnAboutOtherDeployment(view, stack, context.now) : [];
     const earlier = [
@@ -382,6 +396,7 @@ export class StackDeployer {
       joinsAtomic,
       lifetime,
       atomic: recordsRevision ? (planned?.atomic ?? null) : null,
+      lateRemovals: routeReturn?.lateRemovals ?? [],
       members,
       isRecorded: (recordsRevision || joins) && recordsDeployments(view),
       review: this.#options.review(written, view, listSpecs(steps)),
@@ -404,7 +419,8 @@ export class StackDeployer {
     let writeCount = 0;
     for (const { step, id, action, group } of deployment.rehearsed) {
       const Kind = step.kind === "remove-service" ? "service" : step.kind;
-      const isDeferred = action === "remove" && (!!deployment.atomic || deployment.joinsAtomic);
+      const isLate = deployment.atomic !== null || deployment.lateRemovals?.includes(id) === true;
+      const isDeferred = action === "remove" && (isLate || deployment.joinsAtomic);
       try {
         const ID =
           group.length === 0 || isDeferred ? id : await this.#write(step, deployment, serviceIds);

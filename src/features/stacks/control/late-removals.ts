@@ -1,11 +1,16 @@
-/** Rehearses an atomic deployment, which removes the pruned services only at its end. */
+/** Rehearses the deployments that remove services only at their end. */
 
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import type { DeploymentStep, StepContext } from "./deployment-steps.ts";
+import { readRouting } from "../../../model/http-routes.ts";
+import { listClaimedHosts } from "../../../model/served-spec.ts";
+import type { View } from "../../../store/types.ts";
+import type { Deployment } from "../model/deployment.ts";
+import { type DeploymentStep, findStackService, type StepContext } from "./deployment-steps.ts";
 import { type RehearsedStep, rehearseSteps, type ScratchStore } from "./rehearsal.ts";
+import { listSuccessions } from "./succession.ts";
 
 /** The other services can take the routes of the pruned ones, but not their ports or their quota. */
 export function* rehearseAtomically(
@@ -28,4 +33,63 @@ export function* rehearseAtomically(
     const remark = `an atomic deployment removes service ${named.name} only after it has created the others, so deploy with --prune --atomic=false`;
     throw failure(error.code, `${error.message}; ${remark}`);
   }
+}
+
+export interface RehearsedRollback {
+  readonly scratch: ScratchStore;
+  readonly rehearsed: readonly RehearsedStep[];
+  /** The IDs of the services that serve until the rollback has succeeded. */
+  readonly lateRemovals: readonly string[];
+}
+
+/**
+ * Rehearses a rollback across a rename, in which a service keeps its route until the restored one is
+ * ready. Returns null for any other rollback, and if the two services cannot exist together.
+ */
+export function* rehearseRouteReturn(
+  view: View,
+  stack: string,
+  steps: readonly DeploymentStep[],
+  createScratch: () => Steps<ScratchStore>,
+  context: StepContext,
+): Steps<RehearsedRollback | null> {
+  const find = (name: string) => findStackService(view, stack, name);
+  const hosts = new Set(
+    steps.flatMap((step) =>
+      step.kind === "service" && !find(step.name) ? readRouting(step.spec.labels).hosts : [],
+    ),
+  );
+  if (hosts.size === 0) return null;
+  const givers = new Set(listSuccessions(view, stack, steps).map(({ predecessor }) => predecessor));
+  const leaving = steps
+    .flatMap(({ kind, name }) => (kind === "remove-service" && find(name)) || [])
+    .filter((one) => !givers.has(one) && listClaimedHosts(one).some((host) => hosts.has(host)));
+  if (leaving.length === 0) return null;
+  const isEarly = ({ kind, name }: DeploymentStep) =>
+    kind === "remove-service" && !leaving.some(({ spec }) => spec.name === name);
+  const scratch = yield* createScratch();
+  try {
+    const early = yield* rehearseSteps(scratch, steps.filter(isEarly), context);
+    const rest = yield* rehearseAtomically(
+      scratch,
+      steps.filter((step) => !isEarly(step)),
+      context,
+    );
+    return { scratch, rehearsed: [...early, ...rest], lateRemovals: leaving.map(({ id }) => id) };
+  } catch (error) {
+    if (error instanceof ShoalError) return null;
+    throw error;
+  }
+}
+
+/** Adds the removals that an unfinished rollback has left to the deployment that replaces it. */
+export function withLeftRemovals(
+  view: View,
+  previous: Deployment | undefined,
+  steps: readonly DeploymentStep[],
+): readonly DeploymentStep[] {
+  const left = (previous?.result === null ? (previous.lateRemovals ?? []) : [])
+    .flatMap((id) => view.table("services").get(id)?.spec.name ?? [])
+    .filter((name) => !steps.some((step) => step.kind.endsWith("service") && step.name === name));
+  return [...left.map((name) => ({ kind: "remove-service", name }) as const), ...steps];
 }

@@ -11,7 +11,7 @@ import type { View } from "../../../store/types.ts";
 import type { ArchivedSpec, ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { SnapshotJson } from "../model/stack-plan.ts";
 import { judgeStanding } from "./deployment/lifecycle.ts";
-import { listBackups, readDeployment } from "./deployment/records.ts";
+import { listBackups, listSummaries, readDeployment } from "./deployment/records.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
 import {
   archiveSpec,
@@ -50,6 +50,12 @@ export function planStackRollback(
 ): StackRollback {
   const history = readHistory(view, stack, now);
   const { revisions, getOutcome } = history;
+  if (listSummaries(view, stack).some((summary) => summary.number === number)) {
+    throw failure(
+      "not-found",
+      `cannot roll stack ${stack} back to revision ${number}: only its summary is stored; the revisions that can be restored are ${revisions.map((one) => one.number).join(", ")}`,
+    );
+  }
   const target =
     number === null
       ? findLastSuccess(view, stack, history)

@@ -14,6 +14,8 @@ export interface Deployment extends Stored {
   readonly isRollback: boolean;
   /** Set for an atomic deployment, and for the rollback with which the leader undoes one. */
   readonly atomic: AtomicPlan | null;
+  /** The IDs of the services that a user's rollback removes when others have taken their routes. */
+  readonly lateRemovals?: readonly string[];
   readonly members: readonly Member[];
   /** The phases that it has reached. The last one is current until it has a result. */
   readonly phases: readonly [Phase, ...Phase[]];
@@ -148,6 +150,14 @@ export function getPhase({ phases }: Pick<Deployment, "phases">): Phase {
 /** Returns true if the leader undoes the deployment when it fails. */
 export function isAtomic({ atomic, isRollback }: Deployment): boolean {
   return atomic !== null && !isRollback;
+}
+
+/** Returns the IDs of the services that are removed when all else has succeeded. */
+export function listRemovals({
+  atomic,
+  lateRemovals,
+}: Pick<Deployment, "atomic" | "lateRemovals">): readonly string[] {
+  return atomic?.removals ?? lateRemovals ?? [];
 }
 
 /** Returns true until all services of the revision have been written. */

@@ -60,7 +60,7 @@ export function removePredecessors(context: AtomicContext, { spec: { name } }: S
 
 /** Returns true once the services are gone. */
 export function removeServices(
-  { revision, view, now, builder }: AtomicContext,
+  { revision, view, now, builder }: Pick<AtomicContext, "revision" | "view" | "now" | "builder">,
   serviceIds: readonly string[],
 ): boolean {
   const ids = serviceIds.filter((id) => view.table("services").get(id) !== undefined);

@@ -24,6 +24,7 @@ import {
   writingPauseMsMax,
 } from "../../model/deployment.ts";
 import { settleGates } from "../atomic/gates.ts";
+import { removeServices } from "../atomic/handovers.ts";
 import { removePullTasks } from "../atomic/images.ts";
 import { advanceAtomically } from "../atomic/phases.ts";
 import { judgeVersion, listServiceRevisions } from "../service-revisions.ts";
@@ -208,7 +209,8 @@ function isRestored({ updateStatus, job }: Service): boolean {
   return updateStatus?.state.startsWith("rollback") === true || job?.restoredAt !== undefined;
 }
 
-function* follow({ view, now, builder }: Pass, deployment: Deployment): Steps {
+function* follow(pass: Pass, deployment: Deployment): Steps {
+  const { view, now, builder } = pass;
   const { name, startedAt } = getPhase(deployment);
   if (name === "writing") {
     const dueAt = after(findLastWrite(view, deployment), writingPauseMsMax);
@@ -218,11 +220,26 @@ function* follow({ view, now, builder }: Pass, deployment: Deployment): Steps {
   const context = toJudgeContext(view, deployment, now, (at) => builder.requeueAt(at));
   const judged = yield* judgeMembers(context, deployment);
   const changes = followUpdates(view, deployment, judged, now);
+  if (changes?.result?.outcome === "deployed" && !removeLateServices(pass, deployment)) return;
   if (changes !== null) return builder.add(saveDeployment(view, deployment, changes));
   // An operator's command changes the service, so a hold needs no poll.
   const isIdle = judged.every(({ verdict }) => /^(deployed|paused|held)$/.test(verdict.state));
   if (isIdle && name !== "failing") return;
   builder.requeueAt(after(now, Math.min(Math.max((now - startedAt) / 30, pollMsMin), pollMsMax)));
+}
+
+/** Returns true once the services that have handed their routes over are gone. */
+function removeLateServices(
+  pass: Pass,
+  { subject, number, startIndex, lateRemovals = [] }: Deployment,
+): boolean {
+  const { view } = pass;
+  const revision = view.table("stackRevisions").get(`${subject.id}/${number}`);
+  // A user who has updated such a service since wants to keep it.
+  const ids = lateRemovals.filter(
+    (id) => (view.table("services").get(id)?.specVersion ?? 0) <= startIndex,
+  );
+  return revision === undefined || removeServices({ ...pass, revision }, ids);
 }
 
 function findLastWrite(view: View, deployment: Deployment): InstantMs {

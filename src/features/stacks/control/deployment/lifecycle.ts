@@ -13,6 +13,7 @@ import {
   getPhase,
   isAtomic,
   isWriting,
+  listRemovals,
   type Member,
   type RevisionOutcome,
   summariesMax,
@@ -49,6 +50,7 @@ import { endEarly } from "./updates.ts";
 
 export interface DeploymentPlan {
   readonly atomic: AtomicPlan | null;
+  readonly lateRemovals?: readonly string[];
   /** The names of the members. */
   readonly members: readonly string[];
 }
@@ -67,6 +69,8 @@ export function selectMembers(
   const isRepeated =
     latest !== undefined &&
     ((isAtomic(latest) && latest.failure !== null) ||
+      // The services that it inherits are removed only when the restored ones are ready.
+      (latest.result === null && latest.lateRemovals !== undefined) ||
       rehearsed.every(({ action }) => action === "none"));
   const unfinished = new Set(
     isRepeated ? latest.members.flatMap((one) => (one.outcome === "deployed" ? [] : one.name)) : [],
@@ -88,7 +92,7 @@ export function beginStackRevision(
   stack: string,
   number: number,
   source: Source,
-  { atomic, members }: DeploymentPlan,
+  { atomic, lateRemovals = [], members }: DeploymentPlan,
   now: InstantMs,
 ): ActionGroup {
   const revisions = listStackRevisions(view, stack);
@@ -105,6 +109,7 @@ export function beginStackRevision(
     startIndex: view.index,
     isRollback,
     atomic,
+    ...(lateRemovals.length > 0 && { lateRemovals }),
     members: members.map((name) => ({ name, revisionId: null, outcome: null })),
     phases: [{ name: atomic && isRollback ? "restoring" : "writing", startedAt: now }],
     hold: null,
@@ -250,7 +255,7 @@ export function finishStackRevision(
     return { group, isRestorable: false };
   }
   const specs = [...view.table("services").by("stack", stack)]
-    .filter(({ id }) => deployment.atomic?.removals.includes(id) !== true)
+    .filter(({ id }) => !listRemovals(deployment).includes(id))
     .map(({ spec }) => spec);
   // An abort writes only what it undoes, but its revision stands for the whole one that it restores.
   const restored = row.isAbort && view.table("stackRevisions").get(`${stack}/${row.rollbackTo}`);

@@ -20,6 +20,7 @@ import { deriveDeployment } from "../earlier-releases/deployments.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 
 export type DeploymentChanges = Partial<Omit<Deployment, "id" | "meta">>;
+export type Summarized = Deployment & Required<Pick<Deployment, "summary">>;
 export type Ending = DeploymentChanges & { readonly result: Result; readonly hold: null };
 
 /** Returns false while a manager of an earlier release could become the leader. */
@@ -28,9 +29,9 @@ export function recordsDeployments(view: View): boolean {
 }
 
 /** Returns the deployments of a stack whose revisions were removed, oldest first. */
-export function listSummaries(view: View, stack: string): readonly Required<Deployment>[] {
+export function listSummaries(view: View, stack: string): readonly Summarized[] {
   return [...view.table("deployments").by("subject", `stack/${stack}`)]
-    .filter((row): row is Required<Deployment> => row.summary !== undefined)
+    .filter((row): row is Summarized => row.summary !== undefined)
     .sort((a, b) => a.number - b.number);
 }
 
