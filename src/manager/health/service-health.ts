@@ -172,7 +172,10 @@ function judgeService(
     const { previousSpec } = service;
     // The previous spec of a rollback is the one that it was meant to leave.
     const canRollBack =
-      subject === "update" && previousSpec !== null && findRemovedFile(previousSpec, view) === null;
+      subject === "update" &&
+      previousSpec !== null &&
+      findRemovedFile(previousSpec, view) === null &&
+      !hasOnlyFailed(service, view);
     const remedy = canRollBack
       ? `"docker service rollback ${name}"`
       : `"shoal service resume ${name}" to try again`;
@@ -249,6 +252,19 @@ function judgeService(
   ];
   const summary = [count, ...notes].join("; ");
   return { state: "healthy", summary, error: describeEnd(lastFailure) };
+}
+
+/** Returns true if the service has earlier revisions, and all of them have failed. */
+function hasOnlyFailed({ id }: Service, view: View): boolean {
+  const later = [...view.table("serviceRevisions").by("service", id)].filter(
+    ({ number }) => number > 1,
+  );
+  return (
+    later.some(({ number }) => number === 2) &&
+    later.every(
+      ({ previousOutcome }) => previousOutcome === "failed" || previousOutcome === "paused",
+    )
+  );
 }
 
 function judgeJob(

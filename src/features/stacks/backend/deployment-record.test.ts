@@ -276,6 +276,17 @@ describe("a migration", () => {
   });
 });
 
+test.each([
+  ["app:1", true],
+  ["crash:1", false],
+])("after %s, a paused update advises a rollback: %s", async (first, isAdvised) => {
+  const stack = new Fixture();
+  for (const image of [first, "crash:2"]) await stack.deploy(web(image));
+  const [health] = (await stack.backend.services.health("st_web")).values();
+  expect(health?.state).toBe("update-failed");
+  expect(health?.advice?.includes("docker service rollback")).toBe(isAdvised);
+});
+
 test("the summary of a revision lasts for 30 days", async () => {
   const stack = new Fixture();
   await stack.deployAtomically(web("app:0"));
