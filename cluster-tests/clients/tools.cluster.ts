@@ -207,7 +207,7 @@ withPrometheus("finished jobs raise no alert, and a crash loop does", async () =
   await expect.poll(listFiring, { timeout: mostMs, interval: 250 }).toEqual(["pay"]);
   const env = swarm.dockerEnvironment(manager);
   expect(await must(join(programs, "shoal"), ["service", "explain", "pay"], { env })).toMatch(
-    /^pay: crash loop: failed \d+ times in 1 min.*\nLast error: task: non-zero exit \(3\)\nNext step: /,
+    /^pay: crash loop: failed \d+ times in 1 min.*\nLast error: task: non-zero exit \(3\)\nLast deployment: revision 1: fail(ing|ed)\nNext step: /,
   );
   expect(await must(join(programs, "shoal"), ["top"], { env })).toMatch(
     /pay .* crash loop: failed .*\n(.*\n)*migrate .* completed/,
