@@ -223,9 +223,11 @@ test.runIf(isLong)(
     expect(await versions()).toBe("111");
     await deploy(3);
     await shoal("service", "abort", "pay_web");
-    expect(await expectSuccess("history")).toMatch(
-      /partly rolled back .* deployed: pay_db; rolled back: pay_web/,
-    );
+    const history = await until("the result of revision 4", async () => {
+      const text = await expectSuccess("history");
+      return /\bfailing\b/.test(text) ? null : text;
+    });
+    expect(history).toMatch(/partly rolled back .* deployed: pay_db; rolled back: pay_web/);
     await deploy(4);
     await expectSuccess("promote", "--wait");
     expect(await versions()).toBe("444");
