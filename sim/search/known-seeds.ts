@@ -135,4 +135,11 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
       "deploy:blog:218052,release:blog:625639,scale:blog:421046,follow-atomic-release:blog:952068",
     fault: "a failed deployment took a service that it had only scaled back by one version",
   },
+  {
+    simulator: "soak",
+    seed: 333,
+    steps:
+      "deploy:shop_ops:949709,fault:shop_ops:412428,deploy:shop_ops:334170,release:shop_ops:767990,settle:shop_ops:335213,deploy-as-planned:shop_ops:279439,start-atomic-release:shop_ops:784682,remove-stack:shop_ops:609259",
+    fault: "stack rm failed for a service that the rollback of a deployment had just removed",
+  },
 ];

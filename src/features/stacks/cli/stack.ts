@@ -1,7 +1,7 @@
 /** The `shoal stack` commands that plan, deploy and remove a stack. */
 
 import { printLine, printLines, warn } from "../../../cli/cli.ts";
-import { filterQuery } from "../../../cli/client.ts";
+import { DaemonError, filterQuery } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
 import { LossConfirmation, lossFlags } from "../../../cli/losses.ts";
@@ -187,7 +187,14 @@ const rm: CommandSpec = {
           .json<StackObjectJson[]>("GET", `/${kind}s`, { query: { filters } });
         for (const row of rows) {
           printLine(cli, `Removing ${kind} ${row.Spec?.Name ?? row.Name ?? ""}`);
-          await cli.engine().json("DELETE", `/${kind}s/${row.ID ?? row.Id ?? ""}`);
+          const path = `/${kind}s/${row.ID ?? row.Id ?? ""}`;
+          await cli
+            .engine()
+            .json("DELETE", path)
+            .catch((error: unknown) => {
+              // The rollback of an atomic deployment may have removed the object meanwhile.
+              if (!(error instanceof DaemonError) || error.status !== 404) throw error;
+            });
           removedCount += 1;
         }
       }
