@@ -27,7 +27,7 @@ import { settleGates } from "../atomic/gates.ts";
 import { removeServices } from "../atomic/handovers.ts";
 import { removePullTasks } from "../atomic/images.ts";
 import { advanceAtomically } from "../atomic/phases.ts";
-import { judgeVersion, listServiceRevisions } from "../service-revisions.ts";
+import { judgeVersion, listServiceRevisions, removeStackHistory } from "../service-revisions.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 import { judgeMembers, toJudgeContext } from "./members.ts";
 import {
@@ -150,6 +150,11 @@ function* reconcileStack(pass: Pass, stack: string): Steps {
   }
   const revision = revisions.at(-1);
   const deployment = revision && readDeployment(view, revision, now);
+  const isRestoration = deployment?.isRollback && deployment.atomic && !isWriting(deployment);
+  // If a user removes the stack during a restoration, the leader may have removed its last service.
+  if (isRestoration && view.table("services").count("stack", stack) === 0) {
+    return builder.add(removeStackHistory(view, stack));
+  }
   const isOpen = deployment?.result === null;
   const phase = isOpen ? getPhase(deployment).name : null;
   if (phase !== "images") removePullTasks(pass, stack);
