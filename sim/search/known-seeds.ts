@@ -142,4 +142,11 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
       "deploy:shop_ops:949709,fault:shop_ops:412428,deploy:shop_ops:334170,release:shop_ops:767990,settle:shop_ops:335213,deploy-as-planned:shop_ops:279439,start-atomic-release:shop_ops:784682,remove-stack:shop_ops:609259",
     fault: "stack rm failed for a service that the rollback of a deployment had just removed",
   },
+  {
+    simulator: "soak",
+    seed: 891507,
+    steps:
+      "deploy:shop_ops:193327,deploy:shop:479685,deploy:shop:863080,fault:shop:774316,run-job:shop:517694,remove-stack:shop:133250,deploy:shop:737368,release:shop:328372,deploy:blog:846616,wait:blog:753507,abort-release:shop:95357",
+    fault: "an abort restored a first revision whose release steps had never run",
+  },
 ];

@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
+import { isRolledBack } from "../../../manager/common/dependencies.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { isOnTrial, lacksRollbackTarget } from "../../../manager/control/rollback-target.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
@@ -17,6 +18,7 @@ import {
   archiveSpec,
   judgeVersion,
   listServiceRevisions,
+  matchesRevision,
   readArchivedSpec,
   requireRevision,
 } from "./service-revisions.ts";
@@ -109,9 +111,15 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   // No revision has succeeded, and the first one created the stack. Parts of it may still run,
   // unless it was atomic.
   const earlier = revisions.slice(0, -1).filter((one) => !readDeployment(view, one, now).atomic);
-  const hasStarted = ({ name }: ArchivedSpec) => {
-    const service = findStackService(view, stack, name);
-    return service === undefined || !lacksRollbackTarget(view, service);
+  const hasStarted = (archived: ArchivedSpec) => {
+    const service = findStackService(view, stack, archived.name);
+    if (service === undefined) return true;
+    // An update keeps no previous spec if it replaces a version that has never started.
+    const wasSkipped =
+      service.previousSpec === null &&
+      !isRolledBack(service) &&
+      !matchesRevision(view, service, archived);
+    return !wasSkipped && !lacksRollbackTarget(view, service);
   };
   const ended =
     earlier.findLast((revision) => getOutcome(revision) !== "superseded") ??
