@@ -29,7 +29,7 @@ export function describeKeptData(
   };
 }
 
-/** A rollback lets a migration finish, so a user who is about to restore data must know of it. */
+/** Warns about running migrations, which continue during a rollback and could change restored data. */
 export function warnAboutRunningSteps(view: View, stack: string): string[] {
   return [...view.table("services").by("stack", stack)].flatMap((service) => {
     const { name } = service.spec;

@@ -240,7 +240,7 @@ function removeLateServices(
 ): boolean {
   const { view } = pass;
   const revision = view.table("stackRevisions").get(`${subject.id}/${number}`);
-  // A user who has updated such a service since wants to keep it.
+  // A service that was updated after the rollback began is not removed.
   const ids = lateRemovals.filter(
     (id) => (view.table("services").get(id)?.specVersion ?? 0) <= startIndex,
   );
