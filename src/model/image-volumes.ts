@@ -5,6 +5,7 @@ import { sha256 } from "../lib/sha256.ts";
 import { isBuiltFolder } from "./built-folders.ts";
 import { formatSlotTemplate, parseSlotTemplate, type SlotNames } from "./slot-template.ts";
 import type { Mount } from "./task.ts";
+import { isPerSlot } from "./task-volumes.ts";
 
 /** A path that an image declares as a `VOLUME`. */
 export interface DeclaredVolume {
@@ -42,6 +43,11 @@ export function isAnonymousName(name: string): boolean {
 
 export function isImageVolume({ kind, source }: Pick<Mount, "kind" | "source">): boolean {
   return kind === "volume" && source !== null && isImageVolumeName(source);
+}
+
+/** Returns true for an image's volume that each replica has for itself, and no one-off task gets. */
+export function isReplicaVolume(mount: Mount): boolean {
+  return isImageVolume(mount) && isPerSlot(mount.source ?? "");
 }
 
 /** Returns the source of the mount. A shared one names the first slot's volume for all tasks. */

@@ -4,11 +4,11 @@ import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readOwnNames } from "../../model/etc-entries.ts";
 import { getMountImage } from "../../model/image-mounts.ts";
-import { isImageVolume } from "../../model/image-volumes.ts";
+import { isReplicaVolume } from "../../model/image-volumes.ts";
 import { findLabel, type LabelDefinition, shoalLabels } from "../../model/labels.ts";
 import type { OneOff } from "../../model/one-off.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
-import type { ContainerSpec, Mount, Task, TaskSpec } from "../../model/task.ts";
+import type { ContainerSpec, Task, TaskSpec } from "../../model/task.ts";
 import { isGeneratedHostname } from "../../model/task-hostname.ts";
 import { isPerSlot } from "../../model/task-volumes.ts";
 import { insertRow } from "../../store/actions.ts";
@@ -90,11 +90,6 @@ export function createOneOffTask(
 export function findSlotMount({ task }: ServiceSpec): string | null {
   const mounts = task.container.mounts.filter((mount) => !isReplicaVolume(mount));
   return mounts.find(({ source }) => isPerSlot(source ?? ""))?.source ?? null;
-}
-
-/** A one-off task gets a new volume in its place, as with `docker compose run`. */
-function isReplicaVolume(mount: Mount): boolean {
-  return isImageVolume(mount) && isPerSlot(mount.source ?? "");
 }
 
 export function listOneOffTasks(view: View, serviceId: string, kind: OneOff["kind"]): Task[] {

@@ -79,7 +79,9 @@ function* reconcileSlots(
   if (homes !== null) return { groups: [[homes]], requeueAt: now };
   const existingSlots = yield* filterInSteps(slots.values(), exists);
   const orderedSlots =
-    existingSlots.length > replicas ? yield* sortByKeepPriority(existingSlots) : existingSlots;
+    existingSlots.length > replicas
+      ? yield* sortByKeepPriority(existingSlots, service.spec)
+      : existingSlots;
   const locations = saveDataLocations(service, orderedSlots.slice(replicas), view);
   if (locations !== null) return { groups: [[locations]], requeueAt: now };
   if (others.kind === "keep") {

@@ -3,6 +3,7 @@ import { runToCompletion } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
+import { aMount } from "../../model/testing/rows.ts";
 import { buildSlot, type Slot } from "../common/slots.ts";
 import { testService, testServiceSpec, testTask } from "../testing/rows.ts";
 import { freeSlotNumbers, sortByKeepPriority } from "./scale.ts";
@@ -22,6 +23,8 @@ function task(slot: number, nodeId: string | null, state: TaskState): Task {
 }
 const slot = (number: number, nodeId: string | null, state: TaskState = "running"): Slot =>
   buildSlot(String(number), [task(number, nodeId, state)]);
+const listKept = (slots: readonly Slot[], spec: Service["spec"]) =>
+  runToCompletion(sortByKeepPriority(slots, spec)).map(({ number }) => number);
 
 test.each<[string, readonly Slot[], readonly number[]]>([
   ["higher numbers go first", [slot(3, "a"), slot(1, "a"), slot(2, "a")], [1, 2, 3]],
@@ -55,7 +58,15 @@ test.each<[string, readonly Slot[], readonly number[]]>([
     [3, 4, 2, 1],
   ],
 ])("the order in which slots are kept: %s", (_what, slots, expected) => {
-  expect(runToCompletion(sortByKeepPriority(slots)).map(({ number }) => number)).toEqual(expected);
+  expect(listKept(slots, service.spec)).toEqual(expected);
+});
+
+test("replicas with the volumes of their image are kept by number, whether they run or not", () => {
+  const { task } = service.spec;
+  const source = "shop_image-volume.db.data-{{.Task.Slot}}";
+  const mounts = [aMount({ kind: "volume", source, target: "/data" })];
+  const spec = { ...service.spec, task: { ...task, container: { ...task.container, mounts } } };
+  expect(listKept([slot(3, "b"), slot(2, "a"), slot(1, "a", "starting")], spec)).toEqual([1, 2, 3]);
 });
 
 test("free numbers fill the gaps from 1", () => {

@@ -3,6 +3,8 @@
  * manager/orchestrator/replicated/services.go).
  */
 import { mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
+import { isReplicaVolume } from "../../model/image-volumes.ts";
+import type { ServiceSpec } from "../../model/service.ts";
 import type { Slot } from "../common/slots.ts";
 
 /**
@@ -10,8 +12,17 @@ import type { Slot } from "../common/slots.ts";
  * a running task come before all others, so that the service keeps serving. Within both groups,
  * slots are ranked within each node, which keeps the remaining tasks balanced. Low numbers come
  * first, and slots without a node or with several tasks come last.
+ *
+ * If each replica has the volumes of its image, only the numbers count, as in Compose. The first
+ * replica has the data of the time when it was alone.
  */
-export function* sortByKeepPriority(slots: readonly Slot[]): Steps<readonly Slot[]> {
+export function* sortByKeepPriority(
+  slots: readonly Slot[],
+  { task }: ServiceSpec,
+): Steps<readonly Slot[]> {
+  if (task.container.mounts.some(isReplicaVolume)) {
+    return yield* sortInSteps(slots, (a, b) => a.number - b.number);
+  }
   const countByNode = new Map<string, number>();
   const ranked = yield* mapInSteps(yield* sortInSteps(slots, runningThenNumber), (slot) => {
     const nodeId = slotNodeId(slot);
