@@ -96,6 +96,29 @@ describe("a route", () => {
     expect(readProblem(site)).toBeUndefined();
   });
 
+  test.each([
+    ["has failed", true, "paused"],
+    ["has never started", false, "updating"],
+  ])("advises no rollback to a revision that %s", async (_, fails, state) => {
+    const site = await start();
+    const { cluster } = site.swarm;
+    cluster.plan = {
+      ...cluster.plan,
+      startMs: ({ spec }) => (spec.forceUpdate === 2 && !fails ? null : 1_500),
+      end: ({ spec }) =>
+        spec.forceUpdate === 2 && fails ? { afterMs: 0, state: "rejected" } : null,
+    };
+    site.fails = (release) => release === 3;
+    site.deploy(2, { update: { ...defaultUpdate, order: "start-first" } });
+    await site.run(20);
+    expect(site.service.updateStatus?.state).toBe(state);
+    site.deploy(3);
+    await site.run(60);
+    expect(readProblem(site)).toContain(
+      "after revision 3 of service shop_web was deployed; run `shoal service rollback --to 1 shop_web`",
+    );
+  });
+
   test("advises no rollback until a later deployment has shown errors too", async () => {
     const site = await start();
     site.fails = (release) => release >= 2;

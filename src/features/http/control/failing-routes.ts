@@ -123,11 +123,21 @@ function findSuspectedChange(
   );
   const bad = untried ?? (isUnproven ? latest : undefined);
   if (bad === undefined) return null;
-  const good = revisions[revisions.indexOf(bad) - 1];
+  const good = findLastWorking(all, all.indexOf(bad));
   // A new service that has worked has no deployment to blame.
   if (good === undefined && untried === undefined) return null;
   const own = { stack: null, revision: bad.number, goodRevision: good?.number ?? null };
   return findStackDeployment(view, service, bad, good) ?? own;
+}
+
+/** Returns the last revision before a position that has worked. Its successor stores its outcome. */
+function findLastWorking<Row extends StackRevision | ServiceRevision>(
+  rows: readonly Row[],
+  position: number,
+): Row | undefined {
+  return rows.findLast(
+    (_, index) => index < position && rows[index + 1]?.previousOutcome === "deployed",
+  );
 }
 
 /** Returns null if a deployment of the stack has not written `bad`, or cannot restore `good`. */
@@ -143,15 +153,12 @@ function findStackDeployment(
   const index = revisions.findLastIndex(
     ({ meta }) => (meta.createdVersion ?? 0) < bad.meta.version,
   );
-  const [before, own] = [revisions[index - 1], revisions[index]];
+  const [before, own] = [findLastWorking(revisions, index), revisions[index]];
   if (own === undefined || own.meta.version < bad.meta.version) return null;
   if (before === undefined && good === undefined) {
     return { stack, revision: own.number, goodRevision: null };
   }
-  const isRestorable =
-    before?.services != null &&
-    before.meta.version > (good?.meta.version ?? 0) &&
-    own.previousOutcome === "deployed";
+  const isRestorable = before?.services != null && before.meta.version > (good?.meta.version ?? 0);
   return isRestorable ? { stack, revision: own.number, goodRevision: before.number } : null;
 }
 
