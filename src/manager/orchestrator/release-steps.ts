@@ -59,8 +59,10 @@ function begin(context: StepContext, release: Release): UpdateFailure | null {
     builder.requeueAt(deadline);
     return deadline > now ? null : fail(context, `waited for ${taskName(running)} to stop`);
   }
-  const ended = listOneOffTasks(view, service.id, "step").filter(({ status }) =>
-    isTerminal(status.state),
+  // Nothing has reported the failure of a step that has outlasted its deployment, so it is kept.
+  const ended = listOneOffTasks(view, service.id, "step").filter(
+    ({ id, status }) =>
+      isTerminal(status.state) && (id !== earlier?.id || status.state !== "failed"),
   );
   for (const task of ended) builder.add([setDesiredState(task, "remove", now)]);
   startStep(context, { ...release, startedAt: now, earlierTaskId: null }, release.nextStep ?? 0);

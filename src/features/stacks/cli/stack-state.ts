@@ -56,7 +56,7 @@ export function fetchHistory(cli: Cli, stack: string): Promise<RevisionJson[]> {
 export async function fetchTasks(
   cli: Cli,
   { ID }: ServiceJson,
-  since: string,
+  since: string = new Date(0).toISOString(),
 ): Promise<TaskJson[]> {
   const query = { filters: filterQuery({ service: { [ID]: true } }) };
   const createdAt = ({ CreatedAt = "" }: TaskJson) => Date.parse(CreatedAt);

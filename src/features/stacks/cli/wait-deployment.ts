@@ -71,7 +71,7 @@ export async function waitForDeployment(
     if (cli.now() >= wait.deadline) {
       const pending = members.filter(({ state }) => state !== "done");
       const details =
-        atomic || pending.length === 0
+        (atomic && record.Hold !== "user") || pending.length === 0
           ? `revision ${number} is in the phase "${record.Phases.at(-1)?.Name}", and the managers continue it; repeat the command to wait again or, if the stack ran before, run "shoal stack abort ${stack}"`
           : await explainProblems(wait, pending, seen.state, sinceOf(goal));
       throw failure(
@@ -98,7 +98,13 @@ async function observe(
     return [rows, await fetchStack(cli, stack)] as const;
   });
   const revision = history.find((one) => one.Revision === number);
-  const all = listProgress(state, goal, () => goal.kind === "rollback");
+  const earlier = state.services.filter(
+    ({ UpdateStatus }) =>
+      Date.parse(UpdateStatus?.CompletedAt ?? "") <= Date.parse(revision?.CreatedAt ?? ""),
+  );
+  const acceptsRollback = (name: string) =>
+    goal.kind === "rollback" || earlier.some(({ Spec }) => Spec.Name === name);
+  const all = listProgress(state, goal, acceptsRollback);
   const record = revision?.Deployment ?? (revision?.Rollout && readRollout(revision.Rollout, all));
   if (revision === undefined || record === undefined) throw replaced(stack, number);
   const names = new Set(record.Members.map(({ Name }) => Name));

@@ -35,23 +35,38 @@ export class WaitReport {
     for (const service of services) {
       for (const { Status, DesiredState } of getTasks(service).current) {
         if (Status.Warning === undefined || DesiredState === "shutdown") continue;
-        const line = `service ${service.Spec.Name}: ${Status.Warning}`;
-        if (!this.#warnings.has(line)) warn(this.#cli, escapeLine(line));
-        this.#warnings.add(line);
+        this.#warnOnce(`service ${service.Spec.Name}: ${Status.Warning}`);
       }
     }
   }
 
-  /** Prints the output of the release steps and the awaited jobs that have started since `since`. */
+  /**
+   * Prints the output of the release steps and the awaited jobs that have started since `since`, and
+   * warns about earlier ones that have failed since then.
+   */
   async showSteps(services: readonly ServiceJson[], since: string): Promise<void> {
-    for (const service of this.#isQuiet ? [] : selectMigrations(services)) {
+    for (const service of selectMigrations(services)) {
       const { Name: name = "" } = service.Spec;
-      for (const task of await fetchTasks(this.#cli, service, since)) {
-        if (task.OneOff !== undefined)
-          await this.#output.show(task, `${name} step ${task.OneOff.Step}`);
-        else if (service.JobStatus !== undefined) await this.#output.show(task, name);
+      for (const task of await fetchTasks(this.#cli, service)) {
+        if (task.OneOff === undefined && service.JobStatus === undefined) continue;
+        const label = task.OneOff === undefined ? name : `${name} step ${task.OneOff.Step}`;
+        const { State, Timestamp = "", Err } = task.Status;
+        // A run that has waited begins with new tasks.
+        if (task.DesiredState === "remove" && State === "shutdown") continue;
+        if (Date.parse(task.CreatedAt ?? "") >= Date.parse(since)) {
+          if (!this.#isQuiet) await this.#output.show(task, label);
+        } else if (State === "failed" && Date.parse(Timestamp) >= Date.parse(since)) {
+          this.#warnOnce(
+            `WARNING: ${label} of an earlier deployment has failed meanwhile: ${Err}; read "docker service logs ${task.ID}", and check what it has changed`,
+          );
+        }
       }
     }
+  }
+
+  #warnOnce(line: string): void {
+    if (!this.#warnings.has(line)) warn(this.#cli, escapeLine(line));
+    this.#warnings.add(line);
   }
 
   close(): Promise<void> {

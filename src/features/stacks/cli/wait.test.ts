@@ -49,6 +49,9 @@ async function open() {
 const file = (image: string, step: string) => `services:
   web: {image: '${image}', pre_start: [{command: [${step}]}]}
   worker: {image: '${image}'}`;
+const withJob = (image: string) => `services:
+  web: {image: '${image}', depends_on: {migrate: {condition: service_completed_successfully}}}
+  migrate: {image: '${image}', deploy: {mode: replicated-job, restart_policy: {condition: none}}}`;
 const lastLines = /Last output of task \w+ of service st_web:\n {2}app:2 broken\n/;
 
 test("an atomic deployment shows its phases and the output of its step once", async () => {
@@ -136,9 +139,6 @@ test("a plain deployment names the service that it leaves behind", async () => {
 
 test("the abort of a failed migration succeeds although the service has lost its tasks", async () => {
   const { stack, shoal } = await open();
-  const withJob = (image: string) => `services:
-  web: {image: '${image}', depends_on: {migrate: {condition: service_completed_successfully}}}
-  migrate: {image: '${image}', deploy: {mode: replicated-job, restart_policy: {condition: none}}}`;
   await stack.deploy(withJob("app:1"));
   await stack.deploy(withJob("app:broken"));
   // The replacement is still starting when the abort begins.
@@ -166,9 +166,6 @@ test("a wait outlasts a broken connection, and then says that the deployment con
 
 test("the second of two deployments waits for the migration, and each is told about the other", async () => {
   const { stack, deploy } = await open();
-  const withJob = (image: string) => `services:
-  web: {image: '${image}', depends_on: {migrate: {condition: service_completed_successfully}}}
-  migrate: {image: '${image}', deploy: {mode: replicated-job, restart_policy: {condition: none}}}`;
   await stack.deployAtomically(withJob("app:1"));
   const first = deploy(withJob("slow:2"), "--atomic", "--wait", "--message", "first");
   await expect.poll(() => stack.runs, { timeout: 10_000 }).toContain("st_migrate slow:2");
@@ -184,6 +181,74 @@ test("the second of two deployments waits for the migration, and each is told ab
   expect(await stack.outcomes()).toEqual(["deployed", "superseded", "deployed"]);
   expect(stack.events).not.toContain("stop st_migrate slow:2");
 });
+
+test.each([
+  ["job", withJob, "st_migrate"],
+  ["step", (image: string) => file(image, "migrate"), "st_web step 1"],
+])("a deployment reports that the %s for which it waits has failed", async (_, define, label) => {
+  const { stack, deploy, env } = await open();
+  await stack.deployAtomically(define("app:1"));
+  await stack.begin(define("slow-broken:2"));
+  await stack.cluster.clock.advance(590_000);
+  const { code, err } = await deploy(define("app:3"), "--atomic", "--wait", "--quiet");
+  expect(code).toBe(0);
+  expect(err).toContain(`WARNING: ${label} of an earlier deployment has failed meanwhile: task: `);
+  const [, taskId = ""] = /"docker service logs (\S+)"/.exec(err) ?? [];
+  expect((await runCli(["service", "logs", taskId], env)).out).toContain("slow-broken:2");
+});
+
+test.each([
+  [["--wait"], "is paused"],
+  [["--atomic", "--timeout", "3s"], "did not converge within 3 s"],
+])("a wait with %s names a user's pause, and the command that ends it", async (flags, verdict) => {
+  const { stack, deploy, env } = await open();
+  const withWeb = (image: string) => `services:
+  web: {image: '${image}', deploy: {replicas: 2, update_config: {delay: 10m}}}`;
+  await stack.deploy(withWeb("app:1"));
+  const waiting = deploy(withWeb("app:2"), ...flags);
+  await expect.poll(() => stack.events, { timeout: 10_000 }).toContain("start st_web app:2");
+  expect(await runCli(["service", "pause", "st_web"], env)).toMatchObject({ code: 0 });
+  expect(await waiting).toMatchObject({
+    code: 1,
+    err: expect.stringMatching(`stack st ${verdict}: .*"shoal service resume st_web"`),
+  });
+  expect(await runCli(["service", "resume", "st_web"], env)).toMatchObject({ code: 0 });
+  await stack.cluster.clock.advance(1_300_000);
+  expect(stack.images("st_web")).toEqual(["app:2", "app:2"]);
+  expect(await stack.outcomes()).toEqual(["deployed", "deployed"]);
+});
+
+test("the advice for a migration that fails after an abort shows its output and runs the job", async () => {
+  const { stack, shoal, env } = await open();
+  await stack.deployAtomically(withJob("app:1"));
+  await stack.deployAtomically(withJob("slow-broken:2"));
+  await shoal("abort");
+  await stack.cluster.clock.advance(700_000);
+  const explain = async () => (await runCli(["service", "explain", "st_migrate"], env)).out;
+  const [logs = [], rerun = []] = [...(await explain()).matchAll(/"docker ([^"]+)"/g)].map(
+    ([, command = ""]) => command.split(" "),
+  );
+  expect(await runCli(logs, env)).toMatchObject({
+    code: 0,
+    out: expect.stringContaining("slow-broken:2"),
+  });
+  expect(await runCli([...rerun, "-d"], env)).toMatchObject({ code: 0 });
+  await stack.settle();
+  expect(stack.runs).toEqual(["st_migrate app:1", "st_migrate slow-broken:2", "st_migrate app:1"]);
+  expect(await explain()).not.toContain("has failed");
+});
+
+test.each(["--wait", "--atomic"])(
+  "an earlier rollback is no news to a deployment with %s",
+  async (flag) => {
+    const { stack, deploy, shoal } = await open();
+    for (const image of ["app:1", "app:2"]) await stack.deploy(file(image, "migrate"));
+    await shoal("rollback");
+    await stack.settle();
+    const { code, out, err } = await deploy("services: {web: {image: 'app:3'}}", flag);
+    expect([code, /rollback/.test(out + err)]).toEqual([0, false]);
+  },
+);
 
 test("a deployment that has succeeded names an unchanged service that has failed", async () => {
   const { stack, deploy } = await open();

@@ -64,7 +64,8 @@ export async function waitForServices(
     const since = goal.kind === "deploy" ? goal.since : undefined;
     if (since !== undefined)
       await readPatiently(wait, () => report.showSteps(state.services, since));
-    acceptsRollback ??= listExpectedRollbacks(goal, state.services);
+    // The rollback of a service that the deployment has not changed belongs to another one.
+    acceptsRollback ??= judged ? () => true : listExpectedRollbacks(goal, state.services);
     const progress = listProgress(state, goal, acceptsRollback).filter(
       ({ name }) => !judged?.names.includes(name),
     );
