@@ -50,7 +50,7 @@ export class IdealNodes {
    */
   *start(): Steps {
     yield* eachInSteps(this.#store.view().table("tasks").all(), (task) => {
-      this.#handle(task, task.migration !== undefined);
+      this.#handle(task, task.migration !== undefined || task.oneOff?.kind === "step");
       if (hasLease(task) && !this.responds(task.nodeId)) this.#expireLease(task);
     });
     for (const service of this.#store.view().table("services").by("routed", "yes"))

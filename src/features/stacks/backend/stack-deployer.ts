@@ -372,7 +372,7 @@ export class StackDeployer {
     const isNew = !repeatsLatest || previous?.failure != null || wantsBackup || members.length > 0;
     const recordsRevision =
       managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && isNew && !joins;
-    const written = scratch.view();
+    const written = joinsAtomic ? view : scratch.view();
     const fallback = planned === null ? [] : yield* warnAboutFallback(view, stack, context);
     const other =
       recordsRevision && !isRollback ? warnAboutOtherDeployment(view, stack, context.now) : [];

@@ -21,6 +21,7 @@ import { redactText } from "../../access/control/redact.ts";
 import { withAccessRecords } from "../../access/control/service-records.ts";
 import { AccessDenied, type UserSpec } from "../../access/model/user.ts";
 import { guardLifetimes } from "../../expiry/control/guard.ts";
+import { openGate } from "./atomic/gates.ts";
 import {
   type DeploymentStep,
   decideStep,
@@ -183,6 +184,8 @@ export function* rehearseDeployment(
     );
   const { now, random, lifetime } = context;
   if (lifetime !== undefined && lifetime.group.length > 0) writes.unshift(() => lifetime.group);
+  const { stack } = context;
+  if (stack !== null) writes.push((rows, now) => openGates(rows, stack, now));
   let updatedTasks = 0;
   for (const name of changed) {
     const tasks = view
@@ -193,6 +196,11 @@ export function* rehearseDeployment(
   }
   const promotes = ({ spec }: Service) => changed.has(spec.name);
   return yield* rehearse(view, writes, { now, random, promotes, updatedTasks });
+}
+
+/** The controller of deployments is no part of a rehearsal, so nothing else would end their holds. */
+function openGates(view: View, stack: string, now: InstantMs): ActionGroup {
+  return [...view.table("services").by("stack", stack)].flatMap((one) => openGate(one, now) ?? []);
 }
 
 function rehearseStep(

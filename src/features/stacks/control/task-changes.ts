@@ -1,9 +1,8 @@
 /** Finds the tasks that a deployment changes, by comparing the current rows with a rehearsal. */
 
 import { eachInSteps, type Steps } from "../../../lib/steps.ts";
-import { listAwaitedJobs } from "../../../manager/common/dependencies.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
-import { findRunningMigration } from "../../../manager/common/migrations.ts";
+import { isUnfinishedMigration } from "../../../manager/common/migrations.ts";
 import { groupBySlot, isLive, type Slot } from "../../../manager/common/slots.ts";
 import { findOpenErrors } from "../../../manager/common/update-errors.ts";
 import { isFinished } from "../../../manager/orchestrator/restart.ts";
@@ -78,16 +77,7 @@ export function* compareTasks(
     if (service === undefined) return { Tasks, Unschedulable: [], Warnings, losses };
     const { Unschedulable, waits } = yield* describePendingTasks(service, created, rehearsal);
     for (const Message of waits) Warnings.push({ Kind: "other", Message });
-    // A rehearsal lets no job end, and an earlier run delays the next one.
-    const awaited = listAwaitedJobs(service, rehearsal.view).find(({ id }) => {
-      const job = before.table("services").get(id);
-      return job !== undefined && findRunningMigration(before, job) !== undefined;
-    });
-    const stall = awaited === undefined ? describeStall(service, rehearsal) : null;
-    if (awaited !== undefined && service.updateStatus?.state === "updating") {
-      const Message = `the update waits for job ${awaited.spec.name}`;
-      Warnings.push({ Kind: "other", Message, IsRoutine: true });
-    }
+    const stall = describeStall(service, rehearsal);
     if (stall !== null) Warnings.push({ Kind: "other", Message: stall, IsStalled: true });
     for (const Message of describeUpdate(old, service, created, rehearsal)) {
       Warnings.push({ Kind: "other", Message, IsRoutine: true });
@@ -105,7 +95,11 @@ function* findSlotChanges(
   const added = new Map(successors.map((task) => [slotKey(task), task]));
   const replaced: SlotChange[] = [];
   const removed: Task[] = [];
-  const isStopped = (task: Task) => !isLive(changed.get(task.id) ?? task);
+  const isStopped = (task: Task) => {
+    const last = changed.get(task.id) ?? task;
+    const hasFinished = isUnfinishedMigration(task) && last.status.state === "complete";
+    return !isLive(last) && !hasFinished;
+  };
   // The tasks of a job's new run do not replace those of the previous run.
   const isReplaceable = service !== undefined && !isJob(service.spec);
   yield* eachInSteps(slots.values(), (slot) => {
