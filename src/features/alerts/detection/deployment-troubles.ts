@@ -4,13 +4,14 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { isVersionAdmitted, listDependencies } from "../../../manager/common/dependencies.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { isHeld } from "../../../manager/common/update-hold.ts";
+import { listClaimedHosts } from "../../../model/served-spec.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { findLastAttempt, type LastAttempt } from "../../stacks/control/deployment/history.ts";
 import { findStackService } from "../../stacks/control/deployment-steps.ts";
 import { findRevisionId, findSettledOutcome } from "../../stacks/control/service-revisions.ts";
 import { isAtomic } from "../../stacks/model/deployment.ts";
-import { alertRules, fillName, type RuleName } from "../model/rules.ts";
+import { alertRules, failedTasksAdvice, fillName, type RuleName } from "../model/rules.ts";
 import { isExempt } from "./down-services.ts";
 import { listTaskValues, scrub } from "./scrub.ts";
 import type { Findings } from "./trouble.ts";
@@ -19,6 +20,12 @@ import type { Findings } from "./trouble.ts";
 export const rollbackNoticeMs: number = 2 * 60_000;
 /** The trouble of a service that begins later than this after a failed deployment is its own. */
 const aftermathMs = 15 * 60_000;
+
+export function adviseOnFailedUpdate(service: Service): string {
+  const isRouted = listClaimedHosts(service).length > 0;
+  const advice = isRouted ? alertRules.SwarmUpdateRolledBack.advice : failedTasksAdvice;
+  return fillName(advice, service.spec.name);
+}
 
 export class DeploymentTroubles {
   readonly #view: View;
@@ -58,6 +65,9 @@ export class DeploymentTroubles {
     // The alert of a failed job has no delay, so it would precede that of the deployment.
     const isRun = isJob(service.spec) && service.job?.scheduledAt === undefined;
     if (isRun && isAtomic(deployment) && (deployment.result === null || isUndone)) return true;
+    // A new service may crash for a while, until its deployment has a result.
+    const isJudged = isAtomic(deployment) && deployment.result === null && deployment.hold === null;
+    if (isJudged && service.release == null && rules.includes("SwarmServiceCrashLoop")) return true;
     if (deployment.failure === null || isUndone) return false;
     const revision = view.table("serviceRevisions").get(member.revisionId ?? "");
     const hasWorked = revision && findSettledOutcome(view, revision) === "deployed";
@@ -111,7 +121,7 @@ export class DeploymentTroubles {
     const detail = error === undefined || message.includes(error) ? "" : `: ${error}`;
     const state = isUndone ? "was undone in all services" : "was not undone";
     const history = `"shoal stack history ${stack}" shows the revisions.`;
-    const logs = culprit && fillName(alertRules.SwarmUpdateRolledBack.advice, culprit.spec.name);
+    const logs = culprit && adviseOnFailedUpdate(culprit);
     return {
       summary: `The deployment of stack ${stack} has failed${serviceName ? ` in service ${serviceName}` : ""}${isUndone ? " and was rolled back" : ""}`,
       cause: `revision ${number} of stack ${stack} ${state}; ${scrub(message + detail, values, this.#view, serviceName)}`,

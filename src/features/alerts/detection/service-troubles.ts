@@ -16,8 +16,12 @@ import { adviseOnStack } from "../../stacks/control/left-behind.ts";
 import { serviceVolumes } from "../../volumes/control/lookup.ts";
 import { isClosed } from "../../volumes/model/managed-volume.ts";
 import type { Subject } from "../model/alert.ts";
-import { alertRules, fillName, type RuleName } from "../model/rules.ts";
-import { DeploymentTroubles, rollbackNoticeMs } from "./deployment-troubles.ts";
+import type { RuleName } from "../model/rules.ts";
+import {
+  adviseOnFailedUpdate,
+  DeploymentTroubles,
+  rollbackNoticeMs,
+} from "./deployment-troubles.ts";
 import { findLastNodeId, findOutage, isExempt } from "./down-services.ts";
 import { findNodeCause } from "./node-troubles.ts";
 import { findRouteTrouble } from "./route-troubles.ts";
@@ -76,9 +80,11 @@ function* examineService(
   const rollback = findRollbackCause(service, now);
   const failure = rollback && !deployments.explainsRollback(stack, service) ? rollback : null;
   const found = selectRules(service, health);
-  const rules = deployments.absorb(stack, service, found) ? [] : found;
+  const isAbsorbed = deployments.absorb(stack, service, found);
+  const rules = isAbsorbed ? [] : found;
   // Only its end shows whether a run or an update has corrected the trouble.
-  if (health.state === "running" || health.state === "updating") findings.undecided.add(key);
+  const isInProgress = health.state === "running" || health.state === "updating";
+  if (isInProgress || isAbsorbed) findings.undecided.add(key);
   const missingMetric = (findActivePolicy(service) && service.scaling?.missingMetric) ?? null;
   // The alert of a service that is down, or that of its node, names the cause of its errors.
   const route = outage === null && health.wanted > 0 ? findRouteTrouble(service, view) : null;
@@ -91,7 +97,7 @@ function* examineService(
     findings.add(key, [{ rule: "SwarmScaleMetricMissing", subject, specVersion, describe }]);
   }
   if (failure !== null) {
-    const own = fillName(alertRules.SwarmUpdateRolledBack.advice, spec.name);
+    const own = adviseOnFailedUpdate(service);
     const describe = () => ({
       cause: hide(failure),
       advice: [adviseOnStack(view, subject.stack, now) ?? [], own].flat().join(" "),

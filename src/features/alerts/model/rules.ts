@@ -19,6 +19,8 @@ export interface AlertRule {
 }
 
 const minuteMs = 60_000;
+export const failedTasksAdvice =
+  'If the failed tasks ran, read their output with "docker service logs --since 1h $name". Otherwise correct what their error names.';
 export const transferStalledMsMax: number = 10 * minuteMs;
 /** This many transfers of a volume must fail within an hour. */
 export const transferFailuresMin = 3;
@@ -130,8 +132,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: 0,
     summary: "The update of service $name has failed and was rolled back",
-    advice:
-      'If the failed tasks ran, read their output with "docker service logs --since 1h $name". Otherwise correct what their error names. If requests got a 5xx status, list them with "shoal http logs --filter status=5xx --tail 20 $name".',
+    advice: `${failedTasksAdvice} If requests got a 5xx status, list them with "shoal http logs --filter status=5xx --tail 20 $name".`,
     recovery: "Service $name is stable after its rollback",
   },
   SwarmUpdatePaused: {

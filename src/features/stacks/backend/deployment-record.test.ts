@@ -3,9 +3,8 @@
 import { describe, expect, test } from "vitest";
 import { present } from "../../../lib/assert.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
-import { testDescription } from "../../../manager/testing/rows.ts";
 import { currentLevel, featureLevels } from "../../../model/feature-level.ts";
-import { updateRow } from "../../../store/actions.ts";
+import { insertRow, updateRow } from "../../../store/actions.ts";
 import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
 import { describeTrouble, Findings } from "../../alerts/detection/trouble.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
@@ -32,21 +31,15 @@ class Fixture extends ReleaseFixture {
     return [...(await this.backend.services.health(name)).values()][0]?.deployment;
   }
 
-  /** Returns the subject and the cause of each alert that would be raised. */
-  alerts(): string[] {
+  /** Returns the subject and one text of each alert that would be raised. */
+  alerts(text: "summary" | "cause" | "advice" = "cause"): string[] {
     const findings = new Findings(false);
     const { store, clock } = this.cluster;
     runToCompletion(findServiceTroubles(findings, store.view(), clock.now()));
     const byKey = new Map(findings.troubles.map((trouble) => [trouble.key, trouble]));
     return [...byKey.values()].map(
-      (one) => `${one.subject.kind} ${one.subject.name}: ${describeTrouble(one).cause}`,
+      (one) => `${one.subject.kind} ${one.subject.name}: ${describeTrouble(one)[text]}`,
     );
-  }
-
-  setManagerLevel(featureLevel: number): void {
-    const description = testDescription({ hostname: "n1", featureLevel });
-    const manager = { raftId: "n1", address: "n1:2377" } as never;
-    this.cluster.setNode("n1", { role: "manager", manager, description });
   }
 
   countRows(): number {
@@ -97,6 +90,19 @@ describe("a result", () => {
     stack.cluster.plan = { ...stack.cluster.plan, end: () => null };
     await stack.pass(2 * minuteMs);
     expect(await stack.latest()).toMatchObject({ Outcome: "deployed", Details: "" });
+  });
+
+  test("does not depend on a crash before the deployment, whose replacement still waits", async () => {
+    const stack = new Fixture();
+    const file = (replicas: number) =>
+      web("app:1", `, deploy: {replicas: ${replicas}, restart_policy: {delay: 3m}}`);
+    await stack.begin(file(1));
+    await stack.pass(10_000);
+    await stack.kill("st_web");
+    stack.cluster.plan = { ...stack.cluster.plan, startMs: () => 20_000 };
+    await stack.begin(file(2));
+    await stack.pass(5 * minuteMs);
+    expect(await stack.outcomes()).toEqual(["deployed", "deployed"]);
   });
 
   test("stays failed after a recovery, but the stack then returns to that revision", async () => {
@@ -164,6 +170,26 @@ test("the update of one service is a deployment with one member", async () => {
   expect(stack.countRows()).toBe(0);
 });
 
+test("the row of a service that is already removed does not stay", async () => {
+  const stack = new Fixture();
+  await stack.deploy(web("app:1"));
+  const { meta: _, ...row } = present(
+    stack.cluster.store.view().table("deployments").all().next().value,
+    "a deployment",
+  );
+  const subjects = [
+    { kind: "service", id: "gone" },
+    { kind: "stack", id: "gone" },
+  ] as const;
+  stack.cluster.proposer.commit(
+    subjects.map((subject) =>
+      insertRow("deployments", { ...row, id: `${subject.kind}/gone/1`, subject }),
+    ),
+  );
+  await stack.settle();
+  expect(stack.countRows()).toBe(1);
+});
+
 describe("a failed atomic deployment has one alert, which names", () => {
   const others = `
   web: {image: 'app:1', depends_on: {db: {condition: service_healthy}}, pre_start: [{command: [migrate]}]}
@@ -178,6 +204,24 @@ describe("a failed atomic deployment has one alert, which names", () => {
         /^stack st: revision 1 of stack st was not undone; service st_db: .*exit \(3\)$/,
       ),
     ]);
+  });
+
+  test("a new service that crashes while its neighbors start", async () => {
+    const stack = new Fixture();
+    await stack.begin(`${web("crash:1")}  db: {image: 'db:1'}`);
+    const subjects = new Set<string>();
+    for (let count = 0; count < 180; count++) {
+      await stack.pass(500);
+      for (const alert of stack.alerts("summary")) {
+        // A service without tasks has its alert only after minutes.
+        if (/crash loop|has failed/.test(alert)) subjects.add(alert.split(":")[0] ?? "");
+      }
+    }
+    expect([...subjects]).toEqual(["stack st"]);
+    await stack.deployAtomically(`${web("crash:2")}  db: {image: 'db:1'}`);
+    await expect(stack.backend.stacks.rollBack("st", null, noOptions)).rejects.toThrow(
+      "it skips 1 (failed); none of them has succeeded, so deploy a corrected file",
+    );
   });
 
   test.each([
@@ -202,6 +246,22 @@ describe("a failed atomic deployment has one alert, which names", () => {
     expect(stack.alerts()).toEqual([]);
   });
 });
+
+test.each([
+  ["", false],
+  [", deploy: {labels: {shoal.http: 'shop.test:80'}}", true],
+])(
+  "an alert points to the requests only of a service with a route (%#)",
+  async (rest, isRouted) => {
+    const stack = new Fixture();
+    await stack.deployAtomically(web("app:1", rest));
+    await stack.begin(web("crash:2", rest));
+    await stack.settle();
+    expect(stack.alerts("advice").map((one) => one.includes("shoal http logs"))).toEqual([
+      isRouted,
+    ]);
+  },
+);
 
 describe("a migration", () => {
   const file = (command: string, image = "app:1") =>
@@ -237,6 +297,13 @@ describe("a migration", () => {
     expect((await listOutcomes(stack))[1]).toBe("superseded");
   });
 
+  test("is not announced again when its deployment is repeated", async () => {
+    const stack = new Fixture();
+    await stack.deployAtomically(file("good"));
+    await stack.deployAtomically(file("slow", "app:2"));
+    expect(await stack.begin(file("slow", "app:2"))).toMatchObject({ Revision: 2, Warnings: [] });
+  });
+
   test("that fails after the abort of its deployment has an alert", async () => {
     const stack = new Fixture();
     await stack.deployAtomically(file("good"));
@@ -261,19 +328,37 @@ describe("a migration", () => {
     expect(await listOutcomes(stack)).toEqual(["deployed"]);
   });
 
-  test("is named in the plan of a deployment that would wait for it", async () => {
-    const stack = new Fixture();
-    await stack.deployAtomically(file("good"));
-    await stack.deployAtomically(file("slow", "app:2"));
-    const plan = await stack.backend.stacks.plan(defineStack(file("good", "app:3")), {
-      showValues: false,
-      signal: new AbortController().signal,
-    });
-    expect(plan.Services.flatMap(({ Warnings }) => Warnings)).toEqual([
-      { Kind: "job", Message: expect.stringContaining("runs again after its running task") },
-      { Kind: "other", Message: "the update waits for job st_migrate", IsRoutine: true },
-    ]);
-  });
+  test.each([
+    ["job", file, ["st_migrate: create"]],
+    [
+      "step",
+      (command: string, image = "") => web(image, `, pre_start: [{command: [${command}]}]`),
+      [],
+    ],
+  ])(
+    "that runs as a %s is left to finish in the plan of the next deployment",
+    async (kind, define, runs) => {
+      const stack = new Fixture();
+      const withWorker = (command: string, image: string) =>
+        `${define(command, image)}\n  worker: {image: '${image}'}`;
+      await stack.deployAtomically(withWorker("good", "app:1"));
+      await stack.deployAtomically(withWorker("slow", "app:2"));
+      const { Services } = await stack.backend.stacks.plan(
+        defineStack(withWorker("good", "app:3")),
+        {
+          showValues: false,
+          signal: new AbortController().signal,
+        },
+      );
+      expect(
+        Services.flatMap(({ Name, Tasks }) => Tasks.map(({ Action }) => `${Name}: ${Action}`)),
+      ).toEqual([...runs, "st_web: replace", "st_worker: replace"]);
+      const warnings = Services.flatMap(({ Warnings }) => Warnings).filter((one) => !one.IsRoutine);
+      expect(warnings.map(({ Message }) => Message)).toEqual(
+        kind === "job" ? [expect.stringContaining("runs again after its running task")] : [],
+      );
+    },
+  );
 });
 
 test.each([
@@ -300,7 +385,7 @@ test("the summary of a revision lasts for 30 days", async () => {
     IsSummary: true,
   });
   await expect(stack.backend.stacks.rollBack("st", 1, noOptions)).rejects.toThrow(
-    "only its summary is stored; the revisions that can be restored are 4, 5,",
+    'only its summary is stored; choose a later revision that "shoal stack history st" shows',
   );
   await stack.pass(31 * 24 * 60 * minuteMs);
   await stack.deploy(web("app:12"));

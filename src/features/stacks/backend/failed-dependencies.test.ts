@@ -4,7 +4,6 @@ import { describe, expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { rollBackService, updateService } from "../../../manager/control/services.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
-import { testDescription } from "../../../manager/testing/rows.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
@@ -170,20 +169,11 @@ describe("a new service whose dependency's steps have failed", () => {
 
   test("is held by the dependency's row while a manager has an earlier release", async () => {
     const stack = new ReleaseFixture();
-    const description = testDescription({
-      hostname: "n1",
-      featureLevel: featureLevels.safeEdits - 1,
-    });
-    stack.cluster.setNode("n1", {
-      manager: { raftId: "1", address: "10.0.0.1:2377" },
-      description,
-    });
+    stack.setManagerLevel(featureLevels.safeEdits - 1);
     await stack.deploy(file(web("app:1", "migrate")));
     await stack.deploy(file(web("app:2", "broken"), worker("app:2")));
     expect(stack.service("st_worker").release).toBeUndefined();
-    stack.cluster.setNode("n1", {
-      description: { ...description, featureLevel: featureLevels.safeEdits },
-    });
+    stack.setManagerLevel(featureLevels.safeEdits);
     await stack.settle();
     expect(stack.service("st_web").failedSteps).toBeNull();
     await stack.update("st_worker", scaleTo(2));

@@ -4,7 +4,6 @@ import { describe, expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { dependencyWaitMsMax } from "../../../manager/common/limits.ts";
 import { assessService } from "../../../manager/health/service-health.ts";
-import { testDescription } from "../../../manager/testing/rows.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { removeRow, updateRow } from "../../../store/actions.ts";
@@ -133,19 +132,10 @@ services:
 
   test("waits without a limit until all managers are upgraded", async () => {
     const stack = await withoutDatabase();
-    const description = testDescription({
-      hostname: "n1",
-      featureLevel: featureLevels.safeEdits - 1,
-    });
-    stack.cluster.setNode("n1", {
-      manager: { raftId: "1", address: "10.0.0.1:2377" },
-      description,
-    });
+    stack.setManagerLevel(featureLevels.safeEdits - 1);
     await stack.kill("st_web");
     expect(stack.images("st_web")).toEqual([]);
-    stack.cluster.setNode("n1", {
-      description: { ...description, featureLevel: featureLevels.safeEdits },
-    });
+    stack.setManagerLevel(featureLevels.safeEdits);
     await stack.settle();
     expect(stack.images("st_web")).toEqual(["app:1"]);
   });

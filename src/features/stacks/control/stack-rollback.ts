@@ -55,7 +55,7 @@ export function planStackRollback(
   if (listSummaries(view, stack).some((summary) => summary.number === number)) {
     throw failure(
       "not-found",
-      `cannot roll stack ${stack} back to revision ${number}: only its summary is stored; the revisions that can be restored are ${revisions.map((one) => one.number).join(", ")}`,
+      `cannot roll stack ${stack} back to revision ${number}: only its summary is stored; choose a later revision that "shoal stack history ${stack}" shows as deployed`,
     );
   }
   const target =
@@ -278,11 +278,14 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
     return outcome === "deployed" ? "deployed, but undone by a later rollback" : outcome;
   };
   const listed = others.map((revision) => `${revision.number} (${explainSkip(revision)})`);
+  const advice = others.some((revision) => getOutcome(revision) === "deployed")
+    ? "to restore one of these revisions, name it with --to"
+    : "none of them has succeeded, so deploy a corrected file";
   throw failure(
     "failed-precondition",
     others.length === 0
       ? `stack ${stack} has no earlier revision to roll back to; ${recordingNotice}`
-      : `stack ${stack} has no earlier revision that a rollback selects by default; it skips ${listed.join(", ")}; to restore one of these revisions, name it with --to`,
+      : `stack ${stack} has no earlier revision that a rollback selects by default; it skips ${listed.join(", ")}; ${advice}`,
   );
 }
 

@@ -1,6 +1,7 @@
 /** A stack whose tasks behave as their image or command says, for tests of releases. */
 
 import type { Controller } from "../../../../manager/common/controller.ts";
+import { testDescription } from "../../../../manager/testing/rows.ts";
 import type { Task } from "../../../../model/task.ts";
 import { updateRow } from "../../../../store/actions.ts";
 import type { DeploymentJson } from "../../model/stack-plan.ts";
@@ -82,6 +83,13 @@ export class ReleaseFixture extends StackFixture {
     const step = this.liveTasks().find((task) => task.oneOff && task.status.state === "running");
     if (step === undefined) throw new Error("no release step is running");
     return step;
+  }
+
+  /** Makes the first node a manager whose release has this feature level. */
+  setManagerLevel(featureLevel: number): void {
+    const description = testDescription({ hostname: "n1", featureLevel });
+    const manager = { raftId: "n1", address: "n1:2377" };
+    this.cluster.setNode("n1", { role: "manager", manager, description });
   }
 
   async losePower(nodeId: string): Promise<void> {

@@ -9,7 +9,7 @@ import { DecisionBuilder } from "../../../../manager/common/rows.ts";
 import { isInFuture } from "../../../../manager/common/slots.ts";
 import type { Service } from "../../../../model/service.ts";
 import { isTerminal } from "../../../../model/task-state.ts";
-import { checkRow, insertRow } from "../../../../store/actions.ts";
+import { checkRow, insertRow, removeRow } from "../../../../store/actions.ts";
 import type { Change, View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
 import {
@@ -68,6 +68,7 @@ export const deploymentController: Controller = {
 
 function* listAllKeys(view: View): Iterable<string> {
   for (const { stack } of view.table("stackRevisions").all()) yield `stack/${stack}`;
+  for (const { subject } of view.table("deployments").all()) yield toSubjectKey(subject);
   for (const { id, spec, release } of view.table("services").all()) {
     yield `service/${id}`;
     if (release?.isAtomic) yield `stack/${getStack(spec.labels)}`;
@@ -77,10 +78,10 @@ function* listAllKeys(view: View): Iterable<string> {
 function* listKeys(change: Change, view: View): Iterable<string> {
   switch (change.table) {
     case "stackRevisions":
-      if (change.after !== null) yield `stack/${change.after.stack}`;
+      yield `stack/${(change.after ?? change.before)?.stack}`;
       return;
     case "serviceRevisions":
-      if (change.after !== null) yield `service/${change.after.serviceId}`;
+      yield `service/${(change.after ?? change.before)?.serviceId}`;
       return;
     case "deployments":
       return yield* listKeysOfRow(view, change.after ?? change.before);
@@ -140,6 +141,7 @@ function* selectOpen(view: View, serviceId = "", stack = ""): Iterable<string> {
 function* reconcileStack(pass: Pass, stack: string): Steps {
   const { view, now, builder } = pass;
   const revisions = listStackRevisions(view, stack);
+  if (revisions.length === 0) removeDeployments(pass, { kind: "stack", id: stack });
   const unrecorded = revisions.filter((one) => findStoredDeployment(view, one) === undefined);
   if (unrecorded.length > 0 && recordsDeployments(view)) {
     for (const one of unrecorded) {
@@ -170,10 +172,18 @@ function* reconcileStack(pass: Pass, stack: string): Steps {
 
 function* reconcileService(pass: Pass, serviceId: string): Steps {
   const subject = { kind: "service", id: serviceId } as const;
+  if (!pass.view.table("services").get(serviceId)) return removeDeployments(pass, subject);
   for (const open of [...pass.view.table("deployments").by("open", toSubjectKey(subject))]) {
     if (!resetFutureTimes(pass, open)) yield* follow(pass, open);
   }
   if (recordsDeployments(pass.view)) beginOwnDeployment(pass, subject);
+}
+
+/** The removal of a service or a stack misses a row that the leader has inserted just before it. */
+function removeDeployments({ view, builder }: Pass, subject: Subject): void {
+  for (const row of view.table("deployments").by("subject", toSubjectKey(subject))) {
+    builder.add([removeRow("deployments", row)]);
+  }
 }
 
 /**

@@ -173,9 +173,12 @@ function* judgeTasks(
     const isNew = (task: Task) => hasFailedByExit(task) && endedAt(task) >= startedAt;
     if (abandoned.some(isNew)) return { state: "failed", clause };
     if (!hasWorked(tasks, exited, now)) {
-      // A task that has failed before the deployment decides nothing while its replacement runs.
-      const isReplaced = !exited.some(isNew) && current.some(isReady);
-      return isReplaced ? { state: "starting" } : { state: "crashing", clause };
+      // A task that has failed before the deployment decides nothing if it has a replacement.
+      if (exited.some(isNew)) return { state: "crashing", clause };
+      if (current.some(isReady)) return { state: "starting" };
+      if (exited.length > 1 || !current.some(isLive)) return { state: "crashing", clause };
+      const stuck = findBlockedTask(context, current) ?? findLateTask(context, service, current);
+      return stuck ?? { state: "waiting" };
     }
     if (current.length === 0 && startedAt < now) return { state: "failed", clause };
   }
@@ -257,7 +260,7 @@ function findLateTask(
   for (const task of tasks) {
     const failure = findStartFailure(task, now);
     if (failure === null || failure.dueAt > now) continue;
-    return { state: "failed", clause: `task ${task.id} is not ready: ${failure.cause}` };
+    return { state: "failed", clause: `task ${task.id} has not started: ${failure.cause}` };
   }
   const late = tasks.find(
     (task) =>
