@@ -149,4 +149,22 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
       "deploy:shop_ops:193327,deploy:shop:479685,deploy:shop:863080,fault:shop:774316,run-job:shop:517694,remove-stack:shop:133250,deploy:shop:737368,release:shop:328372,deploy:blog:846616,wait:blog:753507,abort-release:shop:95357",
     fault: "an abort restored a first revision whose release steps had never run",
   },
+  {
+    simulator: "soak",
+    seed: 468,
+    steps:
+      "deploy:blog:541849,deploy:shop:361589,release:shop:272660,abort-release:shop:681858,deploy:shop_ops:800384,update-as-predicted:shop_ops:323552,autoscale:shop_ops:697892",
+    fault: "a deployment that began just before the removal of its service stayed",
+  },
+  {
+    simulator: "soak",
+    seed: 629,
+    steps: "deploy-two-edits:shop:698647,roll-back-edit:shop:267703,deploy-two-edits:shop:772270",
+    fault: "the earlier rollback of an orphan service failed the wait for a deployment",
+  },
+  {
+    simulator: "soak",
+    seed: 889,
+    fault: "a database that was scaled down kept its second replica, whose volume was empty",
+  },
 ];

@@ -291,7 +291,15 @@ export async function checkAllDatabases(operator: Operator): Promise<void> {
   );
   if (served.some(({ volume }) => volume !== undefined)) await replaceServer(operator, false);
   for (const [database, project] of hidden) {
-    const found = await restore(await EditSession.begin(operator), project);
+    const session = await EditSession.begin(operator);
+    const name = `${editedStack}_${findService(project, "database")?.name}`;
+    const renamed = session.before.served.filter(({ service }) => service !== name);
+    let found = await restore(session, project);
+    // A renamed service takes the volumes of its image over, unless it is created by itself.
+    if (found !== database && renamed.some((one) => one.database === found)) {
+      await operator.must("root", `shoal service rm ${name}`);
+      found = await restore(await EditSession.begin(operator), project);
+    }
     if (found === database) continue;
     const details = `these files served database ${database}, and now serve ${found}`;
     throw new BrokenPromise("edits", "hidden data does not return with its files", details);

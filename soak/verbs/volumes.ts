@@ -78,7 +78,8 @@ const promote: Verb = {
     const { code } = await operator.run("root", `shoal volume promote ${book.volume}`, {
       timeoutMs: 60_000,
     });
-    if (code === 0) book.keptRows = rows;
+    // An empty copy is not kept.
+    if (code === 0 && rows.length > 0) book.keptRows = rows;
   },
 };
 
