@@ -2,13 +2,11 @@
  * An atomic deployment or a rollback removes a service at its end, so another service can have the same
  * route meanwhile, as after a rename. This file decides which of them gets the requests.
  */
-import { isDirty } from "../../../manager/common/dirty.ts";
-import { isLive } from "../../../manager/common/slots.ts";
+import { isReadyForRequests } from "../../../manager/common/ready-tasks.ts";
 import type { Service } from "../../../model/service.ts";
 import type { Change, View } from "../../../store/types.ts";
 import { listRemovals } from "../../stacks/model/deployment.ts";
 import { getOwner } from "./hosts.ts";
-import { isReadyTask } from "./serving-tasks.ts";
 
 /** Returns the IDs of the services that the stack's deployment will remove, unless it fails. */
 function listLeaving(view: View, stack: string): readonly string[] {
@@ -43,13 +41,8 @@ export function findHandover(view: View, stack: string, services: readonly Servi
   const removals = new Set(services.length > 1 ? listLeaving(view, stack) : []);
   const leaving = new Set(services.filter(({ id }) => removals.has(id)));
   const staying = leaving.size === 0 ? [] : services.filter((one) => !leaving.has(one));
-  return { leaving, unready: new Set(staying.filter((service) => !isReady(view, service))) };
-}
-
-/** The first replica alone might not cope with all requests. */
-function isReady(view: View, service: Service): boolean {
-  const { mode } = service.spec;
-  const tasks = [...view.table("tasks").by("service", service.id)].filter(isLive);
-  const ready = tasks.filter((task) => isReadyTask(task, view) && !isDirty(task, service, view));
-  return ready.length >= Math.max(1, mode.kind === "replicated" ? mode.replicas : tasks.length);
+  return {
+    leaving,
+    unready: new Set(staying.filter((service) => !isReadyForRequests(view, service))),
+  };
 }

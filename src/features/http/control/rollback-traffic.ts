@@ -1,6 +1,7 @@
 /** Counts the responses of a stack's routes since the tasks of its rollback have taken over. */
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { isDirty } from "../../../manager/common/dirty.ts";
+import { isReadyTask } from "../../../manager/common/ready-tasks.ts";
 import { isLive } from "../../../manager/common/slots.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
@@ -14,7 +15,6 @@ import {
   type RouteTraffic,
 } from "../model/traffic.ts";
 import { findRollForward } from "./failing-routes.ts";
-import { isReadyTask } from "./serving-tasks.ts";
 import { addTallies, noTally, type Tally } from "./tally.ts";
 import { reportLagMs } from "./update-traffic.ts";
 

@@ -1,26 +1,16 @@
 /** Tells from the tasks whether a service, and the services that it needs, can answer requests. */
 import type { InstantMs } from "../../../lib/clock.ts";
 import { isDirty } from "../../../manager/common/dirty.ts";
+import { isReadyTask } from "../../../manager/common/ready-tasks.ts";
 import { parseDependencies } from "../../../model/depends-on.ts";
 import { isJob, type Service } from "../../../model/service.ts";
 import { isAsleep } from "../../../model/sleep.ts";
-import type { Task } from "../../../model/task.ts";
-import { isTerminal } from "../../../model/task-state.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { reportLagMs } from "./update-traffic.ts";
 
 /** A database without a health check may need this long before its clients work again. */
 const startupMs = 10_000;
-
-export function isReadyTask({ desired, status, nodeId }: Task, view: View): boolean {
-  return (
-    !isTerminal(desired) &&
-    status.state === "running" &&
-    status.isUnready !== true &&
-    view.table("nodes").get(nodeId ?? "")?.state !== "down"
-  );
-}
 
 /** Returns true if a ready task has run for the whole time that a proxy's report covers. */
 export function hasServed(

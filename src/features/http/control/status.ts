@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
+import { isReadyTask } from "../../../manager/common/ready-tasks.ts";
 import { formatRoute, isPlainHttp } from "../../../model/http-routes.ts";
 import type { Node } from "../../../model/node.ts";
 import { listClaimedHosts } from "../../../model/served-spec.ts";
@@ -34,7 +35,6 @@ import { decideClaim, getOwner } from "./hosts.ts";
 import { getHttpSettings, isProxyNeeded } from "./lookup.ts";
 import type { Problem } from "./problem.ts";
 import { type ResolvedRoute, resolveRoutes } from "./routes.ts";
-import { isReadyTask } from "./serving-tasks.ts";
 import { describeTarget, findServiceProblem } from "./target-status.ts";
 
 export interface StatusOptions {

@@ -1,5 +1,6 @@
 /** Describes where a route leads and whom it admits, and why its service cannot answer. */
 
+import { isReadyTask } from "../../../manager/common/ready-tasks.ts";
 import { formatRoute } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { asServed } from "../../../model/served-spec.ts";
@@ -17,7 +18,6 @@ import { findPasswords } from "./lookup.ts";
 import type { Problem } from "./problem.ts";
 import type { ResolvedRoute } from "./routes.ts";
 import { findOutdatedEntry } from "./rule-checks.ts";
-import { isReadyTask } from "./serving-tasks.ts";
 
 type TargetStatus = Omit<
   RouteStatus,

@@ -1,10 +1,11 @@
 /** Tells which versions of a service answer its requests during an update. */
 import { isDirty, isSameTaskSpec } from "../../../manager/common/dirty.ts";
+import { isReadyTask } from "../../../manager/common/ready-tasks.ts";
 import { isSameTaskVersion } from "../../../manager/common/update-errors.ts";
 import { canaryShare } from "../../../model/canary.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
-import { isReadyTask, measureNewShare } from "./serving-tasks.ts";
+import { measureNewShare } from "./serving-tasks.ts";
 
 /** Returns true if an update is in progress, and has no canaries or has promoted them. */
 export function isRollingOut({ updateStatus, canary }: Service): boolean {

@@ -336,8 +336,9 @@ export class StackDeployer {
     const previous = latest && readDeployment(view, latest, context.now);
     const allSteps = withLeftRemovals(view, previous, steps);
     const isRollback = rollbackTo !== null || selection.isAbort === true;
+    const replacesReturn = previous?.result === null && previous.lateRemovals !== undefined;
     const routeReturn =
-      isRollback && !atomic && recordsDeployments(view)
+      (isRollback || replacesReturn) && !atomic && recordsDeployments(view)
         ? yield* rehearseRouteReturn(view, stack, allSteps, createScratch, context)
         : null;
     const scratch = routeReturn?.scratch ?? (yield* createScratch());

@@ -3,9 +3,11 @@
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
+import { isReadyForRequests } from "../../../manager/common/ready-tasks.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { readRouting } from "../../../model/http-routes.ts";
-import { listClaimedHosts } from "../../../model/served-spec.ts";
+import { formatRoute, readRouting } from "../../../model/http-routes.ts";
+import { getServedSpec, listClaimedHosts } from "../../../model/served-spec.ts";
+import type { Service, ServiceSpec } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import type { Deployment } from "../model/deployment.ts";
 import { type DeploymentStep, findStackService, type StepContext } from "./deployment-steps.ts";
@@ -44,7 +46,8 @@ export interface RehearsedRollback {
 
 /**
  * Rehearses a rollback across a rename, in which a service keeps its route until the restored one is
- * ready. Returns null for any other rollback, and if the two services cannot exist together.
+ * ready, or a deployment that replaces such a rollback. Returns null for any other one, and if the two
+ * services cannot exist together.
  */
 export function* rehearseRouteReturn(
   view: View,
@@ -59,11 +62,23 @@ export function* rehearseRouteReturn(
       step.kind === "service" && !find(step.name) ? readRouting(step.spec.labels).hosts : [],
     ),
   );
-  if (hosts.size === 0) return null;
+  // The restored service may already exist, as after a rollback that has not succeeded.
+  const routes = new Set(
+    steps.flatMap((step) => {
+      const service = step.kind === "service" && find(step.name);
+      if (!service) return [];
+      const served = isReadyForRequests(view, service) ? listRoutes(getServedSpec(service)) : [];
+      return listRoutes(step.spec).filter((route) => !served.includes(route));
+    }),
+  );
+  if (hosts.size + routes.size === 0) return null;
+  const isNeeded = (service: Service) =>
+    listClaimedHosts(service).some((host) => hosts.has(host)) ||
+    listRoutes(getServedSpec(service)).some((route) => routes.has(route));
   const givers = new Set(listSuccessions(view, stack, steps).map(({ predecessor }) => predecessor));
   const leaving = steps
     .flatMap(({ kind, name }) => (kind === "remove-service" && find(name)) || [])
-    .filter((one) => !givers.has(one) && listClaimedHosts(one).some((host) => hosts.has(host)));
+    .filter((one) => !givers.has(one) && isNeeded(one));
   if (leaving.length === 0) return null;
   const isEarly = ({ kind, name }: DeploymentStep) =>
     kind === "remove-service" && !leaving.some(({ spec }) => spec.name === name);
@@ -80,6 +95,10 @@ export function* rehearseRouteReturn(
     if (error instanceof ShoalError) return null;
     throw error;
   }
+}
+
+function listRoutes({ labels }: ServiceSpec): readonly string[] {
+  return readRouting(labels).routes.map(formatRoute);
 }
 
 /** Adds the removals that an unfinished rollback has left to the deployment that replaces it. */

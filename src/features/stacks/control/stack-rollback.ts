@@ -99,7 +99,9 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
     throw refuse(describeNoDeployment(view, stack, latest, succeeded.length > 1));
   }
   if (latest.rollbackTo !== null || latest.isAbort === true) {
-    throw refuse(`revision ${latest.number} is itself a rollback, and is ${getOutcome(latest)}`);
+    throw refuse(
+      `revision ${latest.number} is itself a rollback, and is ${getOutcome(latest)}; to replace it, deploy a file that works`,
+    );
   }
   if (latest.isImageUpdate) {
     const previous = revisions.at(-2) ?? null;

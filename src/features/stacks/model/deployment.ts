@@ -14,7 +14,7 @@ export interface Deployment extends Stored {
   readonly isRollback: boolean;
   /** Set for an atomic deployment, and for the rollback with which the leader undoes one. */
   readonly atomic: AtomicPlan | null;
-  /** The IDs of the services that a user's rollback removes when others have taken their routes. */
+  /** The IDs of the services that a user's rollback, or its replacement, removes when others have taken their routes. */
   readonly lateRemovals?: readonly string[];
   readonly members: readonly Member[];
   /** The phases that it has reached. The last one is current until it has a result. */

@@ -1,4 +1,6 @@
 /** A simulated site, whose proxy reports the responses of its tasks to a leader every 2 seconds. */
+
+import { isReadyTask } from "../../../../manager/common/ready-tasks.ts";
 import { startLeader } from "../../../../manager/testing/route-leader.ts";
 import { testTaskSpec } from "../../../../manager/testing/rows.ts";
 import { canaryShare } from "../../../../model/canary.ts";
@@ -7,7 +9,6 @@ import type { Service, ServiceSpec, UpdateConfig } from "../../../../model/servi
 import { aMount } from "../../../../model/testing/rows.ts";
 import { recordRevisions } from "../../../stacks/control/service-revisions.ts";
 import { noTraffic } from "../../model/traffic.ts";
-import { isReadyTask } from "../serving-tasks.ts";
 import { RouteFixture, routedSpec } from "./route-fixture.ts";
 
 const stepMs = 250;
