@@ -327,6 +327,8 @@ export interface Service extends Stored {
   readonly isUpdatePaused?: boolean;
   /** It is written only when a route begins or ceases to fail, or the cause changes. */
   readonly failingRoutes?: readonly FailingRoute[];
+  /** The verdict on the requests that it has taken over. Use `readTakeover`, because it remains set. */
+  readonly takeover?: UpdateTraffic;
   /** Absent until the autoscaler has written the row. */
   readonly scaling?: ScalingStatus;
   /** Use `readFollowedTag` to read this field, because it remains set after the tag is changed. */

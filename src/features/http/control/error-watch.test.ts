@@ -148,6 +148,20 @@ describe("a route", () => {
     expect(readProblem(site)).toContain("after revision 2 of");
   });
 
+  test("names the deployment with which the errors return after a correction", async () => {
+    const site = await start();
+    site.fails = (release) => release === 2 || release === 4;
+    for (const release of [2, 3]) {
+      site.deploy(release);
+      await site.run(25);
+    }
+    site.deploy(4);
+    await site.run(60);
+    expect(readProblem(site)).toContain(
+      "after revision 4 of service shop_web was deployed; run `shoal service rollback --to 3 shop_web`",
+    );
+  });
+
   test("names no deployment that has worked", async () => {
     const site = await start();
     site.deploy(2);

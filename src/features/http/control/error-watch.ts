@@ -19,13 +19,20 @@ import {
 } from "../../../model/service.ts";
 import { updateRow } from "../../../store/actions.ts";
 import type { Action, Change, View } from "../../../store/types.ts";
+import { findRoutePredecessor, readTakeover } from "../../stacks/control/atomic/takeovers.ts";
 import { countErrors, countResponses, type RouteTraffic } from "../model/traffic.ts";
-import { assumeBaseline, holdAfterElection, isAtomicUpdate } from "./atomic-updates.ts";
+import {
+  assumeBaseline,
+  assumedBaseline,
+  holdAfterElection,
+  holdTakeover,
+  isAtomicUpdate,
+} from "./atomic-updates.ts";
 import {
   confirmErrors,
   findSuspectedDeployment,
   hasRoute,
-  isRolledBackAfter,
+  isDeployedAfter,
 } from "./failing-routes.ts";
 import {
   beginSpell,
@@ -44,6 +51,7 @@ import {
   advanceTrial,
   type History,
   noHistory,
+  type Observation,
   remember,
   selectBaseline,
   type Trial,
@@ -81,6 +89,7 @@ interface ServiceWatch {
   readonly routes: Map<string, RouteWatch>;
   history: History;
   update: UpdateWatch | null;
+  takeover: UpdateWatch | null;
   /** The responses of a paused update, and what the service's row should have. */
   pause: { readonly calm: Tally; readonly verdict: UpdateTraffic } | null;
   /** The baseline of an update with errors that another version has replaced. */
@@ -115,6 +124,10 @@ export class HttpErrorWatch implements SessionPart {
             startedVersion,
             this.#context.clock.now(),
           );
+        this.#context.writer.write(`http-election/${id}`, write, () => {});
+      }
+      if (findRoutePredecessor(view, service) !== undefined) {
+        const write = (rows: View) => holdTakeover(rows, id, this.#context.clock.now());
         this.#context.writer.write(`http-election/${id}`, write, () => {});
       }
       for (const { route, requests, errors, ...origin } of failingRoutes) {
@@ -177,12 +190,14 @@ export class HttpErrorWatch implements SessionPart {
       if (watch.lastGood && state === undefined && !hasOutdatedTasks(view, service)) {
         watch.lastGood = null;
       }
+      const isExcused = !isServing || downServiceId !== null;
       if (isRollingOut(service)) {
-        this.#watchUpdate(view, service, answered, !isServing || downServiceId !== null);
+        this.#watchUpdate(view, service, answered, isExcused);
       } else {
         const isUsual = state !== "rollback_started" && findOpenErrors(service) === undefined;
         watch.history = remember(watch.history, all, isUsual);
         this.#watchPause(view, service, answered);
+        this.#watchTakeover(view, service, answered, isExcused);
       }
       this.#store(service);
     }
@@ -193,6 +208,7 @@ export class HttpErrorWatch implements SessionPart {
       routes: new Map(),
       history: noHistory,
       update: null,
+      takeover: null,
       pause: null,
       lastGood: null,
     };
@@ -212,11 +228,11 @@ export class HttpErrorWatch implements SessionPart {
     const watch = routes.get(route) ?? { workedAt: null, trouble: null };
     routes.set(route, watch);
     const [now, at] = [this.#context.clock.now(), this.#spellClock.now()];
-    // Errors that return with a rollback are not those of the revision that had stopped them.
+    // Errors that return with a later revision are not those that an earlier one had stopped.
     const provenAt = watch.trouble?.provenAt;
     const isNew = () =>
       watch.trouble === null ||
-      (provenAt !== undefined && isRolledBackAfter(view, service, provenAt));
+      (provenAt !== undefined && isDeployedAfter(view, service, provenAt));
     if (!isCalm(added) && isNew()) {
       const onset = { now, workedAt: watch.workedAt, watchedSince: this.#startedAt };
       const deployment = findSuspectedDeployment(view, service, onset);
@@ -255,30 +271,45 @@ export class HttpErrorWatch implements SessionPart {
       const trial = baseline && { baseline, suspicion: null, failure: verdict?.failure ?? null };
       watch.update = { startedVersion, trial, holdCount: 0, verdict };
     }
-    const { update } = watch;
-    const before = newShare > 0 ? (update?.trial ?? null) : null;
-    const seen = {
-      ...added,
-      at: monotonic(this.#context.clock).now(),
-      newShare,
-      isExcused,
-      isStrict: isAtomicUpdate(service),
-    };
-    const trial = before && advanceTrial(before, seen, service.spec.update?.maxFailureRatio ?? 0);
+    const seen = { ...added, newShare, isExcused, isStrict: isAtomicUpdate(service) };
+    const trial = newShare > 0 ? this.#advance(watch.update, service, seen) : null;
     if (!isExcused) watch.history = remember(watch.history, added, trial?.suspicion == null);
-    if (update === null || trial === null) return;
+  }
+
+  /** The baseline is that of the predecessor, whose own errors must not fail its correction. */
+  #watchTakeover(view: View, service: Service, added: Tally, isExcused: boolean): void {
+    const predecessor = findRoutePredecessor(view, service);
+    if (predecessor === undefined || added.requests === 0) return;
+    const [watch, startedVersion] = [this.#getWatch(service.id), service.specVersion];
+    if (watch.takeover?.startedVersion !== startedVersion) {
+      const [verdict, { history }] = [readTakeover(service), this.#getWatch(predecessor.id)];
+      const isUnknown = history.latest.requests === 0 && !predecessor.failingRoutes?.length;
+      const baseline = verdict?.baseline ?? (isUnknown ? assumedBaseline : selectBaseline(history));
+      const trial = baseline && { baseline, suspicion: null, failure: verdict?.failure ?? null };
+      watch.takeover = { startedVersion, trial, holdCount: 0, verdict };
+    }
+    this.#advance(watch.takeover, service, { ...added, newShare: 1, isExcused, isStrict: true });
+  }
+
+  /** Adds responses to a trial, and returns it. */
+  #advance(update: UpdateWatch | null, { spec }: Service, seen: Omit<Observation, "at">) {
+    if (update?.trial == null) return null;
+    const { startedVersion, trial: before } = update;
+    const at = monotonic(this.#context.clock).now();
+    const trial = advanceTrial(before, { ...seen, at }, spec.update?.maxFailureRatio ?? 0);
     update.trial = trial;
     const { baseline, suspicion, failure } = trial;
-    const isNew = suspicion !== null && before?.suspicion === null;
+    const isNew = suspicion !== null && before.suspicion === null;
     if (isNew && update.holdCount++ < holdsMax) {
       const heldUntil = after(this.#context.clock.now(), trafficHoldMs);
       update.verdict = { startedVersion, baseline, heldUntil, failure };
     } else if (
       failure !== null ||
-      (suspicion === null && before?.suspicion && update.verdict?.heldUntil)
+      (suspicion === null && before.suspicion && update.verdict?.heldUntil)
     ) {
       update.verdict = { startedVersion, baseline, heldUntil: null, failure };
     }
+    return trial;
   }
 
   #watchPause(view: View, service: Service, added: Tally): void {
@@ -328,7 +359,7 @@ export class HttpErrorWatch implements SessionPart {
 
   #decideWrite(service: Service | undefined): Action | null {
     if (service === undefined) return null;
-    const { routes, update, pause } = this.#getWatch(service.id);
+    const { routes, update, pause, takeover } = this.#getWatch(service.id);
     const failingRoutes = [...routes].flatMap(([route, { trouble }]) =>
       trouble?.failure ? { route, ...trouble.origin, ...trouble.failure } : [],
     );
@@ -338,7 +369,11 @@ export class HttpErrorWatch implements SessionPart {
     const isCurrent =
       (isPaused || status?.state === "updating") &&
       status.startedVersion === traffic?.startedVersion;
+    const isTakeoverNew =
+      takeover?.startedVersion === service.specVersion &&
+      !isDeepEqual(takeover.verdict, service.takeover);
     const changes = {
+      ...(isTakeoverNew && takeover.verdict && { takeover: takeover.verdict }),
       ...(!isDeepEqual(failingRoutes, service.failingRoutes ?? []) && { failingRoutes }),
       ...(isCurrent &&
         traffic &&

@@ -72,11 +72,11 @@ function findUndoing(view: View, service: Service, { stack, revision }: Suspecte
   return later.length > 0 && later.every(undoes) ? later[0] : undefined;
 }
 
-/** Returns true if the latest revision of the service's stack, or of the service, is a later rollback. */
-export function isRolledBackAfter(view: View, service: Service, at: InstantMs): boolean {
+/** Returns true if the latest revision of the service's stack, or of the service, is later. */
+export function isDeployedAfter(view: View, service: Service, at: InstantMs): boolean {
   return [getStack(service.spec.labels) ?? null, null].some((stack) => {
     const latest = listRevisions(view, service, stack).at(-1);
-    return latest?.rollbackTo != null && latest.meta.createdAt > at;
+    return latest !== undefined && latest.meta.createdAt > at;
   });
 }
 

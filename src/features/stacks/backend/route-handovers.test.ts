@@ -2,7 +2,9 @@
 import { expect, test } from "vitest";
 import { startLeader } from "../../../manager/testing/route-leader.ts";
 import { httpHostController } from "../../http/control/hosts.ts";
+import { getHttpSettings, writeHttpState } from "../../http/control/lookup.ts";
 import { resolveRoutes } from "../../http/control/routes.ts";
+import { noTraffic } from "../../http/model/traffic.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
 import { defineStack, noOptions, planOptions } from "./testing/stack-fixture.ts";
 
@@ -101,6 +103,111 @@ test.each([
   await swarm.deployAtomically(file(service(name)), prune);
   expect([listNames(), served.at(-1)]).toEqual([[`st_${name}`], `st_${name} 2`]);
   expect(served.filter((state) => !state.endsWith(" 2"))).toEqual([]);
+});
+
+type Swarm = ReleaseFixture;
+const rollBack = ({ backend }: Swarm) => backend.stacks.rollBack("st", null, noOptions);
+const deployPlainly = ({ backend }: Swarm) =>
+  backend.stacks.deploy(defineStack(file(service("backend"))), noOptions);
+
+test.each([
+  ["a second rollback", 5_000, rollBack],
+  ["a second rollback, after the first has failed,", 900_000, rollBack],
+  ["a deployment that is not atomic", 5_000, deployPlainly],
+])("%s keeps the serving service until the restored one is ready", async (_, waitMs, replace) => {
+  const { swarm, served, listNames } = await start();
+  await swarm.deployAtomically(file(service("api")), true);
+  const { cluster } = swarm;
+  cluster.plan = { ...cluster.plan, startMs: () => waitMs + 20_000 };
+  await rollBack(swarm);
+  await cluster.clock.advance(waitMs);
+  await replace(swarm);
+  await cluster.clock.advance(60_000);
+  expect(served.filter((state) => !/^\w+ 2/.test(state))).toEqual([]);
+  expect([listNames(), (await swarm.outcomes()).at(-1)]).toEqual([["st_backend"], "deployed"]);
+});
+
+/** Starts a site. `run` reports ten responses of each route every 2 seconds. */
+async function startWithRequests(failingNames: string[]) {
+  const { swarm, listNames } = await start();
+  const { cluster } = swarm;
+  const view = cluster.store.view();
+  const settings = { ...getHttpSettings(view), constraints: ["node.hostname==n1"] };
+  cluster.proposer.commit([writeHttpState(view, { settings })]);
+  await swarm.settle();
+  let leader = startLeader(cluster, ["n1", "n2", "n3"]);
+  const elect = () => {
+    leader.stop();
+    leader = startLeader(cluster, ["n1", "n2", "n3"]);
+  };
+  const run = async (seconds: number) => {
+    for (let second = 0; second < seconds; second += 2) {
+      await cluster.clock.advance(2_000);
+      const samples = resolveRoutes(cluster.store.view(), "a.test").map(({ path, service }) => {
+        const errors = failingNames.includes(service?.spec.name ?? "") ? 10 : 0;
+        const counts = { ...noTraffic, statuses: [0, 10 - errors, 0, 0, errors] };
+        const serviceId = service?.id ?? "";
+        return { route: `a.test${path}`, serviceId, isCanary: false, taskIds: [], counts };
+      });
+      leader.agent("n1").deliver({ kind: "http-traffic", samples });
+    }
+  };
+  await run(20);
+  return { swarm, listNames, elect, run };
+}
+
+test.each([
+  ["a renamed service", [service("api")]],
+  ["a service that takes a path", [service("backend"), service("api", "app", "a.test/api:80")]],
+])("the server errors of %s fail the deployment", async (_, services) => {
+  const { swarm, listNames, run } = await startWithRequests(["st_api"]);
+  await swarm.begin(file(...services), true);
+  await run(30);
+  expect(await swarm.outcomes()).toEqual(["deployed", "rolled back", "deployed"]);
+  expect(listNames()).toEqual(["st_backend"]);
+  expect(
+    swarm.cluster.store.view().table("deployments").get("stack/st/2")?.failure?.message,
+  ).toMatch(/^service st_api: \d+ of \d+ requests got a 5xx status \(100%\), compared with 0%/);
+});
+
+test.each([
+  ["has no errors", []],
+  ["corrects the errors of the old one", ["st_backend"]],
+  ["has the errors that the old one had", ["st_backend", "st_api"]],
+])("a renamed service that %s is deployed without a delay", async (_, failingNames) => {
+  const { swarm, listNames, run } = await startWithRequests(failingNames);
+  await swarm.begin(file(service("api")), true);
+  await run(8);
+  expect([listNames(), await swarm.outcomes()]).toEqual([["st_api"], ["deployed", "deployed"]]);
+});
+
+test("a renamed service is watched for its monitor period", async () => {
+  const failingNames: string[] = [];
+  const { swarm, listNames, run } = await startWithRequests(failingNames);
+  const watched = service("api").replace("replicas:", "update_config: {monitor: 30s}, replicas:");
+  await swarm.begin(file(watched), true);
+  await run(20);
+  failingNames.push("st_api");
+  await run(30);
+  expect(listNames()).toEqual(["st_backend"]);
+});
+
+test("a new leader waits for the responses of a renamed service", async () => {
+  const { swarm, listNames, elect, run } = await startWithRequests(["st_api"]);
+  await swarm.begin(file(service("api")), true);
+  await swarm.cluster.clock.advance(4_000);
+  elect();
+  await run(40);
+  expect(listNames()).toEqual(["st_backend"]);
+});
+
+test("a deployment of another service does not end the wait for these responses", async () => {
+  const { swarm, listNames, run } = await startWithRequests(["st_api"]);
+  await swarm.begin(file(service("api")), true);
+  await run(4);
+  await swarm.begin(file(service("api"), "  other: {image: app}\n"), true);
+  await run(40);
+  expect(listNames()).toEqual(["st_backend"]);
 });
 
 test("a rollback removes the renamed service first if it has the same published port", async () => {

@@ -69,8 +69,8 @@ export function selectMembers(
   const isRepeated =
     latest !== undefined &&
     ((isAtomic(latest) && latest.failure !== null) ||
-      // The services that it inherits are removed only when the restored ones are ready.
-      (latest.result === null && latest.lateRemovals !== undefined) ||
+      // The services that it inherits are removed only when their successors work.
+      (latest.result === null && listRemovals(latest).length > 0) ||
       rehearsed.every(({ action }) => action === "none"));
   const unfinished = new Set(
     isRepeated ? latest.members.flatMap((one) => (one.outcome === "deployed" ? [] : one.name)) : [],
