@@ -33,6 +33,7 @@ import {
   findSuspectedDeployment,
   hasRoute,
   isDeployedAfter,
+  isSupplanted,
 } from "./failing-routes.ts";
 import {
   beginSpell,
@@ -230,11 +231,15 @@ export class HttpErrorWatch implements SessionPart {
     const [now, at] = [this.#context.clock.now(), this.#spellClock.now()];
     // Errors that return with a later revision are not those that an earlier one had stopped.
     const provenAt = watch.trouble?.provenAt;
+    const blamed = watch.trouble?.origin.deployment;
+    const isCleared = !isCalm(added) && blamed != null && isSupplanted(view, service, blamed);
     const isNew = () =>
       watch.trouble === null ||
+      isCleared ||
       (provenAt !== undefined && isDeployedAfter(view, service, provenAt));
     if (!isCalm(added) && isNew()) {
-      const onset = { now, workedAt: watch.workedAt, watchedSince: this.#startedAt };
+      const workedAt = isCleared ? null : watch.workedAt;
+      const onset = { now, workedAt, watchedSince: this.#startedAt };
       const deployment = findSuspectedDeployment(view, service, onset);
       const origin = { since: now, deployment, downServiceId };
       watch.trouble = { spell: beginSpell(at), origin, failure: null };
@@ -282,7 +287,8 @@ export class HttpErrorWatch implements SessionPart {
     if (predecessor === undefined || added.requests === 0) return;
     const [watch, startedVersion] = [this.#getWatch(service.id), service.specVersion];
     if (watch.takeover?.startedVersion !== startedVersion) {
-      const [verdict, { history }] = [readTakeover(service), this.#getWatch(predecessor.id)];
+      const verdict = readTakeover(service);
+      const history = this.#services.get(predecessor.id ?? "")?.history ?? noHistory;
       const isUnknown = history.latest.requests === 0 && !predecessor.failingRoutes?.length;
       const baseline = verdict?.baseline ?? (isUnknown ? assumedBaseline : selectBaseline(history));
       const trial = baseline && { baseline, suspicion: null, failure: verdict?.failure ?? null };

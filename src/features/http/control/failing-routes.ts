@@ -72,6 +72,17 @@ function findUndoing(view: View, service: Service, { stack, revision }: Suspecte
   return later.length > 0 && later.every(undoes) ? later[0] : undefined;
 }
 
+/** Returns true if the suspect was undone, its errors were not seen again, and another version followed. */
+export function isSupplanted(view: View, service: Service, suspect: SuspectedDeployment): boolean {
+  const { stack, revision, lastFailedRevision } = suspect;
+  const later = listRevisions(view, service, stack).filter(({ number }) => number > revision);
+  return (
+    lastFailedRevision === undefined &&
+    later.at(-1)?.rollbackTo === null &&
+    later.some(({ rollbackTo }) => rollbackTo !== null && rollbackTo < revision)
+  );
+}
+
 /** Returns true if the latest revision of the service's stack, or of the service, is later. */
 export function isDeployedAfter(view: View, service: Service, at: InstantMs): boolean {
   return [getStack(service.spec.labels) ?? null, null].some((stack) => {

@@ -1,11 +1,12 @@
 /**
  * An atomic deployment or a rollback removes a service at its end, so another service can have the same
- * route meanwhile, as after a rename. This file decides which of them gets the requests.
+ * route meanwhile, as after a rename. It can also add a service for a path that another one answers.
+ * This file decides which of them gets the requests.
  */
 import { isReadyForRequests } from "../../../manager/common/ready-tasks.ts";
 import type { Service } from "../../../model/service.ts";
 import type { Change, View } from "../../../store/types.ts";
-import { listRemovals } from "../../stacks/model/deployment.ts";
+import { isAtomic, listRemovals } from "../../stacks/model/deployment.ts";
 import { getOwner } from "./hosts.ts";
 
 /** Returns the IDs of the services that the stack's deployment will remove, unless it fails. */
@@ -14,9 +15,18 @@ function listLeaving(view: View, stack: string): readonly string[] {
   return deployment ? listRemovals(deployment) : [];
 }
 
-/** Returns the stack whose result of `listLeaving` the change may alter. */
+/** Returns true for a service that the open atomic deployment of its stack has created. */
+function isArriving(view: View, service: Service): boolean {
+  const [deployment] = view.table("deployments").by("open", `stack/${getOwner(service)}`);
+  const isNew = (service.meta.createdVersion ?? 0) > (deployment?.startIndex ?? 0);
+  return deployment !== undefined && isAtomic(deployment) && isNew;
+}
+
+/** Returns the stack for which the change may alter the result of `listLeaving` or `isArriving`. */
 function findDeployedStack({ table, before, after }: Change): string | undefined {
   if (table !== "deployments") return undefined;
+  if (before?.result === null && after?.result !== null && isAtomic(before))
+    return before.subject.id;
   return [before, after].find((row) => row && listRemovals(row).length > 0)?.subject.id;
 }
 
@@ -26,7 +36,10 @@ export function listHandoverServices(change: Change, view: View): Iterable<Servi
   if (stack !== undefined) return view.table("services").by("stack", stack);
   const task = change.table === "tasks" ? (change.after ?? change.before) : null;
   const service = task && view.table("services").get(task.serviceId);
-  return service && listLeaving(view, getOwner(service)).length > 0 ? [service] : [];
+  if (!service) return [];
+  return isArriving(view, service) || listLeaving(view, getOwner(service)).length > 0
+    ? [service]
+    : [];
 }
 
 export interface Handover {
@@ -34,6 +47,8 @@ export interface Handover {
   readonly leaving: ReadonlySet<Service>;
   /** The other services that are not ready to take requests from them. */
   readonly unready: ReadonlySet<Service>;
+  /** The new services that are not ready to take requests from any other one. */
+  readonly starting: ReadonlySet<Service>;
 }
 
 /** `services` belong to `stack`, and have the same host name. */
@@ -41,8 +56,10 @@ export function findHandover(view: View, stack: string, services: readonly Servi
   const removals = new Set(services.length > 1 ? listLeaving(view, stack) : []);
   const leaving = new Set(services.filter(({ id }) => removals.has(id)));
   const staying = leaving.size === 0 ? [] : services.filter((one) => !leaving.has(one));
-  return {
-    leaving,
-    unready: new Set(staying.filter((service) => !isReadyForRequests(view, service))),
-  };
+  const arriving = services.length > 1 ? services.filter((one) => isArriving(view, one)) : [];
+  const selectUnready = (some: readonly Service[]) =>
+    new Set(some.filter((service) => !isReadyForRequests(view, service)));
+  // The first services of a host name take no requests from each other.
+  const starting = selectUnready(arriving.length < services.length ? arriving : []);
+  return { leaving, unready: selectUnready(staying), starting };
 }

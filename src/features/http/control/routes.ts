@@ -49,23 +49,25 @@ export function resolveRoutes(view: View, host: string): readonly ResolvedRoute[
   const owner = decideClaim(view, host)?.stack;
   const claimants = listClaimants(view, host).map(asServed);
   const own = claimants.filter((service) => getOwner(service) === owner);
-  const { leaving, unready } = findHandover(view, owner ?? "", own);
+  const { leaving, unready, starting } = findHandover(view, owner ?? "", own);
   const listPaths = (services: readonly Service[]) =>
     services
       .filter((service) => !hasNeverStarted(service))
       .flatMap((service) => listTargets(service, host).map(({ path }) => path));
-  const [answeredPaths, leavingPaths] = [listPaths(own), listPaths([...leaving])];
+  const answeredPaths = listPaths(own.filter((service) => !starting.has(service)));
+  const leavingPaths = listPaths([...leaving]);
   // The first service that has a path gets it, so those that leave come between the others.
   const rank = (one: Service) => (unready.has(one) ? 2 : leaving.has(one) ? 1 : 0);
   const served = new Map<string, { readonly index: number; readonly service: Service }>();
   for (const service of claimants.toSorted((a, b) => rank(a) - rank(b))) {
     const isOwner = name === undefined && getOwner(service) === owner;
     // A service that may not start yet, or is not ready, takes no requests from one that answers them.
-    const taken = hasNeverStarted(service)
-      ? answeredPaths
-      : unready.has(service)
-        ? leavingPaths
-        : [];
+    const taken =
+      hasNeverStarted(service) || starting.has(service)
+        ? answeredPaths
+        : unready.has(service)
+          ? leavingPaths
+          : [];
     for (const { path, target } of listTargets(service, host)) {
       const first = served.get(path);
       if (isOwner && first && leaving.has(first.service) !== leaving.has(service)) {

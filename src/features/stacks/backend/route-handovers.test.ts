@@ -76,6 +76,27 @@ test("a path below the old route also waits", async () => {
   expect(served).toEqual(["st_backend 2", "st_api 2"]);
 });
 
+test("a new service takes a path of one that stays only when it is ready", async () => {
+  const { swarm, served } = await start(undefined, "/api");
+  const leader = startLeader(swarm.cluster, ["n1", "n2", "n3"]);
+  const listSentPaths = () =>
+    leader
+      .agent("n1")
+      .sent.flatMap((message) => (message.kind === "http" ? message.hosts : []))
+      .at(-1)
+      ?.routes.map(({ path }) => path)
+      .sort();
+  swarm.cluster.plan = { ...swarm.cluster.plan, startMs: () => 20_000 };
+  await swarm.begin(file(service("backend"), service("api", "app", "a.test/api:80")));
+  await swarm.cluster.clock.advance(18_000);
+  expect(listSentPaths()).toEqual([""]);
+  await swarm.cluster.clock.advance(4_000);
+  expect([served, listSentPaths()]).toEqual([
+    ["st_backend 2", "st_api 2"],
+    ["", "/api"],
+  ]);
+});
+
 test("a deployment that replaces the renaming one completes it", async () => {
   const { swarm, served, listNames } = await start();
   await swarm.begin(file(service("api")), true);
@@ -127,16 +148,38 @@ test.each([
   expect([listNames(), (await swarm.outcomes()).at(-1)]).toEqual([["st_backend"], "deployed"]);
 });
 
-/** Starts a site. `run` reports ten responses of each route every 2 seconds. */
-async function startWithRequests(failingNames: string[]) {
+test.each([
+  ["the old file", service("backend")],
+  ["a correction that crashes", service("api", "crash")],
+])("if that rollback fails, and then %s, the serving service stays", async (_, next) => {
   const { swarm, listNames } = await start();
+  await swarm.deployAtomically(file(service("api")), true);
+  const { cluster } = swarm;
+  const { end } = cluster.plan;
+  cluster.plan = {
+    ...cluster.plan,
+    end: (task) =>
+      task.serviceName === "st_backend" ? { afterMs: 0, state: "failed" } : end(task),
+  };
+  await rollBack(swarm);
+  await cluster.clock.advance(15_000);
+  await swarm.deployAtomically(file(next), true);
+  await cluster.clock.advance(60_000);
+  expect([listNames(), swarm.images("st_api")]).toEqual([["st_api"], ["app:latest", "app:latest"]]);
+  const history = await swarm.backend.stacks.history("st");
+  expect(history.at(-1)).toMatchObject({ RollbackTo: 2, Outcome: "deployed" });
+});
+
+/** Starts a site. `run` reports ten responses of each route every 2 seconds. */
+async function startWithRequests(failingNames: string[], text?: string) {
+  const { swarm, listNames } = await start(text);
   const { cluster } = swarm;
   const view = cluster.store.view();
   const settings = { ...getHttpSettings(view), constraints: ["node.hostname==n1"] };
   cluster.proposer.commit([writeHttpState(view, { settings })]);
   await swarm.settle();
   let leader = startLeader(cluster, ["n1", "n2", "n3"]);
-  const elect = () => {
+  const elect = (): void => {
     leader.stop();
     leader = startLeader(cluster, ["n1", "n2", "n3"]);
   };
@@ -181,6 +224,36 @@ test.each([
   expect([listNames(), await swarm.outcomes()]).toEqual([["st_api"], ["deployed", "deployed"]]);
 });
 
+test("the server errors of a renamed service with a volume bring the old one back", async () => {
+  const withData = (name: string) =>
+    `${file(service(name))}volumes: {data: {}}\n`
+      .replace("replicas: 2", "replicas: 1")
+      .replace("image:", "volumes: ['data:/data'], image:");
+  const { swarm, listNames, run } = await startWithRequests(["st_api"], withData("backend"));
+  await swarm.begin(withData("api"), true);
+  await run(40);
+  expect(await swarm.outcomes()).toEqual(["deployed", "rolled back", "deployed"]);
+  expect(listNames()).toEqual(["st_backend"]);
+});
+
+test("a version that was rolled back is not blamed for the errors of the next one", async () => {
+  const failingNames: string[] = [];
+  const { swarm, run } = await startWithRequests(failingNames);
+  await swarm.begin(file(service("backend", "app:2")));
+  await run(2);
+  failingNames.push("st_backend");
+  for (let count = 0; count < 10 && (await swarm.outcomes()).length < 3; count++) await run(2);
+  await swarm.cluster.clock.advance(15_000);
+  await swarm.begin(file(service("backend", "app:3")));
+  await swarm.cluster.clock.advance(15_000);
+  await run(60);
+  expect(swarm.service("st_backend").failingRoutes?.[0]?.deployment).toEqual({
+    stack: "st",
+    revision: 4,
+    goodRevision: 3,
+  });
+});
+
 test("a renamed service is watched for its monitor period", async () => {
   const failingNames: string[] = [];
   const { swarm, listNames, run } = await startWithRequests(failingNames);
@@ -193,10 +266,11 @@ test("a renamed service is watched for its monitor period", async () => {
 });
 
 test("a new leader waits for the responses of a renamed service", async () => {
-  const { swarm, listNames, elect, run } = await startWithRequests(["st_api"]);
+  const site = await startWithRequests(["st_api"]);
+  const { swarm, listNames, run } = site;
   await swarm.begin(file(service("api")), true);
   await swarm.cluster.clock.advance(4_000);
-  elect();
+  site.elect();
   await run(40);
   expect(listNames()).toEqual(["st_backend"]);
 });

@@ -56,29 +56,7 @@ export function* rehearseRouteReturn(
   createScratch: () => Steps<ScratchStore>,
   context: StepContext,
 ): Steps<RehearsedRollback | null> {
-  const find = (name: string) => findStackService(view, stack, name);
-  const hosts = new Set(
-    steps.flatMap((step) =>
-      step.kind === "service" && !find(step.name) ? readRouting(step.spec.labels).hosts : [],
-    ),
-  );
-  // The restored service may already exist, as after a rollback that has not succeeded.
-  const routes = new Set(
-    steps.flatMap((step) => {
-      const service = step.kind === "service" && find(step.name);
-      if (!service) return [];
-      const served = isReadyForRequests(view, service) ? listRoutes(getServedSpec(service)) : [];
-      return listRoutes(step.spec).filter((route) => !served.includes(route));
-    }),
-  );
-  if (hosts.size + routes.size === 0) return null;
-  const isNeeded = (service: Service) =>
-    listClaimedHosts(service).some((host) => hosts.has(host)) ||
-    listRoutes(getServedSpec(service)).some((route) => routes.has(route));
-  const givers = new Set(listSuccessions(view, stack, steps).map(({ predecessor }) => predecessor));
-  const leaving = steps
-    .flatMap(({ kind, name }) => (kind === "remove-service" && find(name)) || [])
-    .filter((one) => !givers.has(one) && isNeeded(one));
+  const leaving = listServingRemovals(view, stack, steps);
   if (leaving.length === 0) return null;
   const isEarly = ({ kind, name }: DeploymentStep) =>
     kind === "remove-service" && !leaving.some(({ spec }) => spec.name === name);
@@ -95,6 +73,37 @@ export function* rehearseRouteReturn(
     if (error instanceof ShoalError) return null;
     throw error;
   }
+}
+
+/** Returns the services that the steps remove, although the one that gets their route cannot serve it yet. */
+export function listServingRemovals(
+  view: View,
+  stack: string,
+  steps: readonly DeploymentStep[],
+): readonly Service[] {
+  const find = (name: string) => findStackService(view, stack, name);
+  const hosts = new Set(
+    steps.flatMap((step) =>
+      step.kind === "service" && !find(step.name) ? readRouting(step.spec.labels).hosts : [],
+    ),
+  );
+  // The other service may already exist, as after a rollback that has not succeeded.
+  const routes = new Set(
+    steps.flatMap((step) => {
+      const service = step.kind === "service" && find(step.name);
+      if (!service) return [];
+      const served = isReadyForRequests(view, service) ? listRoutes(getServedSpec(service)) : [];
+      return listRoutes(step.spec).filter((route) => !served.includes(route));
+    }),
+  );
+  if (hosts.size + routes.size === 0) return [];
+  const isNeeded = (service: Service) =>
+    listClaimedHosts(service).some((host) => hosts.has(host)) ||
+    listRoutes(getServedSpec(service)).some((route) => routes.has(route));
+  const givers = new Set(listSuccessions(view, stack, steps).map(({ predecessor }) => predecessor));
+  return steps
+    .flatMap(({ kind, name }) => (kind === "remove-service" && find(name)) || [])
+    .filter((one) => !givers.has(one) && isNeeded(one));
 }
 
 function listRoutes({ labels }: ServiceSpec): readonly string[] {

@@ -14,6 +14,7 @@ import type { SnapshotJson } from "../model/stack-plan.ts";
 import { judgeStanding } from "./deployment/lifecycle.ts";
 import { listBackups, listSummaries, readDeployment } from "./deployment/records.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
+import { listServingRemovals } from "./late-removals.ts";
 import {
   archiveSpec,
   judgeVersion,
@@ -109,6 +110,12 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   }
   const target = succeeded[0] ?? null;
   const steps = undoRevisions(view, stack, revisions, target, now);
+  // After a rollback across a rename that has not succeeded, the revision that it rejected still serves.
+  const serving = revisions.findLast((one) => one.services && getOutcome(one) === "deployed");
+  if (serving && serving !== target && listServingRemovals(view, stack, steps ?? []).length > 0) {
+    const kept = undoRevisions(view, stack, revisions, serving, now);
+    if (kept !== null) return { target: serving, steps: kept, warnings: [] };
+  }
   if (steps !== null) return { target, steps, warnings: [] };
   // No revision has succeeded, and the first one created the stack. Parts of it may still run,
   // unless it was atomic.

@@ -11,8 +11,11 @@ import type { View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
 import { isAtomic, listRemovals } from "../../model/deployment.ts";
 
+/** It has no fields if it has already been removed, so that its successor could have its data. */
+export type Predecessor = Partial<Pick<Service, "id" | "failingRoutes">>;
+
 /** Returns the service that had a host name of this one before the open atomic deployment, if any. */
-export function findRoutePredecessor(view: View, service: Service): Service | undefined {
+export function findRoutePredecessor(view: View, service: Service): Predecessor | undefined {
   const stack = getStack(service.spec.labels) ?? "";
   const [deployment] = view.table("deployments").by("open", `stack/${stack}`);
   if (deployment === undefined || !isAtomic(deployment)) return undefined;
@@ -22,14 +25,18 @@ export function findRoutePredecessor(view: View, service: Service): Service | un
   if (!isMember || hosts.length === 0 || release != null || updateStatus !== null) return undefined;
   const { startIndex } = deployment;
   const isNew = ({ meta }: Service) => (meta.createdVersion ?? 0) > startIndex;
+  const overlaps = (others: readonly string[]) => others.some((host) => hosts.includes(host));
   const hadHost = (other: Service) => {
     const before = other.specVersion > startIndex ? other.previousSpec : null;
     const listed = before ? readRouting(before.labels).hosts : listClaimedHosts(other);
-    return other.id !== service.id && !isNew(other) && listed.some((host) => hosts.includes(host));
+    return other.id !== service.id && !isNew(other) && overlaps(listed);
   };
   const others = [...view.table("services").by("stack", stack)].filter(hadHost);
   const leaving = others.find(({ id }) => listRemovals(deployment).includes(id));
-  return leaving ?? (isNew(service) ? others[0] : undefined);
+  const wasRemoved = deployment.atomic?.handovers?.some(
+    (one) => one.spec !== null && overlaps(readRouting(one.spec.labels).hosts),
+  );
+  return leaving ?? (wasRemoved ? {} : isNew(service) ? others[0] : undefined);
 }
 
 export function readTakeover({ takeover, specVersion }: Service): UpdateTraffic | undefined {
