@@ -12,7 +12,9 @@ pub fn tar_headers(bytes: &[u8]) {
     // A fuzzer cannot guess checksums, so correct them to let the parser read the headers.
     let mut archive = bytes.to_vec();
     for block in archive
-        .chunks_exact_mut(512)
+        .as_chunks_mut::<512>()
+        .0
+        .iter_mut()
         .filter(|block| block[156] != b'!')
     {
         block[148..156].fill(b' ');

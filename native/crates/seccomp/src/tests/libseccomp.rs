@@ -130,13 +130,13 @@ fn tempfile() -> std::fs::File {
 }
 
 fn instructions(bytes: &[u8]) -> Vec<libc::sock_filter> {
-    let one = |from: &[u8]| libc::sock_filter {
+    let one = |from: &[u8; 8]| libc::sock_filter {
         code: u16::from_le_bytes([from[0], from[1]]),
         jt: from[2],
         jf: from[3],
         k: u32::from_le_bytes([from[4], from[5], from[6], from[7]]),
     };
-    bytes.chunks_exact(8).map(one).collect()
+    bytes.as_chunks().0.iter().map(one).collect()
 }
 
 fn compare(condition: &Condition) -> Compare {
