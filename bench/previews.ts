@@ -71,7 +71,7 @@ runMain("bench previews", async () => {
     const namespaces = daemons.flat().map((pid) => readlinkSync(`/proc/${pid}/ns/net`));
     let deployed = 0;
     const measure = async (added: number) => {
-      for (const end = deployed + added; deployed < end; ) {
+      for (const end = deployed + added; deployed < end;) {
         const names = Array.from(
           { length: Math.min(batchSize, end - deployed) },
           () => `pr-${++deployed}`,

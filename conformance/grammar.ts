@@ -40,7 +40,7 @@ export interface Outcome {
 export function parseTranscript(text: string): Command[] {
   const lines = text.split("\n");
   const commands: Command[] = [];
-  for (let at = 0; at < lines.length; ) {
+  for (let at = 0; at < lines.length;) {
     const first = (lines[at] ?? "").trim();
     at += 1;
     if (first === "" || first.startsWith("#")) continue;

@@ -43,20 +43,22 @@ const seldom = { undici: "undici.cjs", "@peculiar/x509": "x509.cjs", yaml: "yaml
 const daemonParts = ["node_modules", "src/io", "src/manager", "src/engine", "src/image", "src/features/volumes", "src/api", "src/features/access"];
 /** Packages that Fastify requires for tests and for schemas of routes, which there are none of: left out. */
 const unused = ["light-my-request", "@fastify/ajv-compiler", "@fastify/fast-json-stringify-compiler"];
-const loadedLate = "const loadedLate = (id) => new Proxy({}, { get: (_, name) => require(id)[name] });";
+const loadedLate = "const loadedLate = (id) => new Proxy({}, { get: (_, name) => (name === 'default' ? require(id) : require(id)[name]) });";
 
 /**
- * Has the modules that match loaded at their first use, not at the start. Commander asks for child_process in a wrapper of its own.
+ * Has the modules that match loaded at their first use, not at the start.
  * Every line keeps its number, so that the source map stays valid.
  */
 function loadLate(code, modules) {
-  const imports =
-    /^(?:let (\w+) = require\("([^"]+)"\);\n(?:\1 = (?:\w+\.)?__toESM\(\1, 1\);\n)?|\tconst (childProcess) = require\("(node:child_process)"\);\n)/gm;
-  const edited = code.replace(imports, (line, name, from, innerName, innerFrom) => {
-    const [variable, id] = [name ?? innerName, from ?? innerFrom];
-    if (!modules(id)) return line;
-    return `const ${variable} = loadedLate("${id in seldom ? `./${seldom[id]}` : id}");${line.replace(/[^\n]/g, "")}`;
-  });
+  const imports = /^let (\w+) = require\("([^"]+)"\);$/gm;
+  const late = new Set();
+  const edited = code
+    .replace(imports, (line, variable, id) => {
+      if (!modules(id)) return line;
+      late.add(variable);
+      return `const ${variable} = loadedLate("${id in seldom ? `./${seldom[id]}` : id}");`;
+    })
+    .replace(/^(\w+) = (?:\w+\.)?__toESM\(\1, 1\);$/gm, (line, variable) => (late.has(variable) ? "" : line));
   return edited.replace('"use strict";', (line) => line + loadedLate);
 }
 

@@ -51,7 +51,7 @@ list_dependencies() {
       libstdc++.so.6) packages+=(libstdc++6) ;;
       libgcc_s.so.1) packages+=(libgcc-s1) ;;
       libatomic.so.1) packages+=(libatomic1) ;;
-      libnode.so.*) packages+=("libnode${library##*.} (>= 20.19)") ;;
+      libnode.so.*) packages+=("libnode${library##*.} (>= 26)") ;;
       *) die "Node.js needs $library, whose Debian package is not known: set SHOAL_NODE to an official Node.js binary" ;;
     esac
   done

@@ -17,7 +17,7 @@ download() {
   case $(uname -sm) in
     "Linux x86_64") file=shoal-$version-linux-amd64.tar.gz ;;
     "Linux aarch64") file=shoal-$version-linux-arm64.tar.gz ;;
-    *) die "servers must run Linux on amd64 or arm64, not $(uname -sm). For the client alone, install Node.js and run: npm install -g $url/shoal-client-$version.tgz" ;;
+    *) die "servers must run Linux on amd64 or arm64, not $(uname -sm). For the client alone, install Node.js 26 and run: npm install -g $url/shoal-client-$version.tgz" ;;
   esac
   case $checksums in *" $file"*) ;; *) die "$url has no package of Shoal $version for $(uname -m)" ;; esac
   for program in curl tar sha256sum; do command -v $program >/dev/null || die "$program is missing: install it, and run this script again"; done
@@ -34,6 +34,10 @@ download() {
     *) die "the checksum of $url/$file is wrong. Nothing was installed. Download this script again." ;;
   esac
   tar -C "$work" --no-same-owner -xzf "$work/$file"
+  # The official build of Node.js needs this library, which minimal systems lack.
+  if ldd "$work/lib/shoal/bin/node" 2>/dev/null | grep -q 'libatomic.*not found'; then
+    die "the library libatomic is missing: install the package libatomic1 (Debian, Ubuntu) or libatomic, and run this script again"
+  fi
 }
 
 install_client() {

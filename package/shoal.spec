@@ -11,7 +11,7 @@ License: Apache-2.0
 # The libraries beside Node.js are private, so they must not be offered to other packages.
 AutoReqProv: no
 Provides: bundled(nodejs) = %{node_version}
-Requires: glibc >= 2.28, libstdc++, systemd, util-linux, tar, findutils, iproute, iputils, haproxy
+Requires: glibc >= 2.28, libstdc++, libatomic, systemd, util-linux, tar, findutils, iproute, iputils, haproxy
 # restic is in EPEL, which not every host has, and some supported releases have an earlier HAProxy.
 Recommends: restic >= 0.14, haproxy >= 2.6, iptables-nft, ca-certificates, openssh-clients
 

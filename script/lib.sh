@@ -21,7 +21,7 @@ case ${CI:-} in '' | 0 | false) ;; *) export SHOAL_STRICT=1 ;; esac
 
 . script/programs.sh
 
-has_node() { node -e 'const [a,b]=process.versions.node.split(".").map(Number); process.exit(a>20||(a===20&&b>=19)?0:1)' 2>/dev/null; }
+has_node() { node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; }
 
 # Compiles the native core unless it is newer than its sources.
 build_core() {

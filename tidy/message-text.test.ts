@@ -3,7 +3,7 @@
  * typed field. Classify the text of another program or release once, in a file that is listed here.
  */
 import { readdirSync, readFileSync } from "node:fs";
-import ts from "typescript";
+import { type ESTree, parseSync, Visitor } from "rolldown/utils";
 import { expect, test } from "vitest";
 
 /** The files that may match on text, and whose text it is. */
@@ -35,50 +35,54 @@ const classifiers: Readonly<Record<string, string>> = {
 };
 
 const messageName = /(message|error|err|reason|problem|warning|advice|summary|errorOutput)\)?$/i;
+const searchMethod = /^(includes|startsWith|endsWith|match|matchAll|search|indexOf|split)$/;
 const textConstant = /[a-z](Text|Prefix|Suffix|Remark|Reason|Message|Advice|Error)$/;
-
-function isMessage(node: ts.Node | undefined): boolean {
-  return node !== undefined && messageName.test(node.getText().replace(/ \?\? ""\)?$/, ""));
-}
-
-/** Returns true for literal words, a pattern, or a constant that another file defines for them. */
-function isWording(node: ts.Node | undefined, imported: ReadonlySet<string>): boolean {
-  if (node === undefined) return false;
-  if (ts.isIdentifier(node)) {
-    return /pattern$/i.test(node.text) || (imported.has(node.text) && textConstant.test(node.text));
-  }
-  const isLiteral = ts.isStringLiteralLike(node) || ts.isTemplateExpression(node);
-  return ts.isRegularExpressionLiteral(node) || (isLiteral && /[a-z]{2}/i.test(node.getText()));
-}
 
 /** Returns the expressions in which the source searches a message for words, or compares it to them. */
 function findMatches(source: string): readonly string[] {
   const found: string[] = [];
   const imported = new Set<string>();
-  // A single word that is compared is the member of a union.
-  const isSentence = (node: ts.Node) =>
-    isWording(node, imported) && (ts.isIdentifier(node) || node.getText().includes(" "));
-  const isMatch = (node: ts.Node): boolean => {
-    if (ts.isCaseClause(node))
-      return isMessage(node.parent.parent.expression) && isSentence(node.expression);
-    if (ts.isBinaryExpression(node) && /^[!=]==$/.test(node.operatorToken.getText())) {
-      return isMessage(node.left) && isSentence(node.right);
+  const getText = ({ start, end }: ESTree.Node) => source.slice(start, end);
+  const isMessage = (node: ESTree.Node | undefined) =>
+    node !== undefined && messageName.test(getText(node).replace(/ \?\? ""\)?$/, ""));
+  /** Returns true for literal words, a pattern, or a constant that another file defines for them. */
+  const isWording = (node: ESTree.Node | undefined): boolean => {
+    if (node?.type === "Identifier") {
+      return (
+        /pattern$/i.test(node.name) || (imported.has(node.name) && textConstant.test(node.name))
+      );
     }
-    if (!ts.isCallExpression(node) || !ts.isPropertyAccessExpression(node.expression)) return false;
-    const { expression: receiver, name } = node.expression;
-    if (/^(test|exec)$/.test(name.text))
-      return isWording(receiver, imported) && isMessage(node.arguments[0]);
-    const isSearch = /^(includes|startsWith|endsWith|match|matchAll|search|indexOf|split)$/.test(
-      name.text,
-    );
-    return isSearch && isMessage(receiver) && isWording(node.arguments[0], imported);
+    if (node?.type === "Literal" && "regex" in node) return true;
+    const isText =
+      node?.type === "TemplateLiteral" ||
+      (node?.type === "Literal" && typeof node.value === "string");
+    return isText && /[a-z]{2}/i.test(getText(node));
   };
-  const visit = (node: ts.Node): void => {
-    if (ts.isImportSpecifier(node)) imported.add(node.name.text);
-    if (isMatch(node)) found.push(node.getText());
-    ts.forEachChild(node, visit);
-  };
-  visit(ts.createSourceFile("source.ts", source, ts.ScriptTarget.Latest, true));
+  // A single word that is compared is the member of a union.
+  const isSentence = (node: ESTree.Node) =>
+    isWording(node) && (node.type === "Identifier" || getText(node).includes(" "));
+  const { program, errors } = parseSync("source.ts", source);
+  expect(errors).toEqual([]);
+  new Visitor({
+    ImportSpecifier: ({ local }) => void imported.add(local.name),
+    SwitchStatement({ discriminant, cases }) {
+      if (!isMessage(discriminant)) return;
+      found.push(...cases.filter(({ test }) => test && isSentence(test)).map(getText));
+    },
+    BinaryExpression(node) {
+      const isComparison = /^[!=]==$/.test(node.operator);
+      if (isComparison && isMessage(node.left) && isSentence(node.right)) found.push(getText(node));
+    },
+    CallExpression(node) {
+      if (node.callee.type !== "MemberExpression") return;
+      const [receiver, name] = [node.callee.object, getText(node.callee.property)];
+      const [argument] = node.arguments;
+      const isMatch = /^(test|exec)$/.test(name)
+        ? isWording(receiver) && isMessage(argument)
+        : searchMethod.test(name) && isMessage(receiver) && isWording(argument);
+      if (isMatch) found.push(getText(node));
+    },
+  }).visit(program);
   return found;
 }
 

@@ -54,7 +54,7 @@ export class KeyValueMachine {
   load(snapshot: Uint8Array): void {
     this.#rows.clear();
     const from = asBuffer(snapshot);
-    for (let at = 0; at < from.length; ) {
+    for (let at = 0; at < from.length;) {
       const keyBytes = from.readUInt8(at);
       const end = at + rowHeadBytes + keyBytes + from.readUInt32BE(at + 1 + keyBytes);
       const row = Buffer.allocUnsafeSlow(end - at);

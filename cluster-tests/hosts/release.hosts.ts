@@ -131,7 +131,7 @@ test("rpm: dnf installs, upgrades and removes the package, and containers keep r
   await guest.sh(`mkdir -p /etc/yum.repos.d\n${await readCommands("shoal.repo")}`);
   // Debian's own packages are not in the database of rpm, so an empty package provides their names.
   const provides =
-    "glibc = 2.36, libstdc++, systemd, util-linux, tar, findutils, iproute, iputils, haproxy, /bin/sh";
+    "glibc = 2.36, libstdc++, libatomic, systemd, util-linux, tar, findutils, iproute, iputils, haproxy, /bin/sh";
   const spec = `Name: base\nVersion: 1\nRelease: 1\nSummary: base\nLicense: none\nProvides: ${provides}\n%description\n%files`;
   await guest.sh(
     `printf '%s\\n' '${spec}' > base.spec; rpmbuild --quiet -bb base.spec; rpm --force-debian -i rpmbuild/RPMS/*/base-*.rpm`,

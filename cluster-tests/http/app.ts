@@ -30,7 +30,7 @@ new WebSocketServer({ server: http1 }).on("connection", (peer) => {
 });
 
 /** Every gRPC method returns the messages that it receives. */
-const grpc = http2.createServer().on("stream", (stream) => {
+const grpc = http2.createServer().on("stream", (stream: http2.ServerHttp2Stream) => {
   stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });
   stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
   stream.on("error", () => stream.destroy()).pipe(stream);

@@ -113,7 +113,7 @@ async function killAt(matches: (line: string) => boolean, ...args: string[]): Pr
 async function runWithKills(shortKill: RegExp, ...args: string[]): Promise<void> {
   const seen = new Set<string>();
   const isNext = (line: string) => (isLong ? /^\w+ing / : shortKill).test(line) && !seen.has(line);
-  for (let isKilled = true; isKilled; ) {
+  for (let isKilled = true; isKilled;) {
     const count = seen.size;
     isKilled = await killAt(
       (line) => seen.size === count && isNext(line) && !!seen.add(line),

@@ -52,8 +52,8 @@ socat -t 600 TCP-LISTEN:${apiPort},fork,reuseaddr UNIX-CONNECT:/var/run/docker.s
 `;
 
 /** Extracts the guest's root file system. mmdebstrap has its own apt state, so the host gets no foreign architecture. */
-export async function extractRoot(root: string, more: readonly string[]): Promise<void> {
-  const include = `--include=${[...packages, ...more].join(",")}`;
+export async function extractRoot(root: string): Promise<void> {
+  const include = `--include=${packages.join(",")}`;
   const flags = ["--variant=extract", "--architectures=arm64", include];
   const hook = `--extract-hook=${registerPackages}`;
   await must("mmdebstrap", [...flags, hook, debianSuite, root], { timeoutMs: stepMs });

@@ -16,7 +16,7 @@ export async function pidsOf(
   for (const name of (await readdir("/proc")).filter((entry) => /^\d+$/.test(entry))) {
     const line = (await textOf(name, "cmdline")).replaceAll("\0", " ");
     const comm = (await textOf(name, "comm")).trim();
-    // Node.js 24 names its main thread.
+    // Node.js names its main thread.
     const isNode = comm === "node" || comm === "MainThread";
     const isDaemon = isNode && line.includes("bin/shoald") && line.includes(folder);
     const isCore = comm === "shoal-core" && line.includes(" serve ") && (await isOf(name, machine));

@@ -21,14 +21,12 @@ const docker = (...args: string[]) => must("docker", args, options());
 beforeAll(async () => {
   folder = await mkdtemp("/var/tmp/shoal-arm64-");
   const root = join(folder, "root");
-  // Without SHOAL_NODE, the package gets Debian's Node.js.
-  const node = process.env["SHOAL_NODE"];
-  const debianNode = join(root, "usr/bin/node");
-  await extractRoot(root, node ? [] : ["nodejs"]);
-  const env = { SHOAL_NODE: node || debianNode, SHOAL_ANY_NODE: node ? "" : "1" };
+  if (!process.env["SHOAL_NODE"]) {
+    throw new Error("set SHOAL_NODE to bin/node of the official Node.js archive for arm64");
+  }
+  await extractRoot(root);
   const script = join(checkout, "script/package");
-  await must(script, ["--arch", "arm64", folder], { env, timeoutMs: stepMs });
-  await rm(debianNode, { force: true });
+  await must(script, ["--arch", "arm64", folder], { timeoutMs: stepMs });
   const deb = (await readdir(folder)).find((name) => name.endsWith("_arm64.deb")) ?? "";
   guest = await Arm64Guest.boot(root, join(folder, deb));
   await guest.ready();

@@ -37,7 +37,7 @@ const [native, foreign] = process.arch === "arm64" ? ["arm64", "amd64"] : ["amd6
 test.each([
   ["mips", {}, "Shoal supports amd64 and arm64"],
   [foreign, {}, `for ${foreign} (unpack the official`],
-  [native, { SHOAL_NODE: "/bin/sh" }, "the packages contain Node.js 24"],
+  [native, { SHOAL_NODE: "/bin/sh" }, "the packages contain Node.js 26"],
   [foreign, { SHOAL_CORE: "/bin/sh", SHOAL_NODE: "/bin/sh" }, `not a Linux program for ${foreign}`],
 ])("script/package refuses --arch %s with %j, and writes nothing", async (arch, env, message) => {
   const args = ["--arch", arch, join(packages, "refused")];
@@ -314,7 +314,7 @@ test("the npm package's command reports that Node.js is missing", async () => {
   const { code, err } = await run(program, ["--version"], { env: { PATH: "/nowhere" } });
   expect([code, err]).toEqual([
     127,
-    "shoal: Node.js 20.19 or newer is needed, and there is no node in PATH\n",
+    "shoal: Node.js 26 or newer is needed, and there is no node in PATH\n",
   ]);
 });
 

@@ -1,26 +1,19 @@
 /** Seeded choices for the scenario generator. */
-import fc from "fast-check";
+import { createRandom, type SimRandom } from "../../sim/random.ts";
 
 /** Choices with their relative weights. */
 export type Weighted<T> = readonly (readonly [weight: number, value: T])[];
 
-/** The number of random values to generate. It exceeds what the longest scenario consumes. */
-const numbersMax = 4_000;
-const range = 2 ** 30;
-
 export class Draw {
-  readonly #numbers: number[];
+  readonly #random: SimRandom;
 
   constructor(seed: number) {
-    const uniform = fc.noBias(fc.integer({ min: 0, max: range - 1 }));
-    this.#numbers = fc.sample(uniform, { seed, numRuns: numbersMax });
+    this.#random = createRandom(seed);
   }
 
   /** Returns an integer in [0, limit). */
   below(limit: number): number {
-    const next = this.#numbers.pop();
-    if (next === undefined) throw new Error(`a scenario drew more than ${numbersMax} numbers`);
-    return Math.floor((next / range) * limit);
+    return this.#random.below(limit);
   }
 
   chance(percent: number): boolean {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { type Job, type Load, pickJob, runQueue } from "./queue.ts";
 
@@ -32,7 +32,7 @@ test("each job runs once, after the job that it needs", async () => {
   const shapes = fc.array(fc.tuple(load, fc.nat(100), fc.nat(20)), { maxLength: 20 });
   const cpuCounts = fc.integer({ min: 1, max: 4 });
   await fc.assert(
-    fc.asyncProperty(shapes, cpuCounts, async (list, cpus) => {
+    fc.property(shapes, cpuCounts, async (list, cpus) => {
       const jobs = list.map(([kind, seconds, needed], index) =>
         job(String(index), kind, seconds, needed < index ? String(needed) : ""),
       );

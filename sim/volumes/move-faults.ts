@@ -18,8 +18,7 @@ export const linkFaults = [
 export const programFaults = ["source program is killed", "target program is killed"] as const;
 
 export type VolumeFault =
-  | (typeof nodeFaults | typeof linkFaults | typeof programFaults)[number]
-  | "operator cancels";
+  (typeof nodeFaults | typeof linkFaults | typeof programFaults)[number] | "operator cancels";
 
 /** Returns the downtime limit. A silent link is noticed before it, and a blocked activation is not. */
 export function downtimeSecondsMax(phase: MovePhase): number {

@@ -21,6 +21,11 @@ export class ApiRequest extends IncomingMessage {
   declare target?: string;
   declare takesOver?: boolean;
 
+  constructor(socket: Socket) {
+    super(socket);
+    leaveUpgradeBodies(socket);
+  }
+
   /** Node emits `upgrade` instead of `request` if this is true. */
   get upgrade(): boolean {
     this.takesOver ??= decideTakeover(this);
@@ -41,6 +46,27 @@ Object.defineProperty(ApiRequest.prototype, "url", {
     this.target = normalizeTarget(url);
   },
 });
+
+type OnIncoming = (request: IncomingMessage, keepAlive: boolean) => number;
+/** The result with which llhttp treats all that follows the headers as another protocol. */
+const skipBodyAndUpgrade = 2;
+const adaptedHandlers = new WeakSet<OnIncoming>();
+
+/**
+ * Stops the HTTP parser after the headers of a request that takes over its connection. Node.js has no
+ * option for that. It would parse the stream as a body, which clients announce and never send, or as
+ * the next request if there is no Upgrade header.
+ */
+function leaveUpgradeBodies(socket: Socket): void {
+  const { parser } = socket as { readonly parser?: { onIncoming: OnIncoming } };
+  if (!parser || adaptedHandlers.has(parser.onIncoming)) return;
+  const { onIncoming } = parser;
+  parser.onIncoming = (request, keepAlive) => {
+    const result = onIncoming(request, keepAlive);
+    return result === 0 && (request as ApiRequest).upgrade ? skipBodyAndUpgrade : result;
+  };
+  adaptedHandlers.add(parser.onIncoming);
+}
 
 /** Returns whether the request has a body, and whether that body is JSON. */
 export function describeBody({ headers }: IncomingMessage): "none" | "json" | "other" {

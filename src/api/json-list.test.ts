@@ -20,7 +20,7 @@ test("yields to the event loop while slow items are converted", async () => {
       hasTurned = true;
     });
     return sendJsonList(reply, [1, 2], () => {
-      for (const end = performance.now() + 15; performance.now() < end; );
+      for (const end = performance.now() + 15; performance.now() < end;);
       return hasTurned;
     });
   });

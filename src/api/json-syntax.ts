@@ -97,7 +97,7 @@ function scanScalar(text: string, start: number): number | SyntaxProblem {
 }
 
 function scanString(text: string, start: number): number | SyntaxProblem {
-  for (let at = start + 1; ; ) {
+  for (let at = start + 1; ;) {
     const character = text[at];
     if (character === '"') return at + 1;
     if (character === undefined || character < " ") return { at, context: "in string literal" };

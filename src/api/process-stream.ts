@@ -32,7 +32,7 @@ export function withoutFrames(output: Writable): Writable {
   let remaining = 0;
   const reader = new Transform({
     transform(chunk: Buffer, _encoding, done) {
-      for (let offset = 0; offset < chunk.byteLength; ) {
+      for (let offset = 0; offset < chunk.byteLength;) {
         if (remaining === 0) {
           const piece = chunk.subarray(offset, offset + headerBytes - header.byteLength);
           header = Buffer.concat([header, piece]);

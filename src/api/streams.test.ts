@@ -41,7 +41,7 @@ function sendUpgradeRequest(
     socket.write(
       `POST ${path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
     );
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       parts.push(chunk);
       for (const piece of left) socket.write(piece);
       if (left.length > 0 || chunks.length === 0) socket.end();
@@ -127,7 +127,7 @@ describe("streams", () => {
       socket.end(
         "POST /containers/69bb/attach?stream=1&stdin=1&stdout=1 HTTP/1.1\r\nHost: x\r\nUser-Agent: docker-sdk-python/7.1.0\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\nhello",
       );
-      socket.on("data", (chunk) => {
+      socket.on("data", (chunk: Buffer) => {
         got += chunk.toString("latin1");
       });
       socket.on("error", reject);

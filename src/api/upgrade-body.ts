@@ -19,21 +19,20 @@ export function returnBodyToSocket(
 ): void {
   const isChunked = "transfer-encoding" in request.headers;
   // Client libraries announce chunks and then send a raw stream, so only JSON can be waited for.
-  if (describeBody(request) === "none" || (isChunked && describeBody(request) !== "json")) {
+  if (!isChunked || describeBody(request) !== "json") {
     done();
     return;
   }
   const deadline = setTimeout(() => socket.destroy(), headersTimeoutMs);
   socket.once("close", () => clearTimeout(deadline));
-  void (async () => {
-    // Node 26 delivers the body on the request, and earlier versions leave it in the socket.
-    let body = await readFromRequest(request);
-    if (isChunked && body.byteLength === 0) body = await readChunks(socket);
-    if (isChunked) setContentLength(request, body.byteLength);
-    if (body.byteLength > 0) socket.unshift(body);
-    clearTimeout(deadline);
-  })().then(done, () =>
-    socket.end("HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n").resume(),
+  readChunks(socket).then(
+    (body) => {
+      setContentLength(request, body.byteLength);
+      if (body.byteLength > 0) socket.unshift(body);
+      clearTimeout(deadline);
+      done();
+    },
+    () => socket.end("HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n").resume(),
   );
 }
 
@@ -85,30 +84,10 @@ export async function read(
   }
 }
 
-function readFromRequest(request: IncomingMessage): Promise<Buffer> {
-  return new Promise((resolve) => {
-    const chunks: Buffer[] = [];
-    let bytes = 0;
-    const onData = (chunk: Buffer): void => {
-      chunks.push(chunk);
-      bytes += chunk.byteLength;
-      // Stop here, because the handler will reject a body of this size.
-      if (bytes > jsonBodyBytesMax) finish();
-    };
-    const finish = (): void => {
-      request.off("data", onData).off("end", finish);
-      resolve(Buffer.concat(chunks));
-    };
-    // A client that disconnects also closes the socket, which ends the request.
-    request.on("error", () => {});
-    request.on("data", onData).on("end", finish);
-  });
-}
-
 /** Decodes a chunked body without extensions or trailers. Rejects if it is malformed or too large. */
 async function readChunks(socket: Duplex): Promise<Buffer<ArrayBuffer>> {
   const chunks: Buffer[] = [];
-  for (let bytes = 0; chunks.length < chunksMax; ) {
+  for (let bytes = 0; chunks.length < chunksMax;) {
     let line = "";
     while (/^[0-9a-f]{0,8}\r?$/i.test(line)) line += (await read(socket, 1)) ?? "EOF";
     const size = Number.parseInt(line, 16);

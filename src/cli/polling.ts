@@ -58,7 +58,7 @@ export async function pollUntil(
   check: () => Promise<string | null>,
 ): Promise<string | null> {
   const deadline = cli.now() + timeoutMs;
-  for (let lastReason = ""; ; ) {
+  for (let lastReason = ""; ;) {
     const reason = await check().catch((error: unknown) => {
       cli.signal.throwIfAborted();
       if (!isTransient(error)) throw error;

@@ -46,7 +46,7 @@ export async function showSwarm(cli: Cli): Promise<number> {
   const signal = AbortSignal.any([cli.signal, quit.signal]);
   out.write(enterAlternateScreen);
   try {
-    for (let errorBanner = ""; !signal.aborted; ) {
+    for (let errorBanner = ""; !signal.aborted;) {
       const screen = {
         rows: (out.rows ?? 24) - (errorBanner.split("\n").length - 1),
         columns: out.columns ?? 80,

@@ -8,6 +8,5 @@ import { setFlagsFromString } from "node:v8";
  */
 export function delayOptimization(): void {
   const major = Number.parseInt(process.versions.node, 10);
-  if (major === 20) setFlagsFromString("--ticks-before-optimization=30");
-  else if (major >= 22 && major <= 24) setFlagsFromString("--invocation-count-for-turbofan=30000");
+  if (major === 26) setFlagsFromString("--invocation-count-for-turbofan=30000");
 }

@@ -57,7 +57,7 @@ test.for([
     return tail === "all" ? lines : lines.slice(-Math.min(Number(tail), tailLinesMax));
   };
   const shown: string[] = [];
-  for (let before = ""; shown.length <= log.length; ) {
+  for (let before = ""; shown.length <= log.length;) {
     const page = new LogResults(parsePosition(before));
     for (const one of listPageSearches({}, page.end, keptLinesMax)) page.push(encode(search(one)));
     shown.unshift(...page.lines.map(({ Text }) => Text));

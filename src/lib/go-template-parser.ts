@@ -68,7 +68,7 @@ export function withLocation<T>(location: ActionLocation, work: () => T): T {
 
 function tokenize(text: string, steps: WorkBudget): Token[] {
   const tokens: Token[] = [];
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     const open = text.indexOf("{{", position);
     if (open < 0) {
       tokens.push({ text: text.slice(position) });

@@ -1,5 +1,5 @@
 /** Tests the parsing and formatting of IPv4 addresses and CIDR blocks. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   blockSize,
@@ -28,8 +28,8 @@ test.each<[string, number | null]>([
   expect(parseIpv4(text)).toBe(expected);
 });
 
-test("formatting and parsing an address returns the same address", () => {
-  fc.assert(
+test("formatting and parsing an address returns the same address", async () => {
+  await fc.assert(
     fc.property(fc.nat(0xffff_ffff), (address) => {
       expect(parseIpv4(formatIpv4(address))).toBe(address);
     }),
@@ -51,11 +51,11 @@ test.each<[string, string | null]>([
   expect(parsed === null ? null : formatCidr(parsed.block)).toBe(block);
 });
 
-test("blocks overlap if and only if one contains the other's first address", () => {
+test("blocks overlap if and only if one contains the other's first address", async () => {
   const cidr = fc
     .tuple(fc.nat(0xffff_ffff), fc.integer({ min: 0, max: 32 }))
     .map(([address, length]) => parseCidr(`${formatIpv4(address)}/${length}`));
-  fc.assert(
+  await fc.assert(
     fc.property(cidr, cidr, (a, b) => {
       if (a === null || b === null) throw new Error("generated blocks parse");
       expect(overlaps(a.block, b.block)).toBe(

@@ -14,7 +14,7 @@ export async function sortedInSlices(
   const left = await sortedInSlices(texts.slice(0, texts.length >> 1), slices);
   const right = await sortedInSlices(texts.slice(texts.length >> 1), slices);
   const merged: string[] = [];
-  for (let l = 0, r = 0; ; ) {
+  for (let l = 0, r = 0; ;) {
     const [a, b] = [left[l], right[r]];
     if (a === undefined || b === undefined) return merged.concat(left.slice(l), right.slice(r));
     const takesLeft = a <= b;

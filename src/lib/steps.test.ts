@@ -1,9 +1,9 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { runToCompletion, sortInSteps } from "./steps.ts";
 
-test("sorting in steps gives the result of a stable sort", () => {
-  fc.assert(
+test("sorting in steps gives the result of a stable sort", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(20), { maxLength: 3_000, size: "max" }), (keys) => {
       const items = keys.map((key, at) => ({ key, at }));
       const compare = (a: { key: number }, b: { key: number }) => a.key - b.key;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { runToCompletion } from "../lib/steps.ts";
 import { currentLevel } from "../model/feature-level.ts";
@@ -86,7 +86,7 @@ test("packed tasks take a fifth of the space, and share their service's spec whe
   expect(view.table("tasks").count("node", "m0")).toBe(manyTasks);
 });
 
-test("any tasks are unpacked as the plain form would have loaded them", () => {
+test("any tasks are unpacked as the plain form would have loaded them", async () => {
   const text = fc.oneof(fc.string({ unit: "grapheme" }), fc.constantFrom("a-b", "1", '"});'));
   const fields = fc.record(
     {
@@ -106,7 +106,7 @@ test("any tasks are unpacked as the plain form would have loaded them", () => {
     },
     { requiredKeys: [], noNullPrototype: true },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fields, { minLength: 100, maxLength: 200 }), (variants) => {
       const store = buildStore([currentLevel], manyTasks);
       write(

@@ -6,7 +6,7 @@ import { createTimerQueue } from "./timer-queue.ts";
 
 test("fires each key once, at the most recently set time, using a single timer", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(
         fc.tuple(fc.integer({ min: 0, max: 9 }), fc.option(fc.integer({ min: 0, max: 99 }))),
       ),

@@ -40,13 +40,7 @@ function completeContainerSpec(spec: ContainerSpec): ContainerSpec {
   };
 }
 type AddedSpecField =
-  | "tty"
-  | "openStdin"
-  | "health"
-  | "secrets"
-  | "configs"
-  | "seccomp"
-  | "registryAuth";
+  "tty" | "openStdin" | "health" | "secrets" | "configs" | "seccomp" | "registryAuth";
 
 /** Adds the missing fields to a task spec from an earlier release. */
 function completeTaskSpec(spec: TaskSpec): TaskSpec {

@@ -9,14 +9,7 @@ import type { Labels } from "./stored.ts";
 
 /** The kinds of objects that carry labels. */
 export type LabelTarget =
-  | "service"
-  | "container"
-  | "swarm"
-  | "node"
-  | "network"
-  | "volume"
-  | "secret"
-  | "config";
+  "service" | "container" | "swarm" | "node" | "network" | "volume" | "secret" | "config";
 
 /**
  * What happens when a label is added, changed or removed.

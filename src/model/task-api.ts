@@ -14,8 +14,7 @@ export const taskSocketTarget = "/var/run/docker.sock";
 const socketPaths: readonly string[] = [taskSocketTarget, "/run/docker.sock"];
 
 export type TaskApiAccess =
-  | { readonly kind: "discover" }
-  | { readonly kind: "user"; readonly userName: string };
+  { readonly kind: "discover" } | { readonly kind: "user"; readonly userName: string };
 
 /** Returns the rights that the labels give to a task, or null if the task gets no socket. */
 export function readTaskApiAccess(labels: Labels): TaskApiAccess | null {

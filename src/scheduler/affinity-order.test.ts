@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { runToCompletion } from "../lib/steps.ts";
 import { aTask } from "../model/testing/rows.ts";
@@ -13,12 +13,12 @@ function order(services: readonly (readonly [number, readonly number[]])[]): rea
   return runToCompletion(orderByAffinity(groups)).map(([task]) => Number(task?.id));
 }
 
-test("without a cycle, each service comes after those that it requires", () => {
+test("without a cycle, each service comes after those that it requires", async () => {
   const graphs = fc.array(fc.array(fc.nat(9)), { maxLength: 10 }).chain((lists) => {
     const services = lists.map((list, n) => [n, list.filter((other) => other < n)] as const);
     return fc.shuffledSubarray(services, { minLength: services.length });
   });
-  fc.assert(
+  await fc.assert(
     fc.property(graphs, (services) => {
       const ordered = order(services);
       expect(ordered.toSorted()).toEqual(services.map(([number]) => number).toSorted());

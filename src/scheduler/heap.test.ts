@@ -1,10 +1,10 @@
 /** Compares the heap's order with a sorted array. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Heap } from "./heap.ts";
 
-test("a heap returns initial and pushed items in order", () => {
-  fc.assert(
+test("a heap returns initial and pushed items in order", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.integer()), fc.array(fc.integer()), (first, later) => {
       const heap = new Heap(first, (a, b) => a < b);
       for (const item of later) heap.push(item);

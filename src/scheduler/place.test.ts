@@ -1,7 +1,7 @@
 /**
  * Tests filters and their messages with tables, and even spreading and limits with property tests.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Node } from "../model/node.ts";
 import type { GenericResource } from "../model/resources.ts";
@@ -395,8 +395,8 @@ describe("arbitrary tasks and nodes", () => {
     spread: fc.boolean(),
   });
 
-  test("every task that fits is placed deterministically on a node that passes all filters", () => {
-    fc.assert(
+  test("every task that fits is placed deterministically on a node that passes all filters", async () => {
+    await fc.assert(
       fc.property(
         fc.array(nodeArb, { maxLength: 8 }),
         fc.array(groupArb, { maxLength: 4 }),
@@ -472,13 +472,13 @@ describe("arbitrary tasks and nodes", () => {
     );
   });
 
-  test("task counts on identical nodes differ by at most one", () => {
+  test("task counts on identical nodes differ by at most one", async () => {
     const shape = fc.tuple(
       fc.integer({ min: 1, max: 12 }),
       fc.nat(60),
       fc.integer({ min: 1, max: 5 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(shape, ([nodeCount, taskCount, services]) => {
         const nodes = Array.from({ length: nodeCount }, (_, i) => view(aNode(`n${i}`)));
         const tasks = many(taskCount).map((task, i) => ({

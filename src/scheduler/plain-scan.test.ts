@@ -2,7 +2,7 @@
  * Checks that the node pools do not change any decision, by comparing the scheduler with a full
  * scan on seeded random input.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Task } from "../model/task.ts";
 import { aDescription, aNode, aStatus, aTask, aTaskSpec, instant } from "../model/testing/rows.ts";
@@ -118,8 +118,8 @@ function tasksOf(shapes: readonly Shape<typeof groupArb>[]) {
   );
 }
 
-test("every task is placed on the same node as with a full scan", () => {
-  fc.assert(
+test("every task is placed on the same node as with a full scan", async () => {
+  await fc.assert(
     fc.property(
       fc.array(nodeArb, { maxLength: 8 }),
       fc.array(groupArb, { maxLength: 5 }),

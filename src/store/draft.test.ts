@@ -1,5 +1,5 @@
 // Compares a draft with a store that applies the same groups in separate entries.
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { testService, testServiceSpec } from "../manager/testing/rows.ts";
 import { aTask, instant } from "../model/testing/rows.ts";
@@ -49,8 +49,8 @@ function read(view: View) {
   };
 }
 
-test("a draft and its merged group equal the separate writes", () => {
-  fc.assert(
+test("a draft and its merged group equal the separate writes", async () => {
+  await fc.assert(
     fc.property(fc.array(edit), fc.array(edit), (stored, drafted) => {
       const [store, model] = [createFilledStore(stored), createFilledStore(stored)];
       const draft = new Draft(store.view(), now);

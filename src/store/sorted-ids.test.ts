@@ -1,15 +1,15 @@
 /** Compares SortedIds with a plain sorted set, with reads at arbitrary times. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { SortedIds } from "./sorted-ids.ts";
 
-test("IDs are read in order after any number of additions and removals", () => {
+test("IDs are read in order after any number of additions and removals", async () => {
   const batch = fc.record({
     add: fc.uniqueArray(fc.nat(200), { maxLength: 60 }),
     remove: fc.uniqueArray(fc.nat(200), { maxLength: 30 }),
     read: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(batch, { maxLength: 8 }), (batches) => {
       const ids = new SortedIds();
       const model = new Set<string>();

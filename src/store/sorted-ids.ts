@@ -104,7 +104,7 @@ export function mergeIds(many: readonly string[], few: readonly string[]): strin
   let from = 0;
   let to = 0;
   for (const id of few) {
-    for (const end = lowerBound(many, id); from < end; ) merged[to++] = many[from++] as string;
+    for (const end = lowerBound(many, id); from < end;) merged[to++] = many[from++] as string;
     merged[to++] = id;
   }
   while (from < many.length) merged[to++] = many[from++] as string;

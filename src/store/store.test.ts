@@ -1,5 +1,5 @@
 /** Tests the store's versions, action groups, unique names, ordering, watchers and snapshots. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Stored } from "../model/stored.ts";
 import {
@@ -328,7 +328,7 @@ describe("digest", () => {
  * Applies random histories to the store and to a plain map. The rows must be equal, and the indexes
  * must agree with a full scan.
  */
-test("rows, indexes and digests match a plain map after any history", () => {
+test("rows, indexes and digests match a plain map after any history", async () => {
   const step = fc.record({
     id: fc.constantFrom("a", "b", "c", "d", "e"),
     kind: fc.constantFrom("put", "remove", "check" as const),
@@ -339,7 +339,7 @@ test("rows, indexes and digests match a plain map after any history", () => {
   const history = fc.array(fc.array(fc.array(step, { maxLength: 4 }), { maxLength: 4 }), {
     maxLength: 12,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(history, (entries) => {
       const store = createStore([]);
       const replica = createStore([]);
@@ -422,12 +422,12 @@ test("50,000 tasks are applied, read in order, saved and loaded", () => {
   expect(sizes).toEqual(tableNames.map((name) => (name === "tasks" ? count : 0)));
 });
 
-test("a pinned view keeps its rows and indexes while entries are applied", () => {
+test("a pinned view keeps its rows and indexes while entries are applied", async () => {
   const write = fc.record({
     id: fc.constantFrom("a", "b", "c", "d", "e"),
     nodeId: fc.constantFrom("n1", "n2", null),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(write), fc.array(write), (early, late) => {
       const store = createStore([]);
       const apply = ({ id, nodeId }: (typeof early)[number]) => {

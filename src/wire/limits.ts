@@ -101,7 +101,7 @@ export const raftSnapshotAckMsGoal = 50;
  * @limit Services and the swarm: Snapshot that a manager sends to another, in bytes. The leader
  * logs an error, and the other manager stays behind. Earlier releases accept 512 MiB.
  *
- * A buffer in Node.js 20 holds at most 4 GiB.
+ * A manager of an earlier release may run on Node.js 20, whose buffers hold at most 4 GiB.
  */
 export const raftSnapshotBytesMax: number = 4_000 * 1024 * 1024;
 /**

@@ -42,8 +42,7 @@ export interface LineFilter {
 
 /** The first frame that a manager sends to `clusterPaths.logArchive`. */
 export type ArchiveRequest =
-  | SearchRequest
-  | { readonly kind: "remove"; readonly selector: LogSelector };
+  SearchRequest | { readonly kind: "remove"; readonly selector: LogSelector };
 
 export interface SearchRequest {
   readonly kind: "search";

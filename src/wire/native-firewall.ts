@@ -27,5 +27,4 @@ export interface NativeFirewallResults {
 }
 
 export type NativeFirewallCall =
-  | { readonly call: "firewall-changes" }
-  | { readonly call: "firewall-state" };
+  { readonly call: "firewall-changes" } | { readonly call: "firewall-state" };

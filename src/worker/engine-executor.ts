@@ -159,7 +159,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const isWoken = canSleep(serviceLabels) && readReadinessProbe(serviceLabels) === null;
       const hasCheck = ports.length > 0 || isWoken;
       if (!hasCheck || address === undefined || !readListeners || canRedirect) return true;
-      for (let waitedMs = 0; ; ) {
+      for (let waitedMs = 0; ;) {
         const { state, pid, sandboxed, health, healthcheck } = await engine.get(
           taskContainerId(id),
         );

@@ -2,7 +2,7 @@
  * Tests that a BuildKit client receives its image, outputs and errors. Uses a BuildKit protocol
  * client over a real socket, and property tests for the wire format.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { hijack, runClientBuild } from "../testing/build-client.ts";
 import { serve, type TestServer } from "../testing/serve.ts";
@@ -147,14 +147,14 @@ test.each([
   expect(toLinuxMode(goMode)).toBe(mode);
 });
 
-test("messages round-trip, and arbitrary bytes are either decoded or rejected", () => {
+test("messages round-trip, and arbitrary bytes are either decoded or rejected", async () => {
   const status = fc.record({
     path: fc.string(),
     mode: fc.nat(2 ** 32 - 1),
     size: fc.maxSafeInteger(),
     link: fc.string(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       status,
       fc.uint8Array(),

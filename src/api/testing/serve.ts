@@ -71,7 +71,7 @@ function exchange(path: string, request: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     const socket = connect({ path }, () => socket.write(request));
-    socket.on("data", (chunk) => chunks.push(chunk));
+    socket.on("data", (chunk: Buffer) => chunks.push(chunk));
     socket.on("error", reject);
     socket.on("close", () => resolve(Buffer.concat(chunks).toString("latin1")));
   });
@@ -95,7 +95,7 @@ export function parseResponse(bytes: string): TestResponse {
 
 function unchunk(body: string): string {
   let text = "";
-  for (let offset = 0; offset < body.length; ) {
+  for (let offset = 0; offset < body.length;) {
     const lineEnd = body.indexOf("\r\n", offset);
     const length = Number.parseInt(body.slice(offset, lineEnd), 16);
     if (!(length > 0)) break;

@@ -47,7 +47,7 @@ export const rolloutCommands: readonly CommandSpec[] = [
 
 /** Prints the update's messages. Throws unless it ends in the state `expected`. */
 async function waitForEnd(cli: Cli, reference: string, expected: string): Promise<void> {
-  for (let lastMessage = ""; ; ) {
+  for (let lastMessage = ""; ;) {
     const path = `/services/${encodeURIComponent(reference)}`;
     const service = await cli.engine().json<ServiceJson>("GET", path);
     if (service.JobStatus !== undefined) return await waitForJobToStop(cli, service);

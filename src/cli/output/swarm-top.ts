@@ -234,7 +234,7 @@ function sanitize(text: string): string {
 function allocateRows(needed: readonly number[], available: number | null): readonly number[] {
   if (available === null) return needed;
   const allocated = needed.map(() => 0);
-  for (let remaining = available; remaining > 0; ) {
+  for (let remaining = available; remaining > 0;) {
     const unsatisfied = needed.flatMap((count, index) =>
       count > (allocated[index] ?? 0) ? [index] : [],
     );

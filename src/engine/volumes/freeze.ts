@@ -19,8 +19,7 @@ import { retryOnCoreCrash } from "../retrying-core.ts";
 const monitorDelayMs = 250;
 
 export type FreezeResult =
-  | { readonly held: true }
-  | { readonly held: false; readonly reason: string };
+  { readonly held: true } | { readonly held: false; readonly reason: string };
 
 export interface VolumeFreeze {
   /** Aborts when the freeze ends early. The containers are then resumed without a `release`. */

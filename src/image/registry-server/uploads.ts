@@ -167,7 +167,7 @@ async function append(file: FileHandle, upload: Upload, chunk: Uint8Array): Prom
     throw new RegistryError("SIZE_INVALID", `the blob exceeds the limit of ${blobBytesMax} bytes`);
   }
   // Loop, because a nearly full disk causes a short write before it causes an error.
-  for (let offset = 0; offset < chunk.byteLength; ) {
+  for (let offset = 0; offset < chunk.byteLength;) {
     const { bytesWritten } = await file.write(
       chunk,
       offset,

@@ -3,13 +3,7 @@
  * a new root with the current one.
  */
 import "reflect-metadata";
-import {
-  createHash,
-  createPrivateKey,
-  type KeyObject,
-  webcrypto,
-  X509Certificate,
-} from "node:crypto";
+import { createHash, createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -27,7 +21,7 @@ const curves: Readonly<Record<string, string>> = {
 
 /** A key that signs certificates, with its signature algorithm. */
 export interface SigningKey {
-  readonly key: webcrypto.CryptoKey;
+  readonly key: CryptoKey;
   readonly algorithm: { readonly name: string; readonly hash: string };
 }
 
@@ -62,7 +56,7 @@ export async function importSigningKey(keyPem: string): Promise<SigningKey> {
       : { name: "ECDSA", hash: "SHA-256", namedCurve: curve ?? "" };
   const der = key.export({ type: "pkcs8", format: "der" });
   return {
-    key: await webcrypto.subtle.importKey("pkcs8", der, algorithm, false, ["sign"]),
+    key: await crypto.subtle.importKey("pkcs8", der, algorithm, false, ["sign"]),
     algorithm,
   };
 }
@@ -79,7 +73,7 @@ export async function authorityKeyId(issuer: x509.X509Certificate): Promise<x509
 }
 
 export function randomSerialNumber(): string {
-  const bytes = webcrypto.getRandomValues(new Uint8Array(16));
+  const bytes = crypto.getRandomValues(new Uint8Array(16));
   // Clear the top bit, which would make the DER integer negative.
   bytes[0] = ((bytes[0] ?? 0) & 0x7f) | 0x40;
   return Buffer.from(bytes).toString("hex");

@@ -4,7 +4,7 @@
  * ca/certificates.go).
  */
 import "reflect-metadata";
-import { createPrivateKey, webcrypto, X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import { assert } from "../../lib/assert.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -35,7 +35,7 @@ export const roleUnits: Readonly<Record<NodeRole, string>> = {
 
 export const certificateAuthority: CertificateAuthority = {
   async createRoot(now) {
-    const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+    const keys = await crypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
     const certificate = await x509.X509CertificateGenerator.createSelfSigned({
       serialNumber: randomSerialNumber(),
       name: "CN=swarm-ca",
@@ -144,7 +144,7 @@ async function getSigner(root: {
  * Creates a node key and a certificate signing request for it. The manager fills in the subject.
  */
 export async function createNodeKey(): Promise<NodeKey> {
-  const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+  const keys = await crypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
   const request = await x509.Pkcs10CertificateRequestGenerator.create({
     name: "CN=joining-node",
     keys,
@@ -261,8 +261,8 @@ function formatSubject(identity: Identity): string {
   return `CN=${identity.nodeId}, OU=${roleUnits[identity.role]}, O=${identity.clusterId}`;
 }
 
-async function exportKey(key: webcrypto.CryptoKey): Promise<string> {
-  const der = Buffer.from(await webcrypto.subtle.exportKey("pkcs8", key));
+async function exportKey(key: CryptoKey): Promise<string> {
+  const der = Buffer.from(await crypto.subtle.exportKey("pkcs8", key));
   return createPrivateKey({ key: der, type: "pkcs8", format: "der" })
     .export({ type: "pkcs8", format: "pem" })
     .toString();

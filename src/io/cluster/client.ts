@@ -65,10 +65,15 @@ const volumeRemovalTimeoutMs = 10 * 60_000;
  * Keeps blob connections open. A node that is waiting for a blob polls several peers each second,
  * and a handshake costs more than the request.
  */
-const blobAgent = new Agent({ keepAlive: true, maxCachedSessions: 0 });
+const blobAgent = new Agent({
+  keepAlive: true,
+  maxCachedSessions: 0,
+  // Any node may serve a blob. Node.js keeps no connection unless the agent itself has this option.
+  checkServerIdentity: () => undefined,
+});
 
 /** A manager asks each node once a minute, and a handshake costs several times as much as that. */
-const historyAgent = new NodeAgent(historyIdleMs);
+const historyAgent = new NodeAgent(historyIdleMs, requireNodeCertificate);
 
 /**
  * Fetches the cluster's root certificate from `address`, and rejects it unless it matches `digest`.

@@ -11,9 +11,15 @@ export interface NodeRequestOptions extends RequestOptions {
   readonly nodeId?: string;
 }
 
+type IdentityCheck = NonNullable<RequestOptions["checkServerIdentity"]>;
+
 export class NodeAgent extends Agent {
-  constructor(idleMs: number) {
+  readonly #requireNode: (nodeId: string) => IdentityCheck;
+
+  constructor(idleMs: number, requireNode: (nodeId: string) => IdentityCheck) {
     super({
+      // Node.js keeps no connection that a request's own function has checked, unless the agent has one.
+      checkServerIdentity: () => new Error("the request names no node"),
       keepAlive: true,
       keepAliveMsecs: probeAfterMs,
       timeout: idleMs,
@@ -21,6 +27,16 @@ export class NodeAgent extends Agent {
       // A resumed session would skip the check of the server's identity.
       maxCachedSessions: 0,
     });
+    this.#requireNode = requireNode;
+  }
+
+  override createConnection(
+    options: NodeRequestOptions,
+    callback?: Parameters<Agent["createConnection"]>[1],
+  ): Duplex | null | undefined {
+    const { nodeId } = options;
+    const check = nodeId !== undefined && { checkServerIdentity: this.#requireNode(nodeId) };
+    return super.createConnection({ ...options, ...check }, callback);
   }
 
   /** Only a handshake checks the server's identity, so a connection serves one node's requests. */

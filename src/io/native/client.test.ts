@@ -33,7 +33,7 @@ async function listen(): Promise<void> {
   const made = createServer((socket) => {
     sockets.push(socket);
     let rest = Buffer.alloc(0);
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       rest = Buffer.concat([rest, chunk]);
       while (rest.byteLength >= 4 && rest.byteLength >= 4 + rest.readUInt32BE(0)) {
         const end = 4 + rest.readUInt32BE(0);

@@ -415,7 +415,7 @@ function collectNonces(disk: MemoryLogDisk): string[] {
   for (const [name, { bytes }] of disk.files) {
     if (name.startsWith("snapshot")) note(parseSnapshotFrame(bytes)?.payload ?? new Uint8Array(0));
     if (!name.startsWith("segment")) continue;
-    for (let frame = frameAt(bytes, SEGMENT_HEADER_BYTES); frame !== null; ) {
+    for (let frame = frameAt(bytes, SEGMENT_HEADER_BYTES); frame !== null;) {
       note(frame.payload);
       frame = frameAt(bytes, frame.nextOffset);
     }

@@ -119,7 +119,7 @@ async function syncDirectoryAt(path: string): Promise<void> {
 function createLogFile(fd: number, syncs: SyncThread): LogFile {
   return {
     write: (bytes, offset) => {
-      for (let written = 0; written < bytes.length; ) {
+      for (let written = 0; written < bytes.length;) {
         written += writeSync(fd, bytes, written, bytes.length - written, offset + written);
       }
     },
@@ -154,7 +154,7 @@ async function writeAll(
   bytes: Uint8Array,
   offset: number,
 ): Promise<void> {
-  for (let written = 0; written < bytes.length; ) {
+  for (let written = 0; written < bytes.length;) {
     const { bytesWritten } = await file.write(
       bytes,
       written,

@@ -63,11 +63,7 @@ export function dialScript(socketPath: string): string {
 }
 
 export type SshFailureKind =
-  | "sudo"
-  | "changed-host-key"
-  | "unknown-host-key"
-  | "login-refused"
-  | "unreachable";
+  "sudo" | "changed-host-key" | "unknown-host-key" | "login-refused" | "unreachable";
 
 /** A failure of ssh or of the sudo behind it. */
 export class SshError extends ShoalError {

@@ -133,7 +133,7 @@ function parseHeader(header: Buffer, kind: string, records: ReadonlyMap<string, 
 
 /** Adds the records, each of the form `LENGTH KEY=VALUE\n`, to `records`. */
 function parseRecords(bytes: Buffer, records: Map<string, string>): void {
-  for (let offset = 0; offset < bytes.byteLength; ) {
+  for (let offset = 0; offset < bytes.byteLength;) {
     const length = Number.parseInt(bytes.toString("latin1", offset, offset + 8), 10);
     if (!(length > 0)) throw corruptArchiveError("a pax record has no length");
     const record = bytes.toString("latin1", offset, offset + length - 1);
@@ -195,14 +195,14 @@ class ByteReader {
   }
 
   async *stream(length: number): AsyncGenerator<Buffer> {
-    for (const end = this.position + length; this.position < end; ) {
+    for (const end = this.position + length; this.position < end;) {
       if (!(await this.#fill())) throw truncatedArchiveError();
       yield this.#consume(end - this.position);
     }
   }
 
   async skip(length: number): Promise<void> {
-    for (const end = this.position + length; this.position < end; ) {
+    for (const end = this.position + length; this.position < end;) {
       if (!(await this.#fill())) throw truncatedArchiveError();
       this.#consume(end - this.position);
     }

@@ -2,7 +2,7 @@
  * Tests the allocator on a real store: its allocations, the reasons it reports, and that no address
  * is allocated twice.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { controlFeatures } from "../../features/control-features.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -215,14 +215,14 @@ test.each<[string, number, number, number[]]>([
  * from views of different ages, and their entries are applied late and in any order. No two live
  * tasks may ever share an address, and in the end every task must be pending or have a reason.
  */
-test("no address is allocated twice, despite random changes and delayed entries", () => {
+test("no address is allocated twice, despite random changes and delayed entries", async () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant("create" as const), networks: fc.subarray(["x", "y", "z"]) }),
     fc.record({ kind: fc.constantFrom("end" as const, "remove" as const), which: fc.nat() }),
     fc.record({ kind: fc.constant("decide" as const) }),
     fc.record({ kind: fc.constant("deliver" as const), which: fc.nat() }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
       const store = createStore(controlFeatures);
       commit(

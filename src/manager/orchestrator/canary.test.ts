@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { testVolumeMount } from "../../features/volumes/control/testing/volume-fixture.ts";
 import { ShoalError } from "../../lib/errors.ts";
@@ -378,40 +378,36 @@ test("after any requests, the service ends with its replicas on its own spec", a
   const steps = fc.array(fc.tuple(request, fc.constantFrom(0, 30, 2_000, 31_000)), {
     maxLength: 8,
   });
-  const property = fc.asyncProperty(
-    fc.constantFrom(one, blueGreen),
-    steps,
-    async (labels, list) => {
-      const { fixture, clock, control, update, rollBack, serving } = await startUpdate(labels, 30);
-      const attempt = (work: () => void) => {
-        try {
-          work();
-        } catch (error) {
-          if (!(error instanceof ShoalError)) throw error;
-        }
-      };
-      for (const [index, [name, delayMs]] of list.entries()) {
-        const { spec: current } = fixture.service("web");
-        const mode = { kind: "replicated", replicas: 2 + (index % 3) } as const;
-        attempt(() => {
-          if (name === "rollback") rollBack();
-          else if (name === "scale") update({ ...current, mode });
-          else if (name === "update") update(spec(`v${index + 3}`, labels));
-          else if (name === "unlabel") update({ ...current, labels: {} });
-          else control(name);
-        });
-        await clock.advance(delayMs);
+  const property = fc.property(fc.constantFrom(one, blueGreen), steps, async (labels, list) => {
+    const { fixture, clock, control, update, rollBack, serving } = await startUpdate(labels, 30);
+    const attempt = (work: () => void) => {
+      try {
+        work();
+      } catch (error) {
+        if (!(error instanceof ShoalError)) throw error;
       }
-      for (const operation of ["resume", "promote", "promote", "promote"] as const) {
-        attempt(() => control(operation));
-        await clock.advance(100_000);
-      }
-      const { spec: final, canary } = fixture.service("web");
-      const replicas = final.mode.kind === "replicated" ? final.mode.replicas : 0;
-      expect(serving()).toBe(Array(replicas).fill(final.task.container.image).join(" "));
-      expect(canary ?? null).toBeNull();
-    },
-  );
+    };
+    for (const [index, [name, delayMs]] of list.entries()) {
+      const { spec: current } = fixture.service("web");
+      const mode = { kind: "replicated", replicas: 2 + (index % 3) } as const;
+      attempt(() => {
+        if (name === "rollback") rollBack();
+        else if (name === "scale") update({ ...current, mode });
+        else if (name === "update") update(spec(`v${index + 3}`, labels));
+        else if (name === "unlabel") update({ ...current, labels: {} });
+        else control(name);
+      });
+      await clock.advance(delayMs);
+    }
+    for (const operation of ["resume", "promote", "promote", "promote"] as const) {
+      attempt(() => control(operation));
+      await clock.advance(100_000);
+    }
+    const { spec: final, canary } = fixture.service("web");
+    const replicas = final.mode.kind === "replicated" ? final.mode.replicas : 0;
+    expect(serving()).toBe(Array(replicas).fill(final.task.container.image).join(" "));
+    expect(canary ?? null).toBeNull();
+  });
   await fc.assert(property, { numRuns: Number(process.env["CANARY_RUNS"] ?? 60) });
 });
 

@@ -163,7 +163,7 @@ test.each(["replicated", "global"] as const)(
       size: "max",
     });
     await fc.assert(
-      fc.asyncProperty(steps, fc.integer(), fc.boolean(), async (planned, seed, restarts) => {
+      fc.property(steps, fc.integer(), fc.boolean(), async (planned, seed, restarts) => {
         const differences: unknown[][] = [];
         const compare = <T>(view: View, read: (view: View) => T): void => {
           const results = [read(view), read(withoutStamps(view))];

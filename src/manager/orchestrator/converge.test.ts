@@ -147,52 +147,48 @@ test.each(["replicated", "global"] as const)(
   "a %s service converges to its desired state after any sequence of events",
   async (kind) => {
     await fc.assert(
-      fc.asyncProperty(
-        fc.array(command, { maxLength: 14 }),
-        fc.integer(),
-        async (commands, seed) => {
-          const world = createClusterFixture(orchestratorControllers, seed);
-          world.plan = {
-            ...healthyPlan,
-            stopMs: () => 700,
-            end: (task) =>
-              task.spec.forceUpdate === broken ? { afterMs: 0, state: "failed" } : null,
-          };
-          const wrong = watchDesired(world);
-          world.addNodes("n1", "n2", "n3");
-          const mode = kind === "global" ? ({ kind } as const) : ({ kind, replicas: 3 } as const);
-          world.createService("web", testServiceSpec({ mode }));
-          for (const one of commands) await run(world, one);
-          await heal(world);
+      fc.property(fc.array(command, { maxLength: 14 }), fc.integer(), async (commands, seed) => {
+        const world = createClusterFixture(orchestratorControllers, seed);
+        world.plan = {
+          ...healthyPlan,
+          stopMs: () => 700,
+          end: (task) =>
+            task.spec.forceUpdate === broken ? { afterMs: 0, state: "failed" } : null,
+        };
+        const wrong = watchDesired(world);
+        world.addNodes("n1", "n2", "n3");
+        const mode = kind === "global" ? ({ kind } as const) : ({ kind, replicas: 3 } as const);
+        world.createService("web", testServiceSpec({ mode }));
+        for (const one of commands) await run(world, one);
+        await heal(world);
 
-          const { spec, updateStatus } = world.service("web");
-          const isPaused =
-            updateStatus?.state === "paused" || updateStatus?.state === "rollback_paused";
-          const triedBroken = commands.some((one) => one.kind === "update" && one.image === broken);
-          const isBroken = spec.task.forceUpdate === broken || (isPaused && triedBroken);
-          if (!isBroken) expectAtRest(world, isPaused);
-          expect(wrong).toEqual([]);
-          const startsFirst = commands.some(
-            (one) => one.kind === "update" && one.update.order === "start-first",
+        const { spec, updateStatus } = world.service("web");
+        const isPaused =
+          updateStatus?.state === "paused" || updateStatus?.state === "rollback_paused";
+        const triedBroken = commands.some((one) => one.kind === "update" && one.image === broken);
+        const isBroken = spec.task.forceUpdate === broken || (isPaused && triedBroken);
+        if (!isBroken) expectAtRest(world, isPaused);
+        expect(wrong).toEqual([]);
+        const startsFirst = commands.some(
+          (one) => one.kind === "update" && one.update.order === "start-first",
+        );
+        // A node that returns after being marked down still runs its replaced tasks. Otherwise,
+        // the update order must hold.
+        const wasDown = commands.some((one) => one.kind === "node" && one.to === "down");
+        if (!wasDown) {
+          expect(Math.max(0, ...world.maxRunningBySlot.values())).toBeLessThanOrEqual(
+            startsFirst ? 2 : 1,
           );
-          // A node that returns after being marked down still runs its replaced tasks. Otherwise,
-          // the update order must hold.
-          const wasDown = commands.some((one) => one.kind === "node" && one.to === "down");
-          if (!wasDown) {
-            expect(Math.max(0, ...world.maxRunningBySlot.values())).toBeLessThanOrEqual(
-              startsFirst ? 2 : 1,
-            );
-          }
-          if (isBroken) return;
-          // After convergence nothing more is written, even by a new leader.
-          expect(world.loop.isIdle()).toBe(true);
-          const entries = world.proposer.entries.length;
-          world.loop.stop();
-          world.loop.start();
-          await world.clock.advance(60_000);
-          expect(world.proposer.entries.length).toBe(entries);
-        },
-      ),
+        }
+        if (isBroken) return;
+        // After convergence nothing more is written, even by a new leader.
+        expect(world.loop.isIdle()).toBe(true);
+        const entries = world.proposer.entries.length;
+        world.loop.stop();
+        world.loop.start();
+        await world.clock.advance(60_000);
+        expect(world.proposer.entries.length).toBe(entries);
+      }),
       { numRuns: 80 },
     );
   },

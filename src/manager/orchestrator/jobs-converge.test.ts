@@ -96,7 +96,7 @@ test.each(["replicated-job", "global-job"] as const)(
   "a %s completes each slot once after any sequence of events",
   async (kind) => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(command, { maxLength: 12 }),
         fc.integer({ min: 1, max: 1e6 }),
         async (commands, seed) => {

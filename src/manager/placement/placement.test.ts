@@ -2,7 +2,7 @@
  * Tests the placement controller on a real store: what it writes, what triggers it, and that it
  * converges.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { controlFeatures } from "../../features/control-features.ts";
 import type { Node } from "../../model/node.ts";
@@ -266,14 +266,14 @@ describe("explainTask", () => {
   });
 });
 
-test("placement converges after one round from any state, and spreads tasks evenly over equal nodes", () => {
+test("placement converges after one round from any state, and spreads tasks evenly over equal nodes", async () => {
   const shape = fc.record({
     nodes: fc.integer({ min: 1, max: 6 }),
     tasks: fc.array(fc.tuple(fc.nat(2), fc.constantFrom("pending", "new", "failed" as const)), {
       maxLength: 40,
     }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(shape, ({ nodes, tasks }) => {
       const store = createStore(controlFeatures);
       commit(

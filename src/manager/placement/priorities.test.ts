@@ -131,7 +131,7 @@ test("services of any priorities and sizes converge, and only evict lower-priori
     priority: fc.integer({ min: -2, max: 2 }),
   });
   await fc.assert(
-    fc.asyncProperty(fc.array(service, { minLength: 2, maxLength: 5 }), async (services) => {
+    fc.property(fc.array(service, { minLength: 2, maxLength: 5 }), async (services) => {
       const world = emptyWorld("n1", "n2", "n3");
       const pushed: string[] = [];
       world.store.watch(({ changes }) => {

@@ -1,5 +1,5 @@
 // Checks where the tasks of an update or a job go, with the real controllers and nodes of varying speed.
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { defaultUpdate } from "../../model/defaults.ts";
 import type { UpdateConfig } from "../../model/service.ts";
@@ -39,7 +39,7 @@ test("services that are updated together keep their nodes, in whatever order tas
   });
   const services = fc.array(service, { minLength: 2, maxLength: 4 });
   await fc.assert(
-    fc.asyncProperty(services, fc.nat(), async (shapes, seed) => {
+    fc.property(services, fc.nat(), async (shapes, seed) => {
       const cluster = new PlacedCluster();
       const ids = shapes.map((_, at) => `s${at}`);
       for (const [at, { count, ...config }] of shapes.entries())

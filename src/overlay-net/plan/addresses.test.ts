@@ -1,7 +1,7 @@
 /**
  * Tests next-fit address allocation and first-free subnet allocation against brute-force searches.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   type Cidr,
@@ -59,14 +59,14 @@ describe("an address pool", () => {
     expect(applyComplete(pool)).toHaveLength(5);
   });
 
-  test("allocates each free address exactly once, for any used set and cursor", () => {
+  test("allocates each free address exactly once, for any used set and cursor", async () => {
     const inputs = fc.record({
       length: fc.integer({ min: 24, max: 29 }),
       used: fc.array(fc.nat(255), { maxLength: 80 }),
       cursor: fc.nat(255),
       gateway: fc.nat(255),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(inputs, ({ length, used, cursor, gateway }) => {
         const subnet = cidr(`10.0.0.0/${length}`);
         const hosts = 2 ** (32 - length) - 2;
@@ -113,11 +113,11 @@ describe("the first free subnet", () => {
     expect(found === null ? null : formatCidr(found)).toBe(expected);
   });
 
-  test("matches the result of a brute-force search", () => {
+  test("matches the result of a brute-force search", async () => {
     const block = fc
       .tuple(fc.nat(0xffff), fc.integer({ min: 17, max: 30 }))
       .map(([offset, length]) => cidr(`${formatIpv4(0x0a000000 + offset)}/${length}`));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(block, { maxLength: 20 }),
         fc.integer({ min: 18, max: 26 }),

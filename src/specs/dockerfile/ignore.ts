@@ -99,7 +99,7 @@ interface SplitPath {
 function matchesPathOrParent(pattern: Rule["names"], { names, chars, budget }: SplitPath): boolean {
   let retryPatternIndex = -1;
   let retryNameIndex = 0;
-  for (let patternIndex = 0, nameIndex = 0; ; ) {
+  for (let patternIndex = 0, nameIndex = 0; ;) {
     budget.spend(1);
     const segment = pattern[patternIndex];
     if (segment === undefined) return true;

@@ -65,7 +65,7 @@ export function matchesWhole(
   let patternIndex = 0;
   let retryPatternIndex = -1;
   let retryTextIndex = 0;
-  for (let textIndex = 0; textIndex < chars.length; ) {
+  for (let textIndex = 0; textIndex < chars.length;) {
     const token = pattern[patternIndex];
     budget.spend(token?.kind === "one" ? (token.steps ?? 1) : 1);
     if (token?.kind === "run") {

@@ -1,11 +1,11 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findInvalidLinks, isValidParent } from "./parents.ts";
 
-test("the repair drops exactly the links that could not be stored", () => {
+test("the repair drops exactly the links that could not be stored", async () => {
   // Each entry is the index of the parent. An index past the end is a missing image.
   const graphs = fc.array(fc.option(fc.nat(8)), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(graphs, (indexes) => {
       const parents = new Map(indexes.map((to, from) => [`${from}`, to === null ? null : `${to}`]));
       const findParent = (id: string) => parents.get(id);

@@ -31,8 +31,7 @@ export interface RemovalRequest {
 }
 /** One step of a removal. Steps are applied in order. */
 export type RemovalStep =
-  | { readonly untag: string; readonly id: string }
-  | { readonly remove: string };
+  { readonly untag: string; readonly id: string } | { readonly remove: string };
 
 /** Returns the steps of a removal. Throws ShoalError("conflict") with Docker's wording. */
 export function planRemoval(

@@ -118,7 +118,7 @@ test.each([
       member("m3", "reachable"),
     ];
     const taken: string[] = [];
-    for (let next = nextToUpgrade(left, isHasty); next !== undefined; ) {
+    for (let next = nextToUpgrade(left, isHasty); next !== undefined;) {
       taken.push(next.name);
       left = left.filter((one) => one !== next);
       next = nextToUpgrade(left, isHasty);

@@ -84,7 +84,7 @@ async function upgradeAll(
   const isExtended = await extendHeartbeat(machines, name, upgradedNames);
   const hasShortTimeouts = wasInterrupted || !isExtended;
   let remaining = initialMembers;
-  for (let next = nextToUpgrade(remaining, hasShortTimeouts); next !== undefined; ) {
+  for (let next = nextToUpgrade(remaining, hasShortTimeouts); next !== undefined;) {
     const startedAt = Date.now();
     await machines.upgrade(next.name);
     upgradedNames.add(next.name);

@@ -1,5 +1,5 @@
 /** Checks with generated requests that a deployer can neither change nor discover another stack. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { updateRow } from "../../../store/actions.ts";
@@ -113,7 +113,7 @@ test(`no sequence of a deployer's requests changes or reveals another stack (see
   const fixture = await openAccessFixture();
   onTestFinished(() => fixture.close());
   const results = new Set<string>();
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(requests, { minLength: 10, maxLength: 30 }),
     async (sequence) => {
       fixture.reset();

@@ -33,10 +33,7 @@ export const simpleGrants = [
 ] as const;
 /** A right that lets a deployer's services reach the node or affect other stacks. */
 export type Grant =
-  | (typeof simpleGrants)[number]
-  | `bind:${string}`
-  | `capability:${string}`
-  | `domain:${string}`;
+  (typeof simpleGrants)[number] | `bind:${string}` | `capability:${string}` | `domain:${string}`;
 
 export interface PortRange {
   readonly from: number;

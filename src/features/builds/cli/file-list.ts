@@ -26,7 +26,7 @@ export function* readChunks(path: string, bytesMax: number): Generator<Buffer> {
   const descriptor = fs.openSync(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
   try {
     const buffer = Buffer.allocUnsafe(Math.min(chunkBytes, bytesMax));
-    for (let left = bytesMax; left > 0; ) {
+    for (let left = bytesMax; left > 0;) {
       const count = fs.readSync(descriptor, buffer, 0, Math.min(left, buffer.byteLength), null);
       if (count === 0) return;
       left -= count;

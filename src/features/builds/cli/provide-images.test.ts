@@ -97,7 +97,7 @@ test.each([1, 128 * 1024, 200_000])("nothing follows the last file, of %i bytes"
     const entries = parseJson<readonly FileEntry[]>(await client.receiveData());
     await client.receiveData();
     await client.send({ type: "send", digests: entries.map((entry) => entry[3]) });
-    for (let left = size; left > 0; ) left -= (await client.receiveData()).byteLength;
+    for (let left = size; left > 0;) left -= (await client.receiveData()).byteLength;
     rest = client.receive().catch(() => "closed");
     await client.send({ type: "done", imageId: "id", isNew: true });
   };

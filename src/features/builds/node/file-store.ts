@@ -66,7 +66,7 @@ export class FileStore {
     const [path, , sizeBytes, digest] = entry;
     const hash = createHash("sha256");
     const receive = async function* () {
-      for (let left = sizeBytes; left > 0; ) {
+      for (let left = sizeBytes; left > 0;) {
         const chunk = await read(left);
         left -= chunk.byteLength;
         hash.update(chunk);

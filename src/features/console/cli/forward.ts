@@ -113,7 +113,7 @@ class ForwardSession {
   /** Chooses again if the task has ended since it was chosen, or if a manager restarts. */
   async #connect(port: number): Promise<Duplex> {
     const cli = this.#cli;
-    for (const wait = new Wait(cli); ; ) {
+    for (const wait = new Wait(cli); ;) {
       let task: ReadyTask | null = null;
       try {
         task = await findTask(cli, this.#reference, wait);

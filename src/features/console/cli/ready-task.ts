@@ -50,7 +50,7 @@ export async function waitForReadyTask(
   const [service = "", ...rest] = reference.split(".");
   const path = `/shoal/v1/services/${encodeURIComponent(service)}`;
   const query = { slot: rest.join(".") || null };
-  for (let hasAnswered = false, hasWoken = false; ; ) {
+  for (let hasAnswered = false, hasWoken = false; ;) {
     let reason = "";
     try {
       const signal = limitRequest(cli);

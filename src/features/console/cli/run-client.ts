@@ -106,7 +106,7 @@ export class RunClient {
 
   async #keepRenewing(): Promise<void> {
     const cli = this.#cli;
-    for (let delayMs = runRenewalMs; !(await pauseOrAbort(delayMs, cli.signal)); ) {
+    for (let delayMs = runRenewalMs; !(await pauseOrAbort(delayMs, cli.signal));) {
       const signal = AbortSignal.any([cli.signal, AbortSignal.timeout(runRenewalMs)]);
       // The checks of the task report a lasting failure.
       delayMs = await cli
@@ -129,7 +129,7 @@ export class RunClient {
   }
 
   async #waitForContainer(): Promise<RunJson> {
-    for (const wait = new Wait(this.#cli); ; ) {
+    for (const wait = new Wait(this.#cli); ;) {
       const run = await this.#check();
       if (run.Phase !== "pending" && run.Phase !== "preparing") return run;
       const isUnplaceable = run.Phase === "pending" && run.Message !== "";
@@ -147,7 +147,7 @@ export class RunClient {
   /** Attaches, which starts the command, and returns when the task has ended. */
   async #follow(created: RunJson, options: ProcessOptions): Promise<RunJson> {
     const path = `/containers/${created.ContainerID}`;
-    for (let run = created, { AttachStdin } = options; ; ) {
+    for (let run = created, { AttachStdin } = options; ;) {
       const query = {
         stream: "1",
         stdout: "1",

@@ -58,7 +58,7 @@ export function createHistoryBackend({
 
   async function scan(range: Range, visit: (block: Block) => Steps, signal?: AbortSignal) {
     await scans.run(async () => {
-      for (const names = [...listBlockNames(range)]; names.length > 0; ) {
+      for (const names = [...listBlockNames(range)]; names.length > 0;) {
         signal?.throwIfAborted();
         const blocks = await Promise.all(
           names.splice(0, blocksPerRead).map((name) => source.read(name)),

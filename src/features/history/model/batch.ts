@@ -83,7 +83,7 @@ export class Measurements {
 
   /** Adds to each minute of a period what `amounts` returns for its number of seconds. */
   spread(subject: Subject, period: Period, amounts: (seconds: number) => Amounts): void {
-    for (let { from } = period; from < period.to; ) {
+    for (let { from } = period; from < period.to;) {
       const to = Math.min(period.to, floorTo(from, sampleSeconds) + sampleSeconds);
       this.add(subject, createPoint({ from, to }, { seconds: to - from, ...amounts(to - from) }));
       from = to;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compileLogFilters } from "../../http/model/log-filter.ts";
 import type { AccessLogEntry } from "../../http/model/proxy.ts";
@@ -20,14 +20,14 @@ import { listBlockNames, planRange } from "./tiers.ts";
 const now = 1_800_000_123;
 const mib = 2 ** 20;
 
-test("points survive packing", () => {
+test("points survive packing", async () => {
   const { length } = createPoint({ from: 0, to: 0 }).values;
   const values = fc.array(fc.oneof(fc.constant(0), fc.maxSafeNat()), {
     minLength: length,
     maxLength: length,
   });
   const points = fc.array(fc.record({ from: fc.nat(), to: fc.nat(), values }));
-  fc.assert(
+  await fc.assert(
     fc.property(points, (list) => void expect(unpackPoints(packPoints(list))).toEqual(list)),
   );
 });
@@ -44,7 +44,7 @@ test.each([
   ["other", "/"],
 ])("case %# is the path of its kind", (uri, path) => expect(generalizePath(uri)).toBe(path));
 
-test("a planned range covers the requested one in whole steps of a tier that still has it", () => {
+test("a planned range covers the requested one in whole steps of a tier that still has it", async () => {
   const age = fc.integer({ min: 1, max: 30 * daySeconds });
   const property = fc.property(
     age,
@@ -62,7 +62,7 @@ test("a planned range covers the requested one in whole steps of a tier that sti
       expect([from % tier.step, step % tier.step, (to - from) % step]).toEqual([0, 0, 0]);
     },
   );
-  fc.assert(property, { numRuns: 1_000 });
+  await fc.assert(property, { numRuns: 1_000 });
 });
 
 test("a reversed or future range is refused, and a huge one reads only 30 days", () => {
@@ -150,7 +150,7 @@ test.each([307, 800, 1_100, 3_000, 25_000])(
   },
 );
 
-test("a percentile is in the bucket of the exact one", () => {
+test("a percentile is in the bucket of the exact one", async () => {
   const latencies = fc.array(fc.oneof(fc.nat(300), fc.nat(60_000)), {
     minLength: 1,
     maxLength: 200,
@@ -159,7 +159,7 @@ test("a percentile is in the bucket of the exact one", () => {
     const exact = list.toSorted((a, b) => a - b)[Math.ceil(share * list.length) - 1] ?? 0;
     expect(toBucket((findPercentileMs(measure(list), share) ?? 0) - 1e-9)).toBe(toBucket(exact));
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 test("a path selects its requests in the access log", () => {

@@ -135,7 +135,7 @@ export function packPoints(points: Iterable<Point>): number[] {
 /** The values that a later release has added are skipped. */
 export function unpackPoints(numbers: readonly number[]): Point[] {
   const points: Point[] = [];
-  for (let offset = 0, from = 0; offset < numbers.length; ) {
+  for (let offset = 0, from = 0; offset < numbers.length;) {
     from += numbers[offset++] ?? 0;
     const point = createPoint({ from, to: from + (numbers[offset++] ?? 0) });
     for (let mask = numbers[offset++] ?? 0, index = 0; mask !== 0; mask >>>= 1, index++) {

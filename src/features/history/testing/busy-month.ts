@@ -26,7 +26,7 @@ export async function fillStore(
       addValue(point, field.latencies + bucket, vary(count / 2 ** (bucket + 1)));
     return point;
   };
-  for (let start = end - days * daySeconds; start < end; ) {
+  for (let start = end - days * daySeconds; start < end;) {
     const isRecent = end - start <= 30 * hourSeconds;
     const [step, pathStep, length] = isRecent
       ? [60, 300, 2 * hourSeconds]

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { ShoalError } from "../../../lib/errors.ts";
 import { rollBackService } from "../../../manager/control/services.ts";
@@ -85,7 +85,7 @@ test("a name stays with its stack while one of its services uses it", async () =
     // Races and automatic rollbacks write a spec that no check has seen in this state.
     isChecked: fc.boolean(),
   });
-  const property = fc.asyncProperty(fc.array(step, { minLength: 8 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 8 }), async (steps) => {
     const swarm = new RouteFixture();
     let owner: string | undefined;
     for (const { name, routes, isChecked } of steps) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { readRouting } from "../../../model/http-routes.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
@@ -115,9 +115,9 @@ test.each([
   }
 });
 
-test("an accepted host name is canonical", () => {
+test("an accepted host name is canonical", async () => {
   const unit = fc.constantFrom("a", "B", "0", ".", ".", "-", "_", "*", "*.", "test");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit, maxLength: 6 }), (text) => {
       const name = parseHostName(text);
       if (name === undefined) return;

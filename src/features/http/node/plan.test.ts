@@ -1,13 +1,13 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatIpv4 } from "../../../lib/ipv4.ts";
 import { parseSubnet } from "../model/label-parsers.ts";
 import { listHexPrefixes } from "./maps.ts";
 import { assignSlots, noSlots } from "./slots.ts";
 
-test("the prefixes of a subnet match exactly its addresses", () => {
+test("the prefixes of a subnet match exactly its addresses", async () => {
   const address = fc.nat({ max: 2 ** 32 - 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(address, fc.nat({ max: 32 }), fc.nat({ max: 31 }), (base, length, bit) => {
       const prefixes = listHexPrefixes(parseSubnet(`${formatIpv4(base)}/${length}`) ?? "");
       const client = ((base ^ (1 << bit)) >>> 0).toString(16).toUpperCase().padStart(8, "0");
@@ -16,9 +16,9 @@ test("the prefixes of a subnet match exactly its addresses", () => {
   );
 });
 
-test("a group keeps its slot, and no change reuses a slot that was in use before it", () => {
+test("a group keeps its slot, and no change reuses a slot that was in use before it", async () => {
   const groups = fc.uniqueArray(fc.nat({ max: 600 }).map(String), { maxLength: 400, size: "max" });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(groups, { maxLength: 6 }), (changes) => {
       let before = noSlots;
       for (const change of changes) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { findMismatch, formatRule, parseRule, parseRules } from "./rule.ts";
 
@@ -63,12 +63,12 @@ test("a label separates its rules by semicolons and line breaks, except in quote
   expect(() => parseRules(" ; ")).toThrow("invalid rule");
 });
 
-test("the stored spelling of a rule has the same meaning", () => {
+test("the stored spelling of a rule has the same meaning", async () => {
   const pattern = fc.stringMatching(/^[ a-c,;=:*]{0,6}x$/);
   const claims = fc.array(fc.record({ name: fc.constantFrom("a", "b.c"), pattern }), {
     minLength: 1,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(claims, (list) => {
       const rule = { issuer: "corp", claims: list };
       expect(parseRule(formatRule(rule))).toEqual(rule);
@@ -76,8 +76,8 @@ test("the stored spelling of a rule has the same meaning", () => {
   );
 });
 
-test("a pattern matches as the corresponding regular expression does", () => {
-  fc.assert(
+test("a pattern matches as the corresponding regular expression does", async () => {
+  await fc.assert(
     fc.property(
       fc.stringMatching(/^[ab*]{0,5}$/),
       fc.stringMatching(/^[ab]{0,6}$/),

@@ -1,5 +1,5 @@
 /** What the OpenID Connect providers of the tests have in common: their client, accounts and keys. */
-import { generateKeyPairSync, type JsonWebKey, randomUUID } from "node:crypto";
+import { generateKeyPairSync, randomUUID, type webcrypto } from "node:crypto";
 import type { Browser } from "../../../../cluster-tests/lib/browser.ts";
 import type { HttpsServer } from "./test-ca.ts";
 
@@ -43,7 +43,7 @@ export interface TestProvider extends HttpsServer {
 }
 
 /** Returns a private RSA key with a new ID. */
-export function createSigningKey(): JsonWebKey & { readonly kid: string } {
+export function createSigningKey(): webcrypto.JsonWebKey & { readonly kid: string } {
   const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
   return { ...privateKey.export({ format: "jwk" }), kid: randomUUID(), alg: "RS256", use: "sig" };
 }

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { compileLinePattern } from "../../../patterns/patterns.ts";
 import { listEvictions } from "./eviction.ts";
@@ -51,7 +51,7 @@ test("every line that matches a pattern contains one of its literals", async () 
   const textOf = (words: readonly string[]) =>
     fc.array(fc.constantFrom(...words), { maxLength: 7 }).map((list) => list.join(""));
   const lines = fc.array(textOf([..."aab.1,{}]-|"]), { minLength: 30, maxLength: 30 });
-  const property = fc.asyncProperty(textOf(parts), lines, async (pattern, texts) => {
+  const property = fc.property(textOf(parts), lines, async (pattern, texts) => {
     const matches = await compileLinePattern(pattern, false).catch(() => null);
     const literals = matches && findRequiredLiterals(pattern);
     return texts.every(

@@ -65,7 +65,7 @@ export class FrameChannel {
 
   /** Discards what the peer sends, until it ends the connection. */
   async waitForEnd(): Promise<void> {
-    for (let isOpen = true; isOpen; ) {
+    for (let isOpen = true; isOpen;) {
       isOpen = await this.#chunks.next().then(
         ({ done }) => !done,
         () => false,
@@ -79,7 +79,7 @@ export class FrameChannel {
 
   async #read(bytes: number, timeoutMs: number): Promise<Buffer> {
     const parts = [this.#buffered];
-    for (let total = this.#buffered.length; total < bytes; ) {
+    for (let total = this.#buffered.length; total < bytes;) {
       const { done, value } = await this.#within(timeoutMs, this.#chunks.next());
       if (done) throw failure("unavailable", "the connection has ended");
       parts.push(value);

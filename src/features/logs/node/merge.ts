@@ -34,7 +34,7 @@ export async function* mergeByTime(sources: readonly LineSource[]): AsyncGenerat
   const findEarliest = () =>
     open.reduce((a, b) => (a === undefined || b.reached <= a.reached ? b : a), unread.at(-1));
   try {
-    for (let cursor = findEarliest(); cursor !== undefined; ) {
+    for (let cursor = findEarliest(); cursor !== undefined;) {
       if (cursor === unread.at(-1)) open.push(...unread.splice(-1));
       await advance(cursor);
       const next = findEarliest();

@@ -1,3 +1,5 @@
+import { once } from "node:events";
+import { watch } from "node:fs";
 import { mkdtemp, rm, utimes, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,7 +15,13 @@ test("a directory that has been quiet still shows each rotation at the next swee
     await utimes(directory, count, count);
     // The first sweep lists the directory, and the second starts to watch it.
     for (let sweep = 0; sweep < 3; sweep++) await stored.refreshArchived();
-    await writeFile(stored.path(segmentName(count, false)), "line\n");
+    // The notification can arrive after the write has returned. All watchers get it together.
+    const watcher = watch(directory);
+    await Promise.all([
+      once(watcher, "change"),
+      writeFile(stored.path(segmentName(count, false)), "line\n"),
+    ]);
+    watcher.close();
     await stored.refreshArchived();
     expect(stored.segments).toHaveLength(count);
   }

@@ -80,7 +80,7 @@ async function readPackage(path: string): Promise<PackageFile> {
 /** A .deb is an ar archive whose members have headers of 60 bytes. See deb(5). */
 async function readDeb(path: string, content: Buffer): Promise<Fields> {
   const members = new Map<string, Buffer>();
-  for (let offset = 8; offset < content.length && members.size < 3; ) {
+  for (let offset = 8; offset < content.length && members.size < 3;) {
     const header = content.toString("latin1", offset, offset + 60);
     const size = Number(/^\d+/.exec(header.slice(48, 58))?.[0]);
     const end = offset + 60 + size;

@@ -84,7 +84,7 @@ export class ScaleSessions implements SessionPart {
   #runRound(pending: Iterator<[string, Autoscaler]>, silentNodes: Round["silentNodes"]): void {
     const [view, now] = [this.#options.store.view(), this.#clock.now()];
     const round = { view, now, samples: this.samples, silentNodes };
-    for (let replicas = 0; replicas < replicasPerSliceMax; ) {
+    for (let replicas = 0; replicas < replicasPerSliceMax;) {
       const { done, value } = pending.next();
       if (done === true) {
         this.#cancelRound = null;

@@ -11,8 +11,7 @@ import { stackPlanHeapBytesMax, stackPlansMax, stackPlanTimeoutMs } from "./limi
 
 /** The thread's reply: the plan as JSON, or the reason why the stack file was rejected. */
 export type PlannerReply =
-  | { readonly json: string }
-  | { readonly code: ErrorCode; readonly message: string };
+  { readonly json: string } | { readonly code: ErrorCode; readonly message: string };
 
 export class StackPlanner {
   #queueTail: Promise<unknown> = Promise.resolve();

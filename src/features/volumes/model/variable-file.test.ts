@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { parseVariableFile } from "./variable-file.ts";
 
@@ -47,10 +47,9 @@ function readInShell(files: readonly string[]): string[] {
   return stdout.split("\0").slice(0, -1);
 }
 
-test("a value without an ambiguity is the one that sh reads", () => {
-  const files = fc
-    .sample(file, { seed, numRuns: 5_000 })
-    .filter((text) => readClearValue(text) !== null);
+test("a value without an ambiguity is the one that sh reads", async () => {
+  const samples = await fc.sample(file, { seed, numRuns: 5_000 });
+  const files = samples.filter((text) => readClearValue(text) !== null);
   expect(files.length).toBeGreaterThan(1_000);
   const values = readInShell(files);
   expect(files.map((text, index) => [text, values[index]])).toEqual(
@@ -58,8 +57,9 @@ test("a value without an ambiguity is the one that sh reads", () => {
   );
 });
 
-test("single quotes, as the errors advise, preserve every value of one line", () => {
-  const values = fc.sample(body, { seed, numRuns: 1_000 }).filter((value) => !value.includes("\n"));
+test("single quotes, as the errors advise, preserve every value of one line", async () => {
+  const samples = await fc.sample(body, { seed, numRuns: 1_000 });
+  const values = samples.filter((value) => !value.includes("\n"));
   const files = values.map((value) => `V='${value.replaceAll("'", "'\\''")}' # comment\n`);
   expect(files.map(readClearValue)).toEqual(values);
   expect(readInShell(files)).toEqual(values);

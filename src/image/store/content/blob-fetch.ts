@@ -324,7 +324,7 @@ async function checkDigest(
 
 async function writeAll(file: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
   // Loop, because a nearly full disk causes a short write before it causes an error.
-  for (let done = 0; done < bytes.byteLength; ) {
+  for (let done = 0; done < bytes.byteLength;) {
     done += (await file.write(bytes, done, bytes.byteLength - done, offset + done)).bytesWritten;
   }
 }

@@ -44,7 +44,7 @@ export async function retryTransfer(
   attempt: () => Promise<void>,
 ): Promise<void> {
   const { clock, random, signal } = options;
-  for (let [stalledAttempts, busyAttempts] = [0, 0]; ; ) {
+  for (let [stalledAttempts, busyAttempts] = [0, 0]; ;) {
     const bytesBefore = getTransferredBytes();
     try {
       return await attempt();

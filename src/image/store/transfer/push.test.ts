@@ -181,7 +181,7 @@ async function cuttingProxy(port: number, cutAt: number) {
     const to = connect(port, "127.0.0.1");
     for (const socket of [from, to]) socket.on("error", () => {});
     to.pipe(from);
-    from.on("data", (chunk) => {
+    from.on("data", (chunk: Buffer) => {
       sent += chunk.byteLength;
       to.write(chunk);
       if (cut || sent < cutAt) return;

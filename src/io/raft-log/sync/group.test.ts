@@ -1,7 +1,7 @@
 /**
  * Tests that a group of saves has the same effect as applying them one by one, using random saves.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { SaveChange } from "../../../raft/save-change.ts";
 import type { Entry, HardState } from "../../../raft/types.ts";
@@ -21,9 +21,9 @@ const saves = fc.array(
   { minLength: 1, maxLength: 12 },
 );
 
-test("mergeSaves() is equivalent to applying the saves one by one", () => {
+test("mergeSaves() is equivalent to applying the saves one by one", async () => {
   let replaced = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat({ max: 6 }), saves, (before, steps) => {
       const log: Entry[] = Array.from({ length: before }, (_, i) => entry(i + 1, 1));
       const base: HardState = { term: 1, vote: null, commit: 0 };

@@ -2,7 +2,7 @@
  * Tests that syncs run on the event loop only while they are fast, and that slow ones block it for
  * a bounded share of the time. The device is simulated.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { backoffFactor, consecutiveFastSyncsMin, createSyncPace, fastSyncMs } from "./sync-pace.ts";
 
@@ -54,7 +54,7 @@ test("a stall blocks the event loop once, and then the thread takes over for ten
   expect(sync(0.1)).toBe("loop");
 });
 
-test("slow syncs never block the event loop for more than an eleventh of the time", () => {
+test("slow syncs never block the event loop for more than an eleventh of the time", async () => {
   const syncs = fc.array(
     fc.tuple(
       fc.oneof(
@@ -65,7 +65,7 @@ test("slow syncs never block the event loop for more than an eleventh of the tim
     ),
     { maxLength: 200 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(syncs, (steps) => {
       const pace = createSyncPace();
       let nowMs = 0;

@@ -107,7 +107,7 @@ class FdatasyncThread implements SyncThread {
         stackSizeMb: 1,
       },
     });
-    this.#worker.on("error", (error) => this.#failAll(error));
+    this.#worker.on("error", (error: Error) => this.#failAll(error));
     this.#worker.on("exit", () =>
       this.#failAll(failure("internal", "syncing the raft log: its thread has exited")),
     );

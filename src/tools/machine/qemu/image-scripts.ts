@@ -11,12 +11,13 @@ export interface ImageRecipe {
   command(root: string, filesDirectory: string): readonly string[];
 }
 
-/** The first Debian release whose nodejs package is new enough for shoald. */
+/** The first Debian release whose nodejs package is new enough for the earlier releases that need it. */
 export const debianSuite = "trixie";
 
 const packages = [
   ...["iproute2", "nftables", "kmod", "busybox-static", "dropbear-bin", "openssh-sftp-server"],
   ...["ca-certificates", "mount", "procps", "restic", "rsync", "haproxy", "iputils-arping"],
+  "libatomic1",
 ];
 /** Paths below /usr/share that are excluded, because every file slows down building the image. */
 const excludedPaths = ["doc/*", "man/*", "locale/*", "info/*", "lintian/*"];

@@ -73,7 +73,7 @@ async function scanBackwards(
   if (count === 0) return { offset: size, lines: 0 };
   const buffer = Buffer.allocUnsafe(chunkBytes);
   let lines = 0;
-  for (let end = size; end > 0; ) {
+  for (let end = size; end > 0;) {
     const start = Math.max(0, end - chunkBytes);
     const { bytesRead } = await handle.read(buffer, 0, end - start, start);
     for (let index = bytesRead - 1; index >= 0; index--) {
@@ -143,7 +143,7 @@ function firstLine(
   data: Uint8Array,
   offset: number,
 ): { readonly offset: number; readonly timeNs: bigint } | null {
-  for (let start = offset === 0 ? 0 : data.indexOf(newline) + 1; ; ) {
+  for (let start = offset === 0 ? 0 : data.indexOf(newline) + 1; ;) {
     const end = data.indexOf(newline, start);
     if (end < 0) return null;
     const timeNs = parseLineTime(data.subarray(start, end));

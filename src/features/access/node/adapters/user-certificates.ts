@@ -1,6 +1,6 @@
 /** Implements X.509 for users: their certificate authority, client certificates and server certificates. */
 import "reflect-metadata";
-import { createHash, createPublicKey, KeyObject, webcrypto } from "node:crypto";
+import { createHash, createPublicKey, KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
 import * as x509 from "@peculiar/x509";
@@ -140,7 +140,7 @@ async function sign(
   authority: AuthorityKeys,
   fields: {
     readonly commonName: string;
-    readonly publicKey: webcrypto.CryptoKey | x509.PublicKey;
+    readonly publicKey: CryptoKey | x509.PublicKey;
     readonly notBefore: Date;
     readonly notAfter: Date;
     readonly extensions: readonly x509.Extension[];
@@ -181,11 +181,11 @@ async function readPublicKey(csrPem: string): Promise<x509.PublicKey> {
   }
 }
 
-function generateKeys(): Promise<webcrypto.CryptoKeyPair> {
-  return webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+function generateKeys(): Promise<CryptoKeyPair> {
+  return crypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
 }
 
-function exportKey({ privateKey }: webcrypto.CryptoKeyPair): string {
+function exportKey({ privateKey }: CryptoKeyPair): string {
   return KeyObject.from(privateKey).export({ type: "pkcs8", format: "pem" }).toString();
 }
 

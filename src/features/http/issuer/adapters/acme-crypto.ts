@@ -1,6 +1,6 @@
 /** The values that ACME derives from keys and certificates. */
 import "reflect-metadata";
-import { createHash, createHmac, createPublicKey, webcrypto } from "node:crypto";
+import { createHash, createHmac, createPublicKey } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import { importSigningKey } from "../../../../io/cluster/authority-keys.ts";
 import type { AccountBinding } from "../../model/settings.ts";
@@ -35,7 +35,7 @@ export function getRecordValue(token: string, thumbprint: string): string {
 export async function createRequest(name: string, keyPem: string): Promise<string> {
   const { key: privateKey, algorithm } = await importSigningKey(keyPem);
   const spki = createPublicKey(keyPem).export({ type: "spki", format: "der" });
-  const publicKey = await webcrypto.subtle.importKey("spki", spki, algorithm, true, ["verify"]);
+  const publicKey = await crypto.subtle.importKey("spki", spki, algorithm, true, ["verify"]);
   const request = await x509.Pkcs10CertificateRequestGenerator.create({
     keys: { privateKey, publicKey },
     signingAlgorithm: algorithm,

@@ -128,7 +128,7 @@ function listIssuers(leaf: X509Certificate, all: readonly X509Certificate[]): X5
   const candidates = all
     .filter((link) => link !== leaf && !link.checkIssued(link))
     .sort((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo));
-  for (let last = leaf; ; ) {
+  for (let last = leaf; ;) {
     const index = candidates.findIndex((link) => isSignedBy(last, link));
     const [next] = index < 0 ? [] : candidates.splice(index, 1);
     if (next === undefined) return chain;

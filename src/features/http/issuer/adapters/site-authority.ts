@@ -1,6 +1,6 @@
 /** The swarm's own certificate authority for sites. */
 import "reflect-metadata";
-import { createPublicKey, KeyObject, webcrypto, X509Certificate } from "node:crypto";
+import { createPublicKey, KeyObject, X509Certificate } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import {
   authorityKeyId,
@@ -21,7 +21,7 @@ const rootLifetimeMs = 20 * 365 * dayMs;
 const commonNameLengthMax = 64;
 
 export async function createAuthority(now: InstantMs): Promise<AuthorityKeys> {
-  const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+  const keys = await crypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
   const serialNumber = randomSerialNumber();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber,

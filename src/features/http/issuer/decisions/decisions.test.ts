@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { testDescription } from "../../../../manager/testing/rows.ts";
@@ -93,13 +93,13 @@ describe("the renewal of a certificate for days 0 to 90", () => {
 });
 
 describe("the next attempt", () => {
-  test("never allows a fifth failed validation in an hour, whatever the user does", () => {
+  test("never allows a fifth failed validation in an hour, whatever the user does", async () => {
     const step = fc.record({
       waitMs: fc.nat(20 * minuteMs),
       inputs: fc.nat(3),
       passes: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 60 }), (steps) => {
         let [issuance, now] = [noIssuance, day(0)];
         const failures: number[] = [];

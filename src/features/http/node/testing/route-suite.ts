@@ -491,7 +491,7 @@ export function testRoutes(program: string): void {
   });
 
   test("gRPC reaches its task by HTTP/2, with trailers", async () => {
-    const server = http2.createServer().on("stream", (stream) => {
+    const server = http2.createServer().on("stream", (stream: http2.ServerHttp2Stream) => {
       stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });
       stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" })).pipe(stream);
     });

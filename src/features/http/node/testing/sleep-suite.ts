@@ -127,7 +127,7 @@ export function testSleep(program: string): void {
     await once(socket, "open");
     proxy.settings = { ...proxy.settings, trustedProxies: [] };
     await enter("closing");
-    await expect.poll(visits).toEqual({ open: 1, opened: 0 });
+    await expect.poll(() => visits()).toEqual({ open: 1, opened: 0 });
     socket.close();
     await idle();
   });

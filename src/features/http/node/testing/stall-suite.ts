@@ -11,7 +11,7 @@ const flood = Buffer.alloc(16_000_000);
 export function testStalledCalls(program: string): void {
   async function serve(proxy: LoopbackProxy) {
     const task = http2.createServer({ maxSessionMemory: 1_000 });
-    task.on("stream", (stream, headers) => {
+    task.on("stream", (stream: http2.ServerHttp2Stream, headers) => {
       stream.on("error", () => {}).respond({ "content-type": "application/grpc" });
       stream.write(headers[":path"] === "/flood" ? flood : "reply");
       stream.resume().once("end", () => stream.end());

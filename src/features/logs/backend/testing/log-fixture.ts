@@ -135,10 +135,13 @@ export class TestNode {
 
   connect(accept: (socket: Duplex) => void): Duplex {
     const [up, down] = [new PassThrough(), new PassThrough()];
-    const server = Duplex.from({ readable: up, writable: down });
+    // The types of Node.js lack this documented form.
+    const join = (readable: Duplex, writable: Duplex) =>
+      Duplex.from({ readable, writable } as never);
+    const server = join(up, down);
     this.#connections.add(server);
     accept(server);
-    return Duplex.from({ readable: down, writable: up });
+    return join(down, up);
   }
 
   disconnect(): void {

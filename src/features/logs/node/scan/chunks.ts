@@ -82,7 +82,7 @@ async function openRange({ path, inode }: FileRange): Promise<OpenFile | null> {
 
 /** Continues after `end` in small steps, for the rest of the last line. */
 async function* readPlain(handle: FileHandle, { start, end }: FileRange): AsyncGenerator<Buffer> {
-  for (let offset = start; ; ) {
+  for (let offset = start; ;) {
     const buffer = Buffer.allocUnsafe(offset < end ? Math.min(chunkBytes, end - offset) : 16_384);
     const { bytesRead } = await handle.read(buffer, 0, buffer.length, offset);
     if (bytesRead === 0) return;

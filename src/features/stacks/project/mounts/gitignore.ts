@@ -40,7 +40,7 @@ export function readOuterRules(
   files: MountFileSystem,
 ): IgnoreRules | null {
   const chain = [folder];
-  for (let path = folder; path !== "/"; ) {
+  for (let path = folder; path !== "/";) {
     path = posix.dirname(path);
     chain.push(path);
   }
