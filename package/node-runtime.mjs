@@ -60,6 +60,7 @@ function readLicenses({ extracted_package_dir: directory, files, license }) {
 function readOfficialLicense() {
   const places = ["share/doc/node/LICENSE", "share/doc/nodejs/LICENSE", "share/doc/nodejs/copyright", "LICENSE"];
   const file = process.env.SHOAL_NODE_LICENSE || places.map((path) => join(prefix, path)).find(existsSync);
+  if (!file && process.env.SHOAL_ANY_NODE === "1") return "This package lacks the license of Node.js, and must not be distributed.\n";
   if (!file || !existsSync(file)) refuse(`the packages must include the license of ${node}, which was not found: set SHOAL_NODE_LICENSE to that file`);
   return readFileSync(file, "utf8");
 }

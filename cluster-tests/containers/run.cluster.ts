@@ -84,7 +84,7 @@ describe.skipIf(needsRoot)("docker run (needs root)", () => {
     await becomes("thrice", state, "2 exited");
     expect(await node.docker("logs", "thrice")).toBe("run\nrun\nrun");
     await node.docker("run", "-d", "--name", "ever", "--restart", "always", ...failing);
-    await becomes("ever", "{{.State.Restarting}} {{.RestartCount}}", "true 3");
+    await becomes("ever", "{{.State.Restarting}} {{ge .RestartCount 3}}", "true true");
     await node.docker("stop", "ever");
     expect(await inspect("ever", "{{.State.Status}}")).toBe("exited");
   });

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { connect } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { checkout, must, run, until } from "../lib/command.ts";
+import { ldd } from "../lib/libraries.ts";
 import { ManagedVolumes } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
 import { webCommand } from "../lib/swarm.ts";
@@ -42,7 +43,7 @@ describe.skipIf(!hasPrograms)(`the Traefik example${skipped}`, () => {
     const pebble = { ...listeners, certificate: "/acme.crt", privateKey: "/acme.key" };
     await writeFile(join(root, "pebble.json"), JSON.stringify({ pebble }));
     const script = `cd ${root}; mkdir -p tmp; cp -L ${traefik} traefik
-      cp -L --parents /usr/bin/pebble $(ldd /usr/bin/pebble ${traefik} | grep -o ' /lib[^ :]*\\|\t/lib[^ :]*' | sort -u) .
+      cp -L --parents /usr/bin/pebble $(${ldd} /usr/bin/pebble ${traefik} | grep -o ' /lib[^ :]*\\|\t/lib[^ :]*' | sort -u) .
       openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=acme -addext subjectAltName=DNS:acme -keyout acme.key -out acme.crt
       tar -cf ../edge.tar .`;
     await must("sh", ["-ec", script]);

@@ -7,6 +7,7 @@ import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { buildOnce } from "./build-once.ts";
 import { checkout, must } from "./command.ts";
+import { ldd } from "./libraries.ts";
 import type { Services } from "./services.ts";
 
 const postgres = "/usr/lib/postgresql/15";
@@ -27,7 +28,7 @@ export const hasDjango: boolean = [
 
 /** `add` copies files into the working directory, with the shared libraries that they need. */
 const prelude = `add() {
-  cp -L --parents "$@" $(ldd "$@" 2>/dev/null | grep -o '/lib[^ :]*\\.so[^ :]*' | grep -v 'python\\|postgresql' | sort -u) .
+  cp -L --parents "$@" $(${ldd} "$@" 2>/dev/null | grep -o '/lib[^ :]*\\.so[^ :]*' | grep -v 'python\\|postgresql' | sort -u) .
 }`;
 
 export function importEtcd(services: Services): Promise<void> {

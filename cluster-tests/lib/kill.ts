@@ -17,7 +17,7 @@ export async function pidsOf(
     const line = (await textOf(name, "cmdline")).replaceAll("\0", " ");
     const comm = (await textOf(name, "comm")).trim();
     // Node.js names its main thread.
-    const isNode = comm === "node" || comm === "MainThread";
+    const isNode = /^(node|(node-)?MainThread)$/.test(comm);
     const isDaemon = isNode && line.includes("bin/shoald") && line.includes(folder);
     const isCore = comm === "shoal-core" && line.includes(" serve ") && (await isOf(name, machine));
     const isCopy =

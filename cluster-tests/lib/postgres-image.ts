@@ -8,6 +8,7 @@ import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { buildOnce } from "./build-once.ts";
 import { must } from "./command.ts";
+import { ldd } from "./libraries.ts";
 import type { Swarm } from "./swarm.ts";
 
 const programDirectory = "/usr/lib/postgresql/15/bin";
@@ -36,7 +37,7 @@ exec "$@" -c listen_addresses='*' -c jit=off
 
 const assemble = `
 programs=$(echo ${programDirectory}/{postgres,initdb,psql,pgbench,pg_ctl,pg_isready,pg_amcheck,pg_dump} /usr/sbin/chroot)
-libraries=$(ldd $programs | grep -o '/lib[^ :]*\\.so[^ :]*' | sort -u)
+libraries=$(${ldd} $programs | grep -o '/lib[^ :]*\\.so[^ :]*' | sort -u)
 mkdir -p bin etc tmp var/lib/postgresql/data var/run/postgresql
 /bin/cp -L --parents $programs $libraries /bin/busybox /usr/lib/postgresql/15/lib/{plpgsql,dict_snowball,amcheck}.so .
 /bin/cp -rL --parents /usr/share/postgresql/15/{*.*,extension,timezonesets,tsearch_data} /usr/share/zoneinfo/UTC .

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { checkout, must, type Outcome } from "./command.ts";
 import { buildPythonBase, pythonPackages } from "./example-images.ts";
+import { ldd } from "./libraries.ts";
 
 const redis = "/usr/bin/redis-server";
 export const hasRedis: boolean = existsSync(redis);
@@ -91,7 +92,7 @@ function parseSteps(page: string): readonly Step[] {
 export async function buildTutorialImage(file: string): Promise<void> {
   const root = await mkdtemp(`${file}.root-`);
   const script = `cd "$0"; chmod 755 .; mkdir -p bin data
-cp -L --parents ${redis} /bin/busybox $(ldd ${redis} | grep -o '/lib[^ :]*\\.so[^ :]*') .
+cp -L --parents ${redis} /bin/busybox $(${ldd} ${redis} | grep -o '/lib[^ :]*\\.so[^ :]*') .
 for applet in $(/bin/busybox --list); do [ -e bin/$applet ] || ln -s busybox bin/$applet; done
 tar -cf "$1" .`;
   await must("bash", ["-ec", script, root, file]);

@@ -41,7 +41,7 @@ export function listHostsParts(files: readonly string[]): readonly string[] {
 
 function listVitestFiles(): readonly TestFile[] {
   // The default loader writes to node_modules, which a user may only be able to read.
-  const args = ["list", "--filesOnly", "--json", "--configLoader=runner"];
+  const args = ["list", "--filesOnly", "--json", "--configLoader=native"];
   const output = execFileSync("node_modules/.bin/vitest", args, {
     encoding: "utf8",
     timeout: listingMsMax,

@@ -110,7 +110,9 @@ test("without root or a program, no test starts, and the advice works", async ()
   expect(checkout.run("script/test --help").code).toBe(0);
 
   // The stand-in already has its packages. Root switches to a user, if that one can read them.
-  const asUser = "chmod 755 . && setpriv --reuid 65534 --regid 65534 --clear-groups";
+  // Vitest stores a token in the user's data directory.
+  const asUser =
+    "chmod 755 . && install -d -m 777 data && XDG_DATA_HOME=$PWD/data setpriv --reuid 65534 --regid 65534 --clear-groups";
   const canSwitch = checkout.run(`${asUser} node node_modules/.bin/vitest -v`).code === 0;
   const listing = checkout.run(`${canSwitch ? asUser : ""} script/test --list unit`);
   expect(listing).toEqual({ code: 0, output: expect.stringContaining("src/a.test.ts") });

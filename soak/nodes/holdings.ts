@@ -23,7 +23,7 @@ export async function listHoldings(
   dataRoot: string,
 ): Promise<readonly string[]> {
   const script = `
-    ps -eo comm= | grep -vxE 'ps|grep|sh|sed|sleep|node|MainThread' | sed 's/^/process /'
+    ps -eo comm= | grep -vxE 'ps|grep|sh|sed|sleep|node|(node-)?MainThread' | sed 's/^/process /'
     cut -d' ' -f5 /proc/self/mountinfo | sed 's/^/mount /'
     ip -o link | cut -d: -f2 | cut -d@ -f1 | sed 's/^/link/'
     nft -s list ruleset | sed -zE 's/${emptyInputChain}//g' | grep . | sed 's/^\\s*/rule /'

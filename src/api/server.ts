@@ -33,6 +33,7 @@ import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { unmapIpv4Address } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
+import { ApiRequest } from "./api-request.ts";
 import type { ApiServer } from "./api-server.ts";
 import type { ApiContext } from "./context.ts";
 import { RequestEntry } from "./entry.ts";
@@ -190,7 +191,7 @@ export function createApiServer(options: {
     },
     serveConnection(connection, caller) {
       // This server only parses one connection. Archives can take any amount of time to upload.
-      const server = createServer({ requestTimeout: 0 });
+      const server = createServer({ IncomingMessage: ApiRequest, requestTimeout: 0 });
       entry.attach(server, () => caller);
       // Another manager may connect before the first listener is open.
       app.ready().then(
