@@ -14,17 +14,21 @@ export interface Daemon {
   readonly args: readonly string[];
 }
 
-function processIds(): readonly number[] {
-  return readDirectoryNames("/proc").map(Number).filter(Number.isInteger);
+function processIds(proc = "/proc"): readonly number[] {
+  return readDirectoryNames(proc).map(Number).filter(Number.isInteger);
 }
 
-/** Returns the shoald process in this network namespace, or null. */
-export function findDaemon(): Daemon | null {
+/**
+ * Returns the shoald process in this network namespace, or null. It is the oldest one with that
+ * command line, which each of its children has too until it executes its own program.
+ */
+export function findDaemon(proc = "/proc"): Daemon | null {
   // Each network namespace has its own inode for this file, and every user can read it.
   const networkNamespaceId = (pid: number | "self") =>
-    tryRead(() => statSync(`/proc/${pid}/net/dev`).ino);
-  for (const pid of processIds()) {
-    const [program = "", ...args] = (readText(`/proc/${pid}/cmdline`) ?? "")
+    tryRead(() => statSync(`${proc}/${pid}/net/dev`).ino);
+  let oldest: { daemon: Daemon; startTicks: number } | null = null;
+  for (const pid of processIds(proc)) {
+    const [program = "", ...args] = (readText(`${proc}/${pid}/cmdline`) ?? "")
       .split("\0")
       .slice(0, -1);
     const scriptIndex = args.findIndex((word) => !word.startsWith("-"));
@@ -32,12 +36,21 @@ export function findDaemon(): Daemon | null {
       basename(program).startsWith("node") && basename(args[scriptIndex] ?? "") === "shoald";
     // The daemon's arguments select the files that are inspected, so only a process that runs as
     // root is trusted.
-    const isRoot = () => /^Uid:\s+0\s/m.test(readText(`/proc/${pid}/status`) ?? "");
-    if (isDaemon && isRoot() && networkNamespaceId(pid) === networkNamespaceId("self")) {
-      return { pid, args: args.slice(scriptIndex + 1) };
+    const isRoot = () => /^Uid:\s+0\s/m.test(readText(`${proc}/${pid}/status`) ?? "");
+    if (!isDaemon || !isRoot() || networkNamespaceId(pid) !== networkNamespaceId("self")) continue;
+    const startTicks = readStartTicks(`${proc}/${pid}/stat`);
+    if (startTicks !== null && (oldest === null || startTicks < oldest.startTicks)) {
+      oldest = { daemon: { pid, args: args.slice(scriptIndex + 1) }, startTicks };
     }
   }
-  return null;
+  return oldest?.daemon ?? null;
+}
+
+/** Returns the start time of a process in clock ticks since the boot, or null if it has exited. */
+function readStartTicks(statPath: string): number | null {
+  const stat = readText(statPath);
+  // The fields are counted from the end of the name, which may contain spaces.
+  return stat === null ? null : Number(stat.slice(stat.lastIndexOf(")") + 2).split(" ")[19]);
 }
 
 /** Returns true if dockerd listens on a port that it opens only in a swarm. */
