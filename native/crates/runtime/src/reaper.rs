@@ -6,12 +6,17 @@
 
 use crate::sys::process;
 use crate::{signals, streams};
+use std::ffi::CStr;
+
+const NAME: &CStr = c"shoal-reaper";
 
 /// Forks the reaper, and returns in the child. If the container may not fork, for example at its
 /// process limit, the command runs without a reaper.
 pub(crate) fn fork() {
     // Signals for the process group, such as Ctrl-C, are meant for the command.
     let all: Vec<i32> = (1..32).collect();
+    // The name comes first, so that `is_reaper` holds whenever there is a child. An exec replaces it.
+    rustix::thread::set_name(NAME).ok();
     // A change of the user may have made the process dumpable again.
     if process::set_undumpable().is_ok()
         && process::become_subreaper().is_ok()
@@ -26,7 +31,6 @@ pub(crate) fn fork() {
 /// Waits for the command, kills what remains of its session, and exits with the command's code.
 fn reap(command: i32) -> ! {
     streams::close_all_but(&mut Vec::new());
-    rustix::thread::set_name(c"shoal-reaper").ok();
     let status = loop {
         match process::wait(-1, 0) {
             Ok((pid, status)) if pid == command => break status,
@@ -55,6 +59,12 @@ fn children_in_session() -> Vec<i32> {
     children
         .filter(|pid| is_in_session(*pid, session))
         .collect()
+}
+
+/// Returns whether the first process of an exec is a reaper, and not the command itself.
+pub fn is_reaper(pid: i32) -> bool {
+    let name = std::fs::read(format!("/proc/{pid}/comm"));
+    name.is_ok_and(|name| name.trim_ascii_end() == NAME.to_bytes())
 }
 
 /// Returns whether a process belongs to the session whose leader has the PID `session`.

@@ -198,7 +198,6 @@ impl Monitor {
         self.driver.freeze(&self.container.cgroup)?;
         if let Some(health) = &mut self.health {
             health.suspend();
-            self.kill_probe();
         }
         self.set_status(Status::Paused);
         Ok(())
@@ -210,6 +209,8 @@ impl Monitor {
         self.resume_at = None;
         if let Some(health) = &mut self.health {
             health.resume(Instant::now());
+            // A check that the pause has interrupted ends only now, when its reaper can run.
+            self.kill_probe();
         }
         self.set_status(Status::Running);
         Ok(())

@@ -70,7 +70,7 @@ struct Startup {
 pub(super) struct Execs {
     running: Vec<Running>,
     exited: VecDeque<ExecState>,
-    /// A health check whose processes have survived SIGKILL.
+    /// A health check whose processes may have survived SIGKILL.
     blocked_probe: Option<Session>,
 }
 
@@ -275,6 +275,23 @@ impl Monitor {
             }
             session.escalate(&pids);
         }
+        self.end_overdue_probe();
+    }
+
+    /// Reports a killed health check without waiting any longer for its reaper.
+    fn end_overdue_probe(&mut self) {
+        let is_overdue = |exec: &Running| {
+            matches!(exec.purpose, Purpose::Probe)
+                && exec.session.as_ref().is_some_and(Session::is_overdue)
+        };
+        let Some(index) = self.execs.running.iter().position(is_overdue) else {
+            return;
+        };
+        let mut exec = self.execs.running.remove(index);
+        self.execs.blocked_probe = exec.session.take();
+        exec.streams.drain(Duration::ZERO, &mut self.buffer);
+        let result = (128 + libc::SIGKILL, exec.streams.captured());
+        self.handle_probe_exit(exec.started_at_ms, Ok(result));
     }
 
     fn begin_process(
@@ -414,7 +431,7 @@ impl Monitor {
         let mut running = self.execs.running.iter();
         let Some(index) = running.position(|exec| exec.pid == pid && exec.drain_deadline.is_none())
         else {
-            // This is not an exec, but an orphaned process that was reparented to the monitor.
+            // This is an overdue reaper, or an orphaned process that was reparented to the monitor.
             return;
         };
         // If the process exited quickly, its startup result has not been read yet.

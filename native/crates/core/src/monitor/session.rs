@@ -1,7 +1,10 @@
 //! Ends all processes of a health check or of an abandoned shell. Each exec process leads a session
 //! of its own, and its first process is a reaper (`shoal_runtime::reaper`).
+//!
+//! A reaper is never killed, because the container's init would inherit its children. PostgreSQL
+//! takes a killed child for a crash of one of its own processes, and ends all connections.
 
-use shoal_runtime::reaper::is_in_session;
+use shoal_runtime::reaper::{is_in_session, is_reaper};
 use shoal_runtime::sys::process;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
@@ -30,7 +33,11 @@ enum Stage {
     Reaping {
         until: Instant,
     },
+    /// The leader was not a reaper, and has been killed too.
     Killed,
+    /// The reaper is frozen, has had no CPU time, or waits for a process that is blocked in the
+    /// kernel. It exits by itself when it can.
+    Overdue,
 }
 
 impl Session {
@@ -43,7 +50,7 @@ impl Session {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::HungUp { until } | Stage::Reaping { until } => Some(until),
-            Stage::Running | Stage::Killed => None,
+            Stage::Running | Stage::Killed | Stage::Overdue => None,
         }
     }
 
@@ -56,17 +63,31 @@ impl Session {
         }
     }
 
-    /// Kills the session. The leader is spared at first, so that it can reap the others.
+    /// Kills the session. The leader is spared, so that it can reap the others. One that is not a
+    /// reaper is killed when it has had time for that.
     pub(super) fn kill(&mut self, pids: ListPids<'_>) {
         let has_members = self.signal_members(pids, libc::SIGKILL);
-        if has_members && matches!(self.stage, Stage::Running | Stage::HungUp { .. }) {
-            let until = Instant::now() + REAP_TIMEOUT;
-            self.stage = Stage::Reaping { until };
-        } else {
-            // The PID cannot have been reused, because the monitor has not reaped the leader yet.
-            drop(process::signal(self.leader, libc::SIGKILL));
-            self.stage = Stage::Killed;
+        // The PID cannot have been reused, because the monitor has not reaped the leader yet.
+        let has_reaper = is_reaper(self.leader);
+        if has_reaper {
+            // The command may have stopped its whole process group.
+            drop(process::signal(self.leader, libc::SIGCONT));
         }
+        let is_first_attempt = matches!(self.stage, Stage::Running | Stage::HungUp { .. });
+        self.stage = if is_first_attempt && (has_members || has_reaper) {
+            let until = Instant::now() + REAP_TIMEOUT;
+            Stage::Reaping { until }
+        } else if has_reaper {
+            Stage::Overdue
+        } else {
+            drop(process::signal(self.leader, libc::SIGKILL));
+            Stage::Killed
+        };
+    }
+
+    /// Returns whether the reaper has not exited in time after its session was killed.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.stage == Stage::Overdue
     }
 
     pub(super) fn escalate(&mut self, pids: ListPids<'_>) {
@@ -75,10 +96,11 @@ impl Session {
         }
     }
 
-    /// Kills what the leader has left after its exit. Returns whether processes remain that an
-    /// earlier SIGKILL did not end, because they are blocked in the kernel.
+    /// Kills what remains beside the leader. Returns whether processes remain that an earlier
+    /// SIGKILL did not end, because they are blocked in the kernel.
     pub(super) fn kill_leftovers(&self, pids: ListPids<'_>) -> bool {
-        self.signal_members(pids, libc::SIGKILL) && self.stage == Stage::Killed
+        self.signal_members(pids, libc::SIGKILL)
+            && matches!(self.stage, Stage::Killed | Stage::Overdue)
     }
 
     /// Signals all processes except the leader, and returns whether there were any.
