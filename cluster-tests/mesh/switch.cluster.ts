@@ -2,13 +2,14 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { historyIdleMs } from "../../src/wire/limits.ts";
 import { isLong, until } from "../lib/command.ts";
 import { Swarm } from "../lib/swarm.ts";
 import { Visitors } from "../lib/visitors.ts";
 import { secretText } from "./pair-checks.ts";
 import { capture, checksOn, runShoal, Stream } from "./site.ts";
 
-describe.runIf(isLong)("switching the mesh", { timeout: 180_000 }, () => {
+describe.runIf(isLong)("switching the mesh", { timeout: 300_000 }, () => {
   const swarm = new Swarm("switch", 1, 2);
   const [manager = "", first = "", second = ""] = swarm.machines;
   const checks = checksOn(swarm, swarm.machines);
@@ -24,12 +25,17 @@ describe.runIf(isLong)("switching the mesh", { timeout: 180_000 }, () => {
       out: expect.stringContaining(`The mesh is ${state}.`),
     });
   }
+  /** The idle connection of the metrics history also keeps the mesh, if it was opened through it. */
   const isGone = () =>
-    until("the mesh to be removed", async () => {
-      const script = "ip link; nft list tables; iptables -S";
-      const texts = await Promise.all(swarm.machines.map((node) => ssh(node, script)));
-      return !/wg-shoal|shoal-mesh|SHOAL-INPUT/.test(texts.join()) || null;
-    });
+    until(
+      "the mesh to be removed",
+      async () => {
+        const script = "ip link; nft list tables; iptables -S";
+        const texts = await Promise.all(swarm.machines.map((node) => ssh(node, script)));
+        return !/wg-shoal|shoal-mesh|SHOAL-INPUT/.test(texts.join()) || null;
+      },
+      historyIdleMs + 30_000,
+    );
 
   beforeAll(async () => {
     await swarm.make();
