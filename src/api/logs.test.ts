@@ -40,7 +40,7 @@ test("service logs are framed and prefixed with the timestamp and details", asyn
   const old = await served.call("GET", "/v1.41/services/web/logs?stdout=1");
   expect(old.headers.get("content-type")).toBe("application/vnd.docker.raw-stream");
   const none = await served.call("GET", "/services/web/logs");
-  expect(none.json()).toEqual({ message: "Bad parameters: you must choose at least one stream" });
+  expect(none.json()).toMatchObject({ message: "Bad parameters: you must choose at least one stream" });
 });
 
 test("logs of a TTY container are not framed", async () => {
@@ -80,7 +80,7 @@ test("creates a join token with the settings for its nodes, and reveals it only 
     availability: null,
   });
   const wrong = await served.call("POST", `${path}/create`, { Role: "boss" });
-  expect([wrong.status, wrong.json()]).toEqual([400, { message: "unknown role boss" }]);
+  expect([wrong.status, wrong.json()]).toMatchObject([400, { message: "unknown role boss" }]);
   expect((await served.call("GET", path)).json()).toEqual([]);
   expect((await served.call("DELETE", `${path}/abc`)).status).toBe(200);
 });

@@ -12,7 +12,7 @@ test.each([
     const logged: unknown[] = [];
     const log = { ...silentLog, error: (fields: unknown) => void logged.push(fields) };
     const app = fastify().get("/", (_request, reply) => sendFailure(reply, error, log));
-    expect((await app.inject("/")).json()).toEqual({ message });
+    expect((await app.inject("/")).json()).toMatchObject({ message });
     expect(logged).toHaveLength(count);
   },
 );

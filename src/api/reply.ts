@@ -5,10 +5,12 @@
 
 import { once } from "node:events";
 import type { FastifyReply, FastifyRequest } from "fastify";
+import { hasData } from "../lib/advice.ts";
 import { AssertionError } from "../lib/assert.ts";
-import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
+import { type ErrorCode, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
+import { toDiagnosisJson } from "../model/diagnosis.ts";
 
 /**
  * The content type must have no charset parameter. Otherwise the Docker CLI prints errors as raw
@@ -41,12 +43,16 @@ export function sendEmpty(reply: FastifyReply, status: number): FastifyReply {
 }
 
 /**
- * Sends an error in Docker's format. An error that is not a ShoalError indicates a bug and is
+ * Sends an error in Docker's format, with its code and its diagnosis.
+ * An error that is not a ShoalError indicates a bug and is
  * logged.
  */
 export function sendFailure(reply: FastifyReply, error: unknown, log: Log): FastifyReply {
   if (error instanceof ShoalError) {
-    return sendJson(reply, { message: clientMessage(error) }, httpStatusForCode(error.code));
+    const { advice, code } = error;
+    const diagnosis = hasData(advice) && { diagnosis: toDiagnosisJson(advice, code) };
+    const body = { message: clientMessage(error), code, ...diagnosis };
+    return sendJson(reply, body, httpStatusForCode(code));
   }
   const status = error instanceof AssertionError ? 500 : getErrorStatus(error);
   // A client disconnect aborts the request body or cancels the pending work. Neither is a bug.
@@ -54,7 +60,8 @@ export function sendFailure(reply: FastifyReply, error: unknown, log: Log): Fast
   const isDisconnect = isCanceled || (error !== null && error === reply.request.raw.errored);
   if (status >= 500 && !isDisconnect)
     log.error({ error, url: reply.request.url }, "an API request failed unexpectedly");
-  return sendJson(reply, { message: clientMessage(error) }, status);
+  const code: ErrorCode = status < 500 ? "invalid" : "internal";
+  return sendJson(reply, { message: clientMessage(error), code }, status);
 }
 
 /**

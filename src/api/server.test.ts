@@ -88,7 +88,7 @@ test.each(versions)("%s returns %s", async (path, status, message) => {
   const answer = await served.call("GET", path);
   expect(answer.status).toBe(status);
   expect(answer.headers.get("content-type")).toBe("application/json");
-  if (message !== "") expect(answer.json()).toEqual({ message });
+  if (message !== "") expect(answer.json()).toMatchObject({ message });
 });
 
 test("a task always includes its container spec", async () => {
@@ -145,7 +145,7 @@ test.each(notFound)(
   async (path, message) => {
     const answer = await served.call("GET", `/v1.50${path}`);
     expect(answer.status).toBe(404);
-    expect(answer.json()).toEqual({ message });
+    expect(answer.json()).toMatchObject({ message });
   },
 );
 
@@ -164,7 +164,7 @@ test("a request with a rejected option has no effect", async () => {
     TaskTemplate: { ContainerSpec: { Image: "a" }, LogDriver: { Name: "awslogs" } },
   });
   expect(answer.status).toBe(501);
-  expect(answer.json()).toEqual({
+  expect(answer.json()).toMatchObject({
     message:
       "service create: log driver awslogs is not supported (fluentd, gelf, journald, json-file, local, syslog and none are)",
   });
@@ -194,7 +194,7 @@ test("rejects a body without a JSON content type, as Docker does", async () => {
   const bytes = await served.raw(
     "POST /swarm/unlock HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\n{}",
   );
-  expect(parseResponse(bytes).json()).toEqual({
+  expect(parseResponse(bytes).json()).toMatchObject({
     message: "unsupported Content-Type header (text/plain): must be 'application/json'",
   });
 });
@@ -218,7 +218,7 @@ const wrongFilters = [
 test.each(wrongFilters)("rejects %s", async (path, message) => {
   const answer = await served.call("GET", path);
   expect([400, 404]).toContain(answer.status);
-  expect(answer.json()).toEqual({ message });
+  expect(answer.json()).toMatchObject({ message });
 });
 
 const filtered = [
@@ -293,7 +293,7 @@ test("a rollback needs no spec, and an update needs a version", async () => {
     },
   ]);
   const answer = await served.call("POST", "/services/web/update?version=x", {});
-  expect(answer.json()).toEqual({
+  expect(answer.json()).toMatchObject({
     message: `invalid service version 'x': strconv.ParseUint: parsing "x": invalid syntax`,
   });
 });

@@ -9,6 +9,7 @@ import type { Socket } from "node:net";
 import type { Duplex, Readable } from "node:stream";
 import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import { shoalVersion } from "../lib/version.ts";
+import { type DiagnosisJson, readAdvice } from "../model/diagnosis.ts";
 import type { Endpoint } from "./host.ts";
 import { escapeLine } from "./output/escape.ts";
 import { createSshAgent } from "./ssh-agent.ts";
@@ -33,11 +34,18 @@ export interface RequestOptions {
   readonly signal?: AbortSignal;
 }
 
+/** What Shoal adds to Docker's error response. */
+interface ErrorFields {
+  readonly code?: ErrorCode;
+  readonly diagnosis?: DiagnosisJson;
+}
+
 /** An error response from the daemon, with its HTTP status. */
 export class DaemonError extends ShoalError {
   readonly status: number;
-  constructor(status: number, message: string) {
-    super(errorCodeForStatus(status), `Error response from daemon: ${escapeLine(message)}`);
+  constructor(status: number, message: string, { code, diagnosis }: ErrorFields = {}) {
+    const text = `Error response from daemon: ${escapeLine(message)}`;
+    super(code ?? errorCodeForStatus(status), readAdvice(text, diagnosis));
     this.status = status;
   }
 }
@@ -134,7 +142,7 @@ export class EngineClient {
   async #checkStatus(response: IncomingMessage): Promise<IncomingMessage> {
     const status = response.statusCode ?? 0;
     if (status >= 200 && status < 400) return response;
-    throw new DaemonError(status, await errorMessage(response, status));
+    throw await readError(response, status);
   }
 
   async #negotiate(signal?: AbortSignal): Promise<string> {
@@ -275,19 +283,21 @@ async function readJson<T>(requestName: string, response: IncomingMessage): Prom
   return (text.trim() === "" ? null : JSON.parse(text)) as T;
 }
 
-async function errorMessage(response: IncomingMessage, status: number): Promise<string> {
+async function readError(response: IncomingMessage, status: number): Promise<DaemonError> {
   const chunks: Buffer[] = [];
   for await (const chunk of response as AsyncIterable<Buffer>) chunks.push(chunk);
   const text = Buffer.concat(chunks).toString("utf8").trim();
   try {
-    const { message } = JSON.parse(text) as { message?: unknown };
-    if (typeof message === "string") return message.trim();
+    const body = JSON.parse(text) as { message?: unknown } & ErrorFields;
+    if (typeof body.message === "string") {
+      return new DaemonError(status, body.message.trim(), body);
+    }
   } catch {
     // A non-JSON body comes from a proxy or another kind of server. Its text is still useful to the
     // user.
-    return text === "" ? `request returned ${status} with no message; is it an Engine API?` : text;
   }
-  return text;
+  const silence = `request returned ${status} with no message; is it an Engine API?`;
+  return new DaemonError(status, text === "" ? silence : text);
 }
 
 function errorCodeForStatus(status: number): ErrorCode {

@@ -2,6 +2,7 @@
  * The error type for expected failures, and its codes. `httpStatusForCode` maps the codes to
  * Docker's HTTP statuses.
  */
+import { type Advice, type Message, toAdvice } from "./advice.ts";
 
 /** Kind of failure; each maps to one HTTP status of the Engine API (moby errdefs). */
 export type ErrorCode =
@@ -23,14 +24,22 @@ export type ErrorCode =
 export class ShoalError extends Error {
   override readonly name = "ShoalError";
   readonly code: ErrorCode;
-  constructor(code: ErrorCode, message: string, cause?: unknown) {
-    super(message, cause === undefined ? undefined : { cause });
+  readonly #advice: Advice;
+  constructor(code: ErrorCode, message: Message, cause?: unknown) {
+    const advice = toAdvice(message);
+    super(advice.text, cause === undefined ? undefined : { cause });
     this.code = code;
+    this.#advice = advice;
+  }
+
+  /** The message with its meaning. Use it instead of `message` to build another error from this one. */
+  get advice(): Advice {
+    return this.#advice;
   }
 }
 
 /** Creates a ShoalError. */
-export function failure(code: ErrorCode, message: string, cause?: unknown): ShoalError {
+export function failure(code: ErrorCode, message: Message, cause?: unknown): ShoalError {
   return new ShoalError(code, message, cause);
 }
 
@@ -68,4 +77,9 @@ export function errorMessage(error: unknown): string {
   return error.message === "fetch failed" && error.cause
     ? errorMessage(error.cause)
     : error.message;
+}
+
+/** Like `errorMessage`, but keeps the meaning of a ShoalError. */
+export function errorAdvice(error: unknown): Advice {
+  return error instanceof ShoalError ? error.advice : toAdvice(errorMessage(error));
 }

@@ -38,7 +38,7 @@ test("a pull streams progress in the format that the Docker CLI expects", async 
 test("an error before any output sets the HTTP status, and a later one is sent in the stream", async () => {
   const refused = await served.call("POST", "/images/create?fromImage=unknown&tag=1");
   expect(refused.status).toBe(404);
-  expect(refused.json()).toEqual({ message: "pull access denied for unknown" });
+  expect(refused.json()).toMatchObject({ message: "pull access denied for unknown" });
   const half = await served.call("POST", "/images/create?fromImage=half&tag=1");
   expect(half.status).toBe(200);
   expect(half.text).toContain(

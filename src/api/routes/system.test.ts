@@ -25,7 +25,7 @@ test("system df reports only the requested object types", async () => {
   };
   expect(await kinds("")).toEqual(["Images", "Containers", "Volumes", "BuildCache"]);
   expect(await kinds("?type=volume&type=image")).toEqual(["Images", "Volumes"]);
-  expect((await served.call("GET", "/system/df?type=x")).json()).toEqual({
+  expect((await served.call("GET", "/system/df?type=x")).json()).toMatchObject({
     message: "unknown object type: x",
   });
 });
