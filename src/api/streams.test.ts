@@ -105,7 +105,7 @@ describe("streams", () => {
     expect(await sendUpgradeRequest(`/v1.99/exec/${id}/start`, "{}", [])).toContain("is too new");
     expect(
       await served.call("POST", "/containers/69bb/exec", { DetachKeys: "ctrl-" }),
-    ).toMatchObject({ status: 400, text: '{"message":"Invalid detach keys (ctrl-) provided"}\n' });
+    ).toMatchObject({ status: 400, text: '{"message":"Invalid detach keys (ctrl-) provided","code":"invalid"}\n' });
   });
 
   test("options that a client library sends in the body are accepted and not treated as stdin", async () => {

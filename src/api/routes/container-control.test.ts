@@ -47,7 +47,7 @@ const refused = [
 test.each(refused)("rejects POST %s", async (path, message) => {
   expect(await served.call("POST", path)).toMatchObject({
     status: 400,
-    text: `${JSON.stringify({ message })}\n`,
+    text: `${JSON.stringify({ message, code: "invalid" })}\n`,
   });
 });
 
@@ -74,7 +74,7 @@ test.each([
   [{ CpusetCpus: "7" }, "Requested CPUs are not available - requested 7, available: 0-1"],
 ])("an update with %j is rejected with the same error as a create", async (body, message) => {
   const answer = await served.call("POST", "/containers/69bb/update", body);
-  expect(answer).toMatchObject({ status: 400, text: `${JSON.stringify({ message })}\n` });
+  expect(answer).toMatchObject({ status: 400, text: `${JSON.stringify({ message, code: "invalid" })}\n` });
 });
 
 test("a WebSocket attach without an upgrade first reports a missing container", async () => {
