@@ -67,7 +67,9 @@ describe.skipIf(missing !== null)(`health checks (needs: ${missing})`, () => {
     expect(await executor.waitUntilHealthy("bad", forever)).toBe(false);
     expect(await executor.wait("bad", forever)).toMatchObject({
       exitCode: 0,
-      error: "task: unhealthy container",
+      error: expect.stringMatching(
+        /^task: unhealthy container: the health check exited with code 1\b/,
+      ),
     });
   });
 

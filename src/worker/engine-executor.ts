@@ -14,12 +14,7 @@ import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { readRouting } from "../model/http-routes.ts";
 import { listImagePulls } from "../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
-import {
-  isHealthProbe,
-  readinessArguments,
-  readReadinessProbe,
-  withHealthProbe,
-} from "../model/probes.ts";
+import { readinessArguments, readReadinessProbe, withHealthProbe } from "../model/probes.ts";
 import { canSleep } from "../model/sleep.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
@@ -36,6 +31,7 @@ import { listEmptyVolumes, listFilledVolumes, waitUntilHealthy } from "./first-s
 import { drainMsMax, listenNoticeMs, listenPollMsMax, listenPollMsMin } from "./limits.ts";
 import { oomScore } from "./out-of-memory.ts";
 import { findListenProblem, findWakeProblem, type Listener } from "./routed-ports.ts";
+import { describeUnhealthy } from "./unhealthy-error.ts";
 
 const taskIdLabel = "com.docker.swarm.task.id";
 
@@ -186,13 +182,11 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async wait(taskId, signal, isSpared) {
       const id = taskContainerId(taskId);
-      const { health, healthcheck } = await engine.waitUntilUnhealthy(id, signal);
+      const { health } = await engine.waitUntilUnhealthy(id, signal);
       if (health?.status !== "unhealthy" || isSpared?.()) return await engine.wait(id, signal);
-      // Clients compare the error of an ordinary health check with Docker's text.
-      const probe = isHealthProbe(healthcheck?.test ?? []) ? (await engine.get(id)).health : null;
-      const reason = probe?.results.findLast(({ exitCode }) => exitCode !== 0)?.output.trim();
+      // Only `get` asks the core for the results of the checks.
+      const error = describeUnhealthy(await engine.get(id));
       await engine.stop(id, null);
-      const error = `task: unhealthy container${reason ? `: ${reason}` : ""}`;
       return { ...(await engine.wait(id, signal)), error };
     },
     async watchReadiness(taskId, probe, onChange, signal) {

@@ -26,7 +26,7 @@ import { LossConfirmation, lossFlags } from "../losses.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { nodePretty } from "../output/node-pretty.ts";
-import { taskTable } from "../output/tasks.ts";
+import { printTasks } from "../output/tasks.ts";
 import { naturalOrder } from "../output/units.ts";
 import { printWarnings, type WarningsJson } from "../output/warnings.ts";
 import { nodeDf } from "./disk-space.ts";
@@ -87,14 +87,12 @@ const ps: CommandSpec = {
       );
     });
     if (code === 0 || tasks.length > 0) {
-      cli.out.write(
-        await taskTable(cli, tasks, {
-          format: flags.text("format"),
-          quiet: flags.isEnabled("quiet"),
-          noTrunc: flags.isEnabled("no-trunc"),
-          noResolve: flags.isEnabled("no-resolve"),
-        }),
-      );
+      await printTasks(cli, tasks, {
+        format: flags.text("format"),
+        quiet: flags.isEnabled("quiet"),
+        noTrunc: flags.isEnabled("no-trunc"),
+        noResolve: flags.isEnabled("no-resolve"),
+      });
     }
     return code;
   },

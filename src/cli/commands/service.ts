@@ -54,7 +54,7 @@ import { type ListLayout, renderList } from "../output/list.ts";
 import { waitForService } from "../output/progress.ts";
 import { writeServiceLogs } from "../output/service-logs.ts";
 import { servicePretty } from "../output/service-pretty.ts";
-import { formatImage, formatPorts, taskTable } from "../output/tasks.ts";
+import { formatImage, formatPorts, printTasks } from "../output/tasks.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
@@ -144,14 +144,12 @@ const ps: CommandSpec = {
       const tasks = await cli
         .engine()
         .json<TaskJson[]>("GET", "/tasks", { query: { filters: filterQuery(filters) } });
-      cli.out.write(
-        await taskTable(cli, tasks, {
-          format: flags.text("format"),
-          quiet: flags.isEnabled("quiet"),
-          noTrunc: flags.isEnabled("no-trunc"),
-          noResolve: flags.isEnabled("no-resolve"),
-        }),
-      );
+      await printTasks(cli, tasks, {
+        format: flags.text("format"),
+        quiet: flags.isEnabled("quiet"),
+        noTrunc: flags.isEnabled("no-trunc"),
+        noResolve: flags.isEnabled("no-resolve"),
+      });
     }
     if (notFoundErrors.length > 0) throw failure("not-found", notFoundErrors.join("\n"));
     return 0;

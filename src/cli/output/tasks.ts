@@ -1,8 +1,9 @@
 /** Renders the task tables of `service ps` and `node ps`. */
 
 import type { NodeJson, PortConfig, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
-import type { Cli } from "../cli.ts";
+import { type Cli, warn } from "../cli.ts";
 import { DaemonError } from "../client.ts";
+import { escapeLine } from "./escape.ts";
 import { type ListLayout, renderList } from "./list.ts";
 import { ellipsis, naturalOrder, shortId, timeAgo } from "./units.ts";
 
@@ -22,14 +23,14 @@ interface TaskRow {
 }
 
 /**
- * Renders tasks sorted by name, newest first. Older tasks in the same slot are indented and marked
+ * Prints tasks sorted by name, newest first. Older tasks in the same slot are indented and marked
  * with `\_`.
  */
-export async function taskTable(
+export async function printTasks(
   cli: Cli,
   tasks: readonly TaskJson[],
   options: TaskListOptions,
-): Promise<string> {
+): Promise<void> {
   const names = new NameResolver(cli, options.noResolve);
   const rows: TaskRow[] = [];
   for (const task of tasks) {
@@ -52,7 +53,21 @@ export async function taskTable(
     const isOlder = rows[index - 1]?.name === row.name;
     return isOlder && isDefaultTable && !options.quiet ? { ...row, name: ` \\_ ${row.name}` } : row;
   });
-  return renderList(layout(cli, options.noTrunc || options.quiet), indentedRows, options);
+  const isComplete = options.noTrunc || options.quiet;
+  cli.out.write(renderList(layout(cli, isComplete), indentedRows, options));
+  if (isComplete || options.format !== null) return;
+  for (const line of listCutErrors(rows)) warn(cli, escapeLine(line));
+}
+
+/** The table has room only for the start of an error, so the last failure of each service follows it. */
+function listCutErrors(rows: readonly TaskRow[]): string[] {
+  const failed = rows
+    .filter(({ task }) => ["failed", "rejected"].includes(task.Status.State))
+    .sort((a, b) => Date.parse(a.task.CreatedAt ?? "") - Date.parse(b.task.CreatedAt ?? ""));
+  const latest = new Map(failed.map((row) => [row.task.ServiceID, row]));
+  return [...latest.values()]
+    .filter(({ task }) => (task.Status.Err ?? "").length > errorLengthMax)
+    .map(({ task, name }) => `Last error of ${name} (${shortId(task.ID)}): ${task.Status.Err}`);
 }
 
 /**

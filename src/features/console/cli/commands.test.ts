@@ -114,3 +114,16 @@ test.each([
     expect(engine.requests.at(-1)?.method).toBe("DELETE");
   }
 });
+
+test("service run says how to run a service that is behind a profile", async () => {
+  const engine = await openEngine({
+    "POST /shoal/v1/services/shop_tools/run": {
+      status: 404,
+      json: { message: "service shop_tools not found" },
+    },
+  });
+  expect(await engine.run("service", "run", "shop_tools")).toMatchObject({
+    code: 125,
+    err: expect.stringMatching(/service shop_tools not found; .*profile.*deploy: \{replicas: 0\}/),
+  });
+});

@@ -1,7 +1,11 @@
 /** `shoal service run` runs a command in a new container with the settings of a service. */
+
 import { printLine } from "../../../cli/cli.ts";
+import { DaemonError } from "../../../cli/client.ts";
 import { type CommandContext, CommandError, type CommandSpec } from "../../../cli/command.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
+import { classifyApiError } from "../../../model/api-text.ts";
 import type { CreatedRunJson } from "../model/json.ts";
 import { processFlags, readProcessOptions } from "./process.ts";
 import { ownFailureExitCode, RunClient } from "./run-client.ts";
@@ -44,12 +48,28 @@ async function start({
   const Cmd = words[0] === "--" ? words.slice(1) : words;
   const body = { ...options, Cmd, Detach, ...(Entrypoint !== null && { Entrypoint }) };
   const path = `/shoal/v1/services/${encodeURIComponent(service)}/run`;
-  const created = await cli.engine().unversionedJson<CreatedRunJson>("POST", path, { body });
+  const created = await cli
+    .engine()
+    .unversionedJson<CreatedRunJson>("POST", path, { body })
+    .catch((error: unknown) => {
+      throw explainMissingService(error);
+    });
   const client = new RunClient(cli, created);
   if (!Detach) return await client.runAttached(service, options);
   await client.startDetached();
   printLine(cli, created.Name);
   return 0;
+}
+
+/** `docker compose run` takes a short name, and also starts a service that is behind a profile. */
+function explainMissingService(error: unknown): unknown {
+  const isMissing = error instanceof DaemonError && error.status === 404;
+  if (!isMissing || classifyApiError(error) === "unknown-route") return error;
+  return failure(
+    "not-found",
+    say`${error.message}; ${command("service ls")} lists the full names. A service behind a Compose profile is not deployed; to run it on demand, replace its profiles with "deploy: {replicas: 0}", and deploy the stack again`,
+    error,
+  );
 }
 
 async function stop({ cli, args: [task = "", ...rest], flags }: CommandContext): Promise<number> {

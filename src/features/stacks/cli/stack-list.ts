@@ -11,7 +11,7 @@ import {
   quietFlag,
 } from "../../../cli/common-flags.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
-import { taskTable } from "../../../cli/output/tasks.ts";
+import { printTasks } from "../../../cli/output/tasks.ts";
 import { naturalOrder } from "../../../cli/output/units.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
@@ -93,14 +93,12 @@ export const stackPs: CommandSpec = {
     const query = { filters: filterQuery(filters) };
     const tasks = await cli.engine().json<TaskJson[]>("GET", "/tasks", { query });
     if (tasks.length === 0) throw failure("not-found", `nothing found in stack: ${stack}`);
-    cli.out.write(
-      await taskTable(cli, tasks, {
-        format: flags.text("format"),
-        quiet: flags.isEnabled("quiet"),
-        noTrunc: flags.isEnabled("no-trunc"),
-        noResolve: flags.isEnabled("no-resolve"),
-      }),
-    );
+    await printTasks(cli, tasks, {
+      format: flags.text("format"),
+      quiet: flags.isEnabled("quiet"),
+      noTrunc: flags.isEnabled("no-trunc"),
+      noResolve: flags.isEnabled("no-resolve"),
+    });
     return 0;
   },
 };
