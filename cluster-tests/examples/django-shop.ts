@@ -1,9 +1,9 @@
-/** Builds releases of examples/django on a test swarm, and checks what the stack `shop` runs. */
+/** Writes releases of examples/django on a test swarm, and checks what the stack `shop` runs. */
 import { appendFile, cp, readFile, writeFile } from "node:fs/promises";
 import type { ServerResponse } from "node:http";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { checkout, must, type Outcome, programs, run, until } from "../lib/command.ts";
+import { checkout, type Outcome, programs, run, until } from "../lib/command.ts";
 import { buildDjangoBase } from "../lib/example-images.ts";
 import { buildPostgres } from "../lib/postgres-image.ts";
 import { findHostAddress, listenForWebhooks, type WebhookServer } from "../lib/receivers.ts";
@@ -49,7 +49,7 @@ export class Shop {
   readonly orders: Orders = new Orders();
   /** The copy of the example in which the guide's commands run. */
   readonly directory: string;
-  /** The manager that builds the images and receives the commands. */
+  /** The manager that receives the commands. */
   manager: string;
   addresses: ReadonlyMap<string, string> = new Map();
   /** The release of each run of `manage.py migrate`, whether or not it changed the database. */
@@ -57,6 +57,7 @@ export class Shop {
   #heldSteps: ServerResponse[] | null = null;
   #stepServer: WebhookServer | undefined;
   #guide = "";
+  #editProject = (text: string) => text;
   /** The guide has the releases 1 to 3. */
   #lastRelease = 3;
 
@@ -75,18 +76,15 @@ export class Shop {
     return { ...this.swarm.dockerEnvironment(this.manager), PATH: path, no_proxy: "*" };
   }
 
-  /** Imports the base image on the managers that will build, and copies the example. */
-  async prepare(builders: readonly string[]): Promise<void> {
+  /** Imports the base images, and copies the example. `editProject` changes its Compose file. */
+  async prepare(editProject = (text: string): string => text): Promise<void> {
+    this.#editProject = editProject;
     const { swarm } = this;
     const [base, postgres] = await Promise.all([
       buildDjangoBase(swarm.storage),
       buildPostgres(swarm.storage),
     ]);
-    // Each import has another ID, so a second copy of postgres:15 would update the database.
-    await Promise.all([
-      swarm.docker(this.manager, ...postgres),
-      ...builders.map((node) => swarm.docker(node, ...base)),
-    ]);
+    await Promise.all([postgres, base].map((args) => swarm.docker(this.manager, ...args)));
     this.addresses = await swarm.addresses();
     this.#stepServer = await listenForWebhooks(await findHostAddress(swarm), ({ path }, reply) => {
       this.stepRuns.push(path.slice(1));
@@ -96,7 +94,8 @@ export class Shop {
     this.#guide = guide.replaceAll("192.0.2.11", this.addresses.get(this.manager) ?? "");
     await this.#copyExample(this.directory);
     const repository = `RESTIC_REPOSITORY=${swarm.storage}/backups\nRESTIC_PASSWORD=b4ckup-key\n`;
-    await writeFile(join(this.directory, "restic.env"), repository);
+    // The guide continues the tutorial, which has created this secret.
+    await this.expectExit(0, `printf '${repository}' | shoal secret create backups -`);
   }
 
   close(): void {
@@ -107,11 +106,15 @@ export class Shop {
     await cp(join(checkout, "examples/django"), directory, { recursive: true });
     const command = join(directory, "shop/management/commands/migrate.py");
     await writeFile(command, reportingMigrate(this.#stepServer?.url ?? ""));
+    const project = join(directory, "compose.yaml");
+    await writeFile(project, this.#editProject(await readFile(project, "utf8")));
   }
 
-  /** Returns the code blocks of one language under a heading of the guide. */
+  /** Returns the code blocks of one language under a numbered heading of the guide. */
   readGuide(heading: string, language = "sh"): readonly string[] {
-    const section = this.#guide.split(/^## /m).find((text) => text.startsWith(`${heading}\n`));
+    const section = this.#guide
+      .split(/^## (?:\d+\. )?/m)
+      .find((text) => text.startsWith(`${heading}\n`));
     const blocks = [...(section ?? "").matchAll(/^```(\w+)\n(.*?)^```$/gms)]
       .filter(([, name]) => name === language)
       .map(([, , text = ""]) => text);
@@ -139,13 +142,14 @@ export class Shop {
     return output;
   }
 
-  /** Builds a release whose code needs a column that its migration adds, and returns its tag. */
-  async build(kind: ReleaseKind): Promise<string> {
+  /** Writes a release whose code needs a column that its migration adds, and returns its number. */
+  async write(kind: ReleaseKind): Promise<string> {
     const release = String(++this.#lastRelease);
-    const directory = `${this.directory}-${release}`;
+    const directory = this.directoryOf(release);
     const column = `added_in_${release}`;
     const append = (file: string, text: string) => appendFile(join(directory, "shop", file), text);
     await this.#copyExample(directory);
+    await writeFile(join(directory, "shop/release.py"), `RELEASE = "${release}"\n`);
     await append("models.py", `    ${column} = models.TextField(null=True)\n`);
     const sql = kind === "failed migration" ? "SELECT 1 / 0" : "SELECT 1";
     await append(`migrations/0002_${column}.py`, migration(column, sql));
@@ -153,9 +157,11 @@ export class Shop {
       await append("management/commands/worker.py", 'raise RuntimeError("the worker is broken")\n');
     }
     if (kind === "status 500") await append("views.py", "create_order = lambda request: 1 / 0\n");
-    const options = { env: this.environment, timeoutMs: deploymentMsMax };
-    await must("docker", ["build", "-t", `shop:${release}`, directory], options);
     return release;
+  }
+
+  directoryOf(release: string): string {
+    return `${this.directory}-${release}`;
   }
 
   /** Makes steps wait before they migrate, until the returned function is called. */
@@ -191,18 +197,20 @@ export class Shop {
 
   /** Checks, without waiting, that the specs and the tasks of the application have this release. */
   async expectRelease(release: string): Promise<void> {
-    const image = `shop:${release}`;
-    const withoutDigest = (name: string) => name.split("@")[0];
     const format = "{{.Spec.TaskTemplate.ContainerSpec.Image}}";
     const names = [...Object.keys(replicas), "shop_report"];
     const specs = await this.services.docker("service", "inspect", "--format", format, ...names);
-    expect(specs.split("\n").map(withoutDigest)).toEqual(names.map(() => image));
+    const images = specs.split("\n");
+    const [image] = images;
+    expect(images).toEqual(names.map(() => image));
     for (const [name, count] of Object.entries(replicas)) {
       const tasks = (await this.liveTasks(name)).map(
-        ({ Spec, Status }) => `${withoutDigest(Spec.ContainerSpec.Image)} ${Status.State}`,
+        ({ Spec, Status }) => `${Spec.ContainerSpec.Image} ${Status.State}`,
       );
       expect(tasks, name).toEqual(Array(count).fill(`${image} running`));
     }
+    const source = await this.services.docker("exec", "shop_worker.1", "cat", "shop/release.py");
+    expect(source).toBe(`RELEASE = "${release}"`);
   }
 
   /** Kills a task of the site and the worker, and checks that both return with this release and work. */

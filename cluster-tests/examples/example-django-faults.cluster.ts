@@ -4,8 +4,6 @@
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { parse, stringify } from "yaml";
@@ -48,8 +46,8 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
   }
 
   function startClient(release: string, args: readonly string[]) {
-    const env = { ...process.env, ...shop.environment, TAG: release };
-    const options = { env, cwd: shop.directory, timeout: deploymentMsMax };
+    const env = { ...process.env, ...shop.environment };
+    const options = { env, cwd: shop.directoryOf(release), timeout: deploymentMsMax };
     const child = spawn("sh", ["-c", 'exec shoal stack "$@" 2>&1', "sh", ...args], options);
     onTestFinished(() => void child.kill("SIGKILL"));
     const result = Promise.all([text(child.stdout), once(child, "exit")]);
@@ -74,14 +72,14 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
   }
 
   beforeAll(async () => {
-    await shop.prepare(swarm.managers);
-    const path = join(shop.directory, "stack.yml");
-    const file = parse(await readFile(path, "utf8"), { merge: true });
-    for (const [name, service] of Object.entries<{ deploy?: object }>(file.services)) {
-      const constraints = [`node.role == ${name === "db" ? "worker" : "manager"}`];
-      service.deploy = { ...service.deploy, placement: { constraints } };
-    }
-    await writeFile(path, stringify(file));
+    await shop.prepare((project) => {
+      const file = parse(project, { merge: true });
+      for (const [name, service] of Object.entries<{ deploy?: object }>(file.services)) {
+        const constraints = [`node.role == ${name === "db" ? "worker" : "manager"}`];
+        service.deploy = { ...service.deploy, placement: { constraints } };
+      }
+      return stringify(file);
+    });
     await shop.deployFirstRelease();
   }, 300_000);
   afterAll(() => shop.close());
@@ -90,10 +88,10 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
     test(`${kind}, ${fault} in the phase ${phase}`, async () => {
       const leader = (await swarm.leader(shop.manager)) ?? "";
       const follower = swarm.managers.find((name) => name !== leader) ?? "";
-      // The client and its image stay on a node that survives.
+      // The client stays connected to a node that survives.
       shop.manager = fault === "loss of the step's node" ? leader : follower;
-      const release = await shop.build(kind);
-      const deploy = ["deploy", "--atomic", "--wait", "-c", "stack.yml", "shop"];
+      const release = await shop.write(kind);
+      const deploy = ["deploy"];
       if (phase === "backup") deploy.push("--backup");
 
       // The leader keeps its tasks but does not get the step, so that each fault hits only one of them.

@@ -45,7 +45,7 @@ describe.skipIf(!hasDjango || !hasPostgres)("the Django example", () => {
     (await Promise.all(services.map((name) => shop.liveTasks(name)))).flat().map(({ ID }) => ID);
 
   beforeAll(async () => {
-    await shop.prepare([shop.manager]);
+    await shop.prepare();
     // The other tests of the example run it with the host's IDs.
     await shop.expectExit(0, "shoal swarm update --userns on");
   });
@@ -66,6 +66,7 @@ describe.skipIf(!hasDjango || !hasPostgres)("the Django example", () => {
     const { output, failures } = await followGuide(0, "Release a migration");
     expect(failures).toEqual([]);
     expectDocumented(output, "Release a migration");
+    expect(output).toMatch(/Volume shop_db has the snapshot .*Applying shop\.0002/s);
     expect(output.trim().split("\n").at(-1)).toContain("https://shop.test");
     expect(shop.stepRuns).toEqual(["1", "2"]);
     await shop.expectRelease("2");
@@ -75,9 +76,10 @@ describe.skipIf(!hasDjango || !hasPostgres)("the Django example", () => {
 
   test("a failed migration replaces no task, and costs no request", async () => {
     const tasks = await listTasks("shop_web", "shop_worker", "shop_db");
-    const { output, failures } = await followGuide(1, "When a release fails");
+    const { output, failures } = await followGuide(1, "See a release fail");
     expect(failures).toEqual([]);
-    expectDocumented(output, "When a release fails");
+    expectDocumented(output, "See a release fail");
+    expect(output).toContain("Returning stack shop to revision 2");
     expect(await listTasks("shop_web", "shop_worker", "shop_db")).toEqual(tasks);
     await shop.expectRelease("2");
     await shop.expectHealing("2");
@@ -152,8 +154,8 @@ describe.skipIf(!hasDjango || !hasPostgres)("the Django example", () => {
     "after a release with a %s, every service returns to the last good revision",
     async (kind) => {
       const earlierRuns = [...shop.stepRuns];
-      const release = await shop.build(kind);
-      const deploy = `TAG=${release} shoal stack deploy --atomic --wait -c stack.yml shop`;
+      const release = await shop.write(kind);
+      const deploy = `cd ${shop.directoryOf(release)}; shoal stack deploy`;
       const { output, failures } = await runUnderLoad(1, deploy);
       expect(output).toMatch(causes[kind]);
       const reasons = new Set(failures.map(({ reason }) => reason));

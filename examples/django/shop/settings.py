@@ -1,12 +1,13 @@
 import os
 from pathlib import Path
 
+from .release import RELEASE
+
 
 def read_secret(name):
     return Path("/run/secrets", name).read_text().strip()
 
 
-RELEASE = os.environ["RELEASE"]
 SECRET_KEY = read_secret("secret_key")
 # The readiness check connects to the loopback address.
 ALLOWED_HOSTS = [os.environ["SITE_HOST"], "127.0.0.1", "localhost"]

@@ -1,14 +1,17 @@
-# A Django site with a worker, a scheduled job and PostgreSQL. TAG selects the release.
+# A Django site with a worker, a scheduled job and PostgreSQL.
+name: shop
+
 x-app: &app
-  image: shop:${TAG:?set TAG to the release}
+  image: shop
   environment:
-    RELEASE: ${TAG}
     SITE_HOST: ${SITE_HOST:-shop.test}
   secrets: [db_login, secret_key]
 
 services:
   web:
     <<: *app
+    # The worker and the job name the same image, so they get this build too.
+    build: .
     depends_on:
       db: { condition: service_healthy }
     # This runs once for each release, with the new image, while the old tasks still serve.
@@ -63,9 +66,8 @@ services:
 volumes:
   db:
     labels:
-      shoal.volume: follow
       shoal.volume.writers: one
-      shoal.backup: offsite
+      shoal.backup: backups
       shoal.backup.keep: 20,7d,4w,6m
 
 configs:
