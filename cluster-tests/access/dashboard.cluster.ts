@@ -231,7 +231,7 @@ async function keepsEdits(): Promise<void> {
   await browser.click("Show plan");
   await browser.untilShown("No tasks are replaced.");
   expect(await page.readText(".differences")).toMatch(
-    /^Resources.Limits.Memory\s+\(not set\) → 1 GiB\s+Resources.Limits.CPUs\s+\(not set\) → 64$/,
+    /^deploy.resources.limits.cpus\s+\(not set\) → 64\s+deploy.resources.limits.memory\s+\(not set\) → 1G$/,
   );
   await browser.click("Cancel");
   await browser.evaluate(`document.querySelector("[name=pin]").click()`);

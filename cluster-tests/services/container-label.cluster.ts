@@ -110,7 +110,7 @@ test.concurrent("options apply to tasks, release steps and runs, and a change re
   const replacement = await deploy("small", { ...options, shm_size: 2 ** 20 }, keys);
   expect(await inside(replacement, "cat /proc/mounts")).toMatch(/ \/dev\/shm .*size=1024k/);
   // A plan with changes has an exit code of its own.
-  await expect(plan(exported)).rejects.toThrow("~ Labels.shoal.container");
+  await expect(plan(exported)).rejects.toThrow("~ deploy.labels.shoal.container");
 }, 120_000);
 
 test.concurrent("a task can be privileged, and share the node's namespaces", async () => {

@@ -234,7 +234,7 @@ test.runIf(isLong)(
     expect(await expectSuccess("rollback", "--wait")).toContain("restores revision 3");
     expect(await versions()).toBe("111");
     const plan = await shoal("stack", "rollback", "--dry-run", "--show-values", "--to", "5", "pay");
-    expect(plan.out).toContain("Env.V: 1 -> 4");
+    expect(plan.out).toContain("environment.V: 1 -> 4");
 
     const replaced = shoal("stack", "rollback", "--wait", "--to", "5", "pay");
     await until("the rollback", async () => ((await versions()).includes("4") ? true : null));

@@ -82,7 +82,7 @@ describe.skipIf(!canRun)("the page of a stack", { timeout: timeoutMs }, () => {
       await audit("stack", appearance);
       await press(".marks a[href*='revision=2']");
       await page.expectText(labeled("Deployment"), `Add the search ${markup}`);
-      await page.expectText(labeled("Changes"), /st_web\s+Image\s+app@sha256:1+ → app@sha256:2+/);
+      await page.expectText(labeled("Changes"), /st_web\s+image\s+app@sha256:1+ → app@sha256:2+/);
       await page.expectText(labeled("Log lines"), `slow query ${markup}`);
       await audit("deployment", appearance);
       await press(`${labeled("Deployment")} > .controls button`);

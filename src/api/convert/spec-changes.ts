@@ -1,14 +1,13 @@
 /** Lists the fields in which two service specs differ, with the Engine API's field names. */
 
+import { findComposeKey } from "../../features/stacks/model/compose-keys.ts";
+import { hideValue } from "../../features/stacks/model/hidden-values.ts";
 import type { FieldChangeJson } from "../../features/stacks/model/stack-plan.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
-import { confidentialKeys, readLabel, shoalLabels } from "../../model/labels.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { writeServiceSpec } from "./service-spec.ts";
 
-const hiddenValue = "(hidden)";
-/** The fields whose values often contain passwords. */
-const sensitiveField = /\.Env\.|\.DriverConfig\.Options\.|\.LogDriver\.Options\./;
 const durationField = /\.(Delay|Monitor|Window|Interval|Timeout|Start\w+|StopGracePeriod)$/;
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -37,15 +36,10 @@ export function listSpecChanges(
     )
     .sort()
     .map((Field) => {
-      const Hidden = !showValues && isSensitive(Field);
-      const show = (value: string | undefined) =>
-        value === undefined ? null : Hidden ? hiddenValue : value;
-      return { Field, Old: show(oldFields.get(Field)), New: show(newFields.get(Field)), Hidden };
+      const [Old, New] = [oldFields.get(Field) ?? null, newFields.get(Field) ?? null];
+      const change = { Field, Key: findComposeKey(Field).key, Old, New, Hidden: false };
+      return showValues ? change : hideValue(change);
     });
-}
-
-function isSensitive(field: string): boolean {
-  return sensitiveField.test(field) || confidentialKeys.some((key) => field === `Labels.${key}`);
 }
 
 function flattenSpec(spec: ServiceSpec): ReadonlyMap<string, string> {

@@ -1,5 +1,6 @@
 /** Formats the plan of a deployment. */
 import { describeExpiry } from "../../features/expiry/model/expiry-text.ts";
+import { describeChanges, formatChange } from "../../features/stacks/model/change-text.ts";
 import type {
   PlanAction,
   PlanJson,
@@ -11,6 +12,7 @@ import { escapeLine } from "./escape.ts";
 
 /** The maximum number of tasks that are listed for one service. JSON output has all of them. */
 const tasksShownMax = 50;
+const nodesShownMax = 5;
 const symbols: Readonly<Record<PlanAction, string>> = {
   create: "+",
   update: "~",
@@ -53,16 +55,11 @@ function formatExpiry({ ExpiresAt }: PlanJson): string[] {
 }
 
 function formatService(service: ServicePlanJson): string[] {
-  const { Name, Action, Changes, Tasks, Unschedulable, Warnings } = service;
+  const { Name, Action, Tasks, Unschedulable, Warnings } = service;
   if (Action === "none" && Warnings.length === 0) return [];
-  const omitted = Tasks.length - tasksShownMax;
   const details = [
-    ...Changes.map(({ Field, Old, New }) => {
-      if (Old === null) return `+ ${Field}: ${New}`;
-      return New === null ? `- ${Field}: ${Old}` : `~ ${Field}: ${Old} -> ${New}`;
-    }),
-    ...Tasks.slice(0, tasksShownMax).map(formatTask),
-    ...(omitted > 0 ? [`and ${omitted} more tasks`] : []),
+    ...describeChanges(service).map(formatChange),
+    ...(Action === "create" && Tasks.length > 1 ? [summarizeNewTasks(Tasks)] : formatTasks(Tasks)),
     ...Unschedulable.map(
       ({ Tasks, Reason }) => `Error: ${count(Tasks, "task")} would not fit: ${Reason}`,
     ),
@@ -81,6 +78,20 @@ function describeAction({ Action, Tasks, Unschedulable, Warnings }: ServicePlanJ
     ({ IsStalled, Message }) => IsStalled ?? isStalledUpdateText(Message),
   );
   return Unschedulable.length > 0 || isHeld ? "needs new tasks" : "changed in place";
+}
+
+function summarizeNewTasks(tasks: readonly PlannedTaskJson[]): string {
+  const nodes = [...new Set(tasks.flatMap(({ NewNode }) => NewNode ?? []))].sort();
+  const list = nodes.length > nodesShownMax ? count(nodes.length, "node") : nodes.join(", ");
+  return `create ${count(tasks.length, "task")}${list === "" ? "" : ` on ${list}`}`;
+}
+
+function formatTasks(tasks: readonly PlannedTaskJson[]): string[] {
+  const omitted = tasks.length - tasksShownMax;
+  return [
+    ...tasks.slice(0, tasksShownMax).map(formatTask),
+    ...(omitted > 0 ? [`and ${omitted} more tasks`] : []),
+  ];
 }
 
 function formatTask({ Action, ID, Name, Node, NewNode }: PlannedTaskJson): string {

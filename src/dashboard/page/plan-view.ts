@@ -1,13 +1,13 @@
 /** Renders the manager's plan of a change to a stack or a service. */
 import { type ComponentChild, h } from "preact";
+import { type ChangeText, describeChanges } from "../../features/stacks/model/change-text.ts";
 import type {
-  FieldChangeJson,
   ObjectPlanJson,
   PlanJson,
   PlannedTaskJson,
   ServicePlanJson,
 } from "../../features/stacks/model/stack-plan.ts";
-import { formatBytes, plural } from "./format.ts";
+import { plural } from "./format.ts";
 
 /** The maximum number of tasks that are listed for one service. */
 const tasksShownMax = 20;
@@ -81,7 +81,8 @@ export function serviceChanges({
 }: Pick<ServicePlanJson, "Name" | "Action" | "Changes">): ComponentChild {
   return [
     heading(Action, `service ${Name}`),
-    Changes.length > 0 && h("dl", { class: "differences" }, Changes.map(fieldChange)),
+    Changes.length > 0 &&
+      h("dl", { class: "differences" }, describeChanges({ Action, Changes }).map(fieldChange)),
   ];
 }
 
@@ -100,25 +101,15 @@ function serviceSection(service: ServicePlanJson): ComponentChild {
   ]);
 }
 
-function fieldChange({ Field, Old, New }: FieldChangeJson): ComponentChild {
-  const label = Field.replace(/^TaskTemplate\.(ContainerSpec\.)?/, "")
-    .replace(/^(Resources\.\w+)\.NanoCPUs$/, "$1.CPUs")
-    .replace(/^(Resources\.\w+)\.MemoryBytes$/, "$1.Memory");
+function fieldChange({ key, before, after }: ChangeText): ComponentChild {
   return [
-    h("dt", null, label),
+    h("dt", null, key),
     h("dd", null, [
-      Old === null ? "(not set)" : h("del", null, formatValue(Field, Old)),
+      before === null ? "(not set)" : h("del", null, before),
       " → ",
-      New === null ? "(not set)" : h("ins", null, formatValue(Field, New)),
+      after === null ? "(not set)" : h("ins", null, after),
     ]),
   ];
-}
-
-/** Shows resources in the units of a stack file. */
-function formatValue(field: string, value: string): string {
-  const unit = /^TaskTemplate\.Resources\.\w+\.(\w+)$/.exec(field)?.[1];
-  if (unit === "NanoCPUs") return String(Number(value) / 1e9);
-  return unit === "MemoryBytes" ? formatBytes(Number(value)) : value;
 }
 
 function describeTask({ Action, Name, Node, NewNode }: PlannedTaskJson): string {

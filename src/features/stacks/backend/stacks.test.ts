@@ -115,12 +115,18 @@ describe("a plan", () => {
     const stack = defineStack(web("environment: [A=new], deploy: {replicas: 2}"));
     const changes = async (showValues: boolean) =>
       (await swarm.backend.stacks.plan(stack, { ...planOptions, showValues })).Services[0]?.Changes;
-    const Field = "TaskTemplate.ContainerSpec.Env.A";
+    const names = { Field: "TaskTemplate.ContainerSpec.Env.A", Key: "environment.A" };
     expect(await changes(false)).toEqual([
-      { Field: "Mode.Replicated.Replicas", Old: "1", New: "2", Hidden: false },
-      { Field, Old: "(hidden)", New: "(hidden)", Hidden: true },
+      {
+        Field: "Mode.Replicated.Replicas",
+        Key: "deploy.replicas",
+        Old: "1",
+        New: "2",
+        Hidden: false,
+      },
+      { ...names, Old: "(hidden)", New: "(hidden)", Hidden: true },
     ]);
-    expect(await changes(true)).toContainEqual({ Field, Old: "old", New: "new", Hidden: false });
+    expect(await changes(true)).toContainEqual({ ...names, Old: "old", New: "new", Hidden: false });
   });
 
   test("counts the room that replaced tasks free, and reports what does not fit", async () => {

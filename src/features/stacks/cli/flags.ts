@@ -73,7 +73,7 @@ export const messageFlag: FlagSpec = {
 export const showValuesFlag: FlagSpec = {
   name: "show-values",
   kind: "bool",
-  help: "Show the values of environment variables and driver options",
+  help: "Show the values that may be secret, such as variables, commands and labels",
 };
 
 export const planFormatFlag: FlagSpec = {

@@ -105,6 +105,7 @@ export async function readInput(
     stack,
     // Its text would have another meaning in the dashboard.
     file: null,
+    interpolated: project.interpolated,
     locate,
     options: { ...options, restartsWith },
     project: { directory, builds, notes },

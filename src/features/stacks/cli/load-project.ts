@@ -27,6 +27,8 @@ export interface ProjectInput extends TranslatedProject {
   readonly notes: readonly ProjectNote[];
   /** The files of the variables and of the secrets. */
   readonly privatePaths: readonly string[];
+  /** The values of the variables that the files use. */
+  readonly interpolated: readonly string[];
   /** Adds the location in the files, and their other problems, to an error from the manager. */
   locate(error: unknown): unknown;
 }
@@ -95,7 +97,10 @@ export async function loadProject(
     }
     const note = (one: ProjectNote) => void notes.push(one);
     const context = { name, directory, environment, report, note, readFile: readUserFile };
-    return translateProject(file, context, mountFileSystem);
+    return {
+      ...translateProject(file, context, mountFileSystem),
+      interpolated: loaded.interpolated,
+    };
   };
   const project = problems.all.length === 0 ? problems.collect(translate) : undefined;
   // An unset variable often explains a problem.

@@ -25,6 +25,8 @@ export interface StackInput {
   readonly stack: DesiredStack;
   /** The text of the file, if it defines the stack without variables, profiles and other files. */
   readonly file: string | null;
+  /** The values of the variables that the files use. */
+  readonly interpolated: readonly string[];
   /** Adds the location in the files, and their other problems, to an error from the manager. */
   locate(error: unknown): unknown;
 }
@@ -76,8 +78,10 @@ export async function loadStack(
       throw definition.child("file").invalid(`: ${(error as Error).message}`);
     }
   };
+  let interpolated: readonly string[] = [];
   const convert = (): DesiredStack => {
-    const { name, file, ignored, warnings } = read();
+    const { name, file, ignored, warnings, ...loaded } = read();
+    interpolated = loaded.interpolated;
     if (name === null) {
       throw failure(
         "invalid",
@@ -107,6 +111,7 @@ export async function loadStack(
   }
   return {
     stack,
+    interpolated,
     file: hasComposeFlags ? null : sources.findCompleteText(),
     locate: (error) =>
       error instanceof ShoalError ? describeRefusal(error, stack, sources) : error,

@@ -7,6 +7,7 @@ import { provideImages } from "../../builds/cli/provide-images.ts";
 import { getImage } from "../files/deploy/deploy-plan.ts";
 import { getStepImages, isTag } from "../files/deploy/step-images.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
+import { unbuiltDigest } from "../model/change-text.ts";
 import { toObjectName } from "../project/names.ts";
 import { type Pin, withPins } from "../project/pins.ts";
 import type { ProjectInput } from "./load-project.ts";
@@ -28,8 +29,6 @@ export interface ImageOptions {
   readonly pullsBaseImages: boolean;
 }
 
-/** Stands for the digest of an image that a plan has not built. */
-export const unbuiltDigest: string = `sha256:${"0".repeat(64)}`;
 const lookupsMax = 8;
 
 export async function prepareImages(

@@ -9,6 +9,7 @@ import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
 import { failure } from "../../../lib/errors.ts";
 import { removeWithVolumes } from "../../expiry/cli/remove.ts";
 import { stackLabel } from "../files/stack.ts";
+import { hideValues } from "../model/hidden-values.ts";
 import { deployStack, planStack } from "./deploy.ts";
 import {
   isProjectMode,
@@ -23,7 +24,6 @@ import {
 import { describeCommit } from "./git-commit.ts";
 import { readInput } from "./input.ts";
 import { warnAboutKilledTasks } from "./killed-tasks.ts";
-import { unbuiltDigest } from "./project-images.ts";
 import { describeBuild, formatNotes } from "./project-output.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { describeRoutes } from "./routes.ts";
@@ -129,7 +129,7 @@ const plan: CommandSpec = {
   flags: [...stackFileFlags, planFormatFlag, showValuesFlag],
   run: async ({ cli, args, flags }) => {
     const format = parsePlanFormat(flags);
-    const { stack, locate, options, project, warnings } = await readInput(
+    const { stack, locate, options, project, warnings, interpolated } = await readInput(
       cli,
       args[0] ?? null,
       flags,
@@ -144,7 +144,7 @@ const plan: CommandSpec = {
     // No deployment can match the token of an image that does not exist.
     const hasToken = builds.every(({ Status }) => Status !== "needed");
     const result = {
-      ...planned,
+      ...(showValues ? planned : hideValues(planned, interpolated)),
       Token: hasToken ? planned.Token : "",
       Warnings: [...planned.Warnings, ...warnings],
       ...(project && { Builds: builds, Notes: notes }),
@@ -152,8 +152,7 @@ const plan: CommandSpec = {
     if (format === "json") printLines(cli, JSON.stringify(result));
     else
       cli.out.write(
-        formatNotes([...builds.map(describeBuild), ...notes]) +
-          formatPlan(result, hasToken).replaceAll(`@${unbuiltDigest}`, " (needs a build)"),
+        formatNotes([...builds.map(describeBuild), ...notes]) + formatPlan(result, hasToken),
       );
     return planExitCode(result);
   },

@@ -20,7 +20,12 @@ test("deploy, ps and explain show the exit code and the output of the check", as
   const { services, tasks, stacks, networks, secrets, configs, nodes } = stack.backend;
   const server = await serve(undefined, (backend) => ({
     ...backend,
-    ...{ services, stacks, networks, secrets, configs, nodes },
+    services,
+    stacks,
+    networks,
+    secrets,
+    configs,
+    nodes,
     tasks: { ...tasks, async *logs() {} },
   }));
   onTestFinished(() => server.close());

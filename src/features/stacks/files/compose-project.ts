@@ -104,6 +104,7 @@ class ProjectLoader {
   readonly #options: ProjectOptions;
   readonly #ignored = new Set<string>();
   readonly #warnings = new Set<string>();
+  readonly #interpolated = new Set<string>();
   readonly #warn = (message: string): void => void this.#warnings.add(message);
   #includedCount = 0;
 
@@ -146,7 +147,13 @@ class ProjectLoader {
       secrets: dialect ? project.secrets : withoutDisabled("secrets"),
       configs: withoutDisabled("configs"),
     };
-    return { name, file, ignored: [...this.#ignored].sort(), warnings: [...this.#warnings] };
+    return {
+      name,
+      file,
+      ignored: [...this.#ignored].sort(),
+      warnings: [...this.#warnings],
+      interpolated: [...this.#interpolated],
+    };
   }
 
   #findName(files: readonly ComposeFile[]): string | null {
@@ -357,6 +364,7 @@ class ProjectLoader {
       readEnvFile: () => [],
       ports: { count: 0 },
       ignore,
+      interpolated: this.#interpolated,
       warn: this.#warn,
       report: this.#reportIn(path),
     };

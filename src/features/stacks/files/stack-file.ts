@@ -26,6 +26,8 @@ export interface LoadedStack {
   /** The keys that are valid but have no effect in a swarm. */
   readonly ignored: readonly string[];
   readonly warnings: readonly string[];
+  /** The values of the variables that the files use. */
+  readonly interpolated: readonly string[];
 }
 
 export interface LoadContext extends ValidationContext {
@@ -49,6 +51,7 @@ export function readStack(
     environment,
     readEnvFile,
     ports: { count: 0 },
+    interpolated: new Set<string>(),
     ignore: (key: string) => void ignored.add(key),
     warn: (message: string) => void warnings.add(message),
   };
@@ -82,7 +85,12 @@ export function readStack(
     [...merged].map(([section, definitions]) => [section, Object.fromEntries(definitions)]),
   ) as StackFile;
   const services = orderServices(file.services, shared.warn);
-  return { file: { ...file, services }, ignored: [...ignored].sort(), warnings: [...warnings] };
+  return {
+    file: { ...file, services },
+    ignored: [...ignored].sort(),
+    warnings: [...warnings],
+    interpolated: [...shared.interpolated],
+  };
 }
 
 /** Returns false for a network, volume, secret or config that it has reported as invalid. */

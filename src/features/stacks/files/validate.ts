@@ -13,7 +13,7 @@ import {
   stackFileSchema,
 } from "./schema.ts";
 import type { Schema, ValueKind } from "./schema-types.ts";
-import { type Environment, substitute } from "./substitute.ts";
+import { type Environment, getVariable, substitute } from "./substitute.ts";
 import { type Dict, isDict } from "./yaml-node.ts";
 
 export interface ValidationContext {
@@ -25,6 +25,8 @@ export interface ValidationContext {
   /** Called with the path of each key that is accepted but has no effect. */
   ignore(key: string): void;
   warn(message: string): void;
+  /** Receives the value of each variable that the file uses. */
+  readonly interpolated: Set<string>;
   readonly report: Report;
 }
 interface Context extends ValidationContext {
@@ -157,6 +159,10 @@ function isKind(value: unknown, kind: ValueKind, schema: Schema): boolean {
 function interpolate(text: string, schema: Schema, path: string, context: Context): unknown {
   const replaceVariables = context.isCompose ? substituteCompose : substitute;
   const result = replaceVariables(text, context.environment, path, context.warn);
+  for (const [, name = ""] of text.matchAll(/\$(?:\$|\{?(\w+))/g)) {
+    const value = getVariable(context.environment, name);
+    if (value) context.interpolated.add(value);
+  }
   if (context.isCompose && /^0\d+$/.test(result)) return result;
   const [kind] = schema.kinds;
   const isProjectSwitch = context.projectSchema !== undefined && kind === "boolean";

@@ -10,6 +10,8 @@ export type PlanAction = "create" | "update" | "remove" | "none";
 export interface FieldChangeJson {
   /** The path in the Engine API's service spec, such as `TaskTemplate.ContainerSpec.Env.MODE`. */
   readonly Field: string;
+  /** The key in a Compose file, such as `environment.MODE`. Absent in earlier releases. */
+  readonly Key?: string;
   readonly Old: string | null;
   readonly New: string | null;
   /** True if the values are replaced by a placeholder. */
