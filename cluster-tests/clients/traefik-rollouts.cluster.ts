@@ -1,6 +1,6 @@
 /**
  * Measures which tasks answer keep-alive clients through Traefik, with the proxy of
- * docs/start/proxy-and-pipeline.md. A second proxy with Traefik's default connection pool serves as
+ * docs/operate/traefik.md. A second proxy with Traefik's default connection pool serves as
  * the comparison. It runs only with SHOAL_LONG_TESTS=1.
  */
 import { readFileSync, writeFileSync } from "node:fs";
@@ -14,7 +14,7 @@ import { testSwarm } from "../lib/test-swarm.ts";
 
 const traefik = (await run("sh", ["-c", "command -v traefik"])).out.trim();
 const skipped = traefik === "" ? " (SKIPPED: there is no traefik 3 in PATH)" : "";
-const guide = readFileSync(join(checkout, "docs/start/proxy-and-pipeline.md"), "utf8");
+const guide = readFileSync(join(checkout, "docs/operate/traefik.md"), "utf8");
 const guideFlags = [...guide.matchAll(/^ +- (--\S+)$/gm)].map(([, flag = ""]) => flag);
 const ports = { guide: 8081, pooled: 8082 };
 /** Answers with its version and slot, and keeps connections open. A file makes it not ready. */

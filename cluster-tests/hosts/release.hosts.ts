@@ -42,7 +42,7 @@ async function bootGuests(prefix: string, count: number): Promise<readonly Guest
 
 /** Returns the commands of the installation page that mention a file. */
 async function readCommands(file: string): Promise<string> {
-  const page = await readPage("docs/start/install.md", { addresses: [], releaseUrl });
+  const page = await readPage("docs/reference/installation.md", { addresses: [], releaseUrl });
   const blocks = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block = ""]) => block);
   return blocks.find((block) => block.includes(file)) ?? `echo "no commands for ${file}"; false`;
 }

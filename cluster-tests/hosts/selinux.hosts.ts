@@ -79,7 +79,7 @@ test("selinux: the tutorial runs without selinux-enabled", async () => {
 test("selinux: a user namespace works without selinux-enabled", runInUserNamespace);
 
 test("selinux: the manual's commands turn the setting on", async () => {
-  const page = await readPage("docs/operate/selinux.md", { addresses: [], releaseUrl });
+  const page = await readPage("docs/reference/selinux.md", { addresses: [], releaseUrl });
   const [, commands = "false"] = /^```sh\n(.*?)^```$/ms.exec(page) ?? [];
   await sh(`mkdir -p /etc/shoal; echo '{"selinux-enabled": true}' > /etc/shoal/daemon.json`);
   expect(await sh(commands)).toContain("name=selinux");

@@ -1,6 +1,6 @@
 /**
  * Verifies that a swarm that has lost its only manager can be restored from a backup on another
- * node. Uses three real daemons and the commands in docs/operate/swarm-backups.md.
+ * node. Uses three real daemons and the commands in docs/reference/swarm-backups.md.
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -153,7 +153,7 @@ const renewCertificate: Verb = {
   },
 };
 
-/** Restates docs/operate/network-policy.md for a connection to port 80 on the shared network. */
+/** Restates docs/reference/networks.md for a connection to port 80 on the shared network. */
 function isAllowed(source: Service, target: Service, separatesStacks: boolean): boolean {
   const clients = target.Spec.Labels?.["shoal.allow-from"]?.split(",");
   if (clients === undefined) return !separatesStacks;

@@ -36,7 +36,7 @@ export function renderLabels(): string {
     "## Warnings",
     "An invalid value is refused. A label that is misspelled or set on the wrong kind of object is stored, as in Docker, and causes a warning that names the most similar label. Check `docker info` on a manager after `docker stack deploy`, which does not print all warnings. Deployers see those of their own services there.",
     "Such a label is refused if it resembles `shoal.userns`, and the service would have the host's IDs. On a service with a route, such a label is refused if it resembles `shoal.http.*`. If an earlier release has stored one that asks for a password or a subnet, the route answers 403 until you correct it, and `shoal http ls` says why.",
-    `During an [upgrade](../operate/upgrade.md#mixed-versions), a label that a manager does not know is refused, and the error names that manager. So is a schedule with a macro such as \`@daily\`. These labels are instead stored with a warning, and have no effect while that manager leads (under their earlier name, if they have one): ${listKeys(({ withOlderManager }) => withOlderManager === "warning")}.`,
+    `During an [upgrade](maintenance.md#mixed-versions), a label that a manager does not know is refused, and the error names that manager. So is a schedule with a macro such as \`@daily\`. These labels are instead stored with a warning, and have no effect while that manager leads (under their earlier name, if they have one): ${listKeys(({ withOlderManager }) => withOlderManager === "warning")}.`,
   ]);
 }
 

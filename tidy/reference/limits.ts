@@ -28,7 +28,7 @@ const introductions: Readonly<Record<string, string>> = {
   Templates:
     "These limits apply to Go templates in a service's environment, host name and mounts, in the log option `tag`, and in templated secrets and configs. A spec is checked when it is submitted. A templated secret or config is rendered only when a task starts, so exceeding the limit on steps or output fails that task.",
   "Services and the swarm":
-    "A secret must be smaller than 500 KiB, and a config smaller than 1,000 KiB. [Large swarms](../operate/large-swarms.md) lists the sizes that are tested.",
+    "A secret must be smaller than 500 KiB, and a config smaller than 1,000 KiB. [Large swarms](large-swarms.md) lists the sizes that are tested.",
   Containers:
     "A node can have 32,768 connections through the [userland proxy](networks.md#published-ports-over-ipv6), which closes a new one if its port already has as many as remain free. Another runtime has 25 s to create or start a container and 10 s for other commands, and a CDI hook has 20 s.",
   Builds: "The number of files in the context of `docker build` has no limit.",

@@ -21,7 +21,7 @@ export const devices: LabelDefinition<string | null> = label({
   nodeLevel: featureLevels.secrets,
   access: "checked",
   values: "a list of devices, such as `/dev/fuse`",
-  effect: "[Gives each task these devices](../operate/services.md#devices-and-gpus).",
+  effect: "[Gives each task these devices](services.md#devices-and-gpus).",
 });
 
 export const reserveDevices: LabelDefinition<readonly DeviceReservation[] | null> = label({
@@ -66,7 +66,7 @@ export const storageSize: LabelDefinition<number | null> = label({
   soakValue: "1g",
   values: "a size of at least `1m`, such as `10g`",
   effect:
-    "Kills a task whose [writable layer](../operate/disk-space.md#limit-what-a-task-writes) grows beyond this size.",
+    "Kills a task whose [writable layer](disk-space.md#limit-what-a-task-writes) grows beyond this size.",
 });
 
 export const containerOptions: LabelDefinition<ContainerOptions | null> = label({
@@ -116,7 +116,7 @@ export const secretEnv: LabelDefinition<readonly parse.SecretEnvEntry[] | null> 
   access: "free",
   values: "a list of VARIABLE=TARGET, such as `PGPASSWORD=db_password`",
   effect:
-    "[Sets environment variables from secrets](../operate/services.md#secrets-as-environment-variables).",
+    "[Sets environment variables from secrets](services.md#secrets-as-environment-variables).",
 });
 
 export const renew: LabelDefinition<"auto" | "off"> = label({
@@ -131,7 +131,7 @@ export const renew: LabelDefinition<"auto" | "off"> = label({
   nodeLevel: null,
   access: "free",
   values: "`auto`, `off`",
-  effect: "[Allows new content](../operate/services.md#secrets-and-configs) under the same name.",
+  effect: "[Allows new content](services.md#secrets-and-configs) under the same name.",
 });
 
 export const build: LabelDefinition<string | null> = label({

@@ -18,7 +18,7 @@ export const schedule: LabelDefinition<string | null> = label({
   default: null,
   access: "free",
   values: "a cron expression with five fields, or a macro such as `@daily`",
-  effect: "[Runs a job on a schedule](../operate/services.md#jobs).",
+  effect: "[Runs a job on a schedule](services.md#jobs).",
 });
 
 export const scheduleMissed: LabelDefinition<"run" | "skip"> = label({
@@ -61,5 +61,5 @@ export const timeout: LabelDefinition<number | null> = label({
   access: "free",
   values: "a duration, such as `30m`",
   effect:
-    "[Stops a run of a job](../operate/services.md#jobs), or the [release steps](../operate/updates.md#release-steps) of a service, after this time.",
+    "[Stops a run of a job](services.md#jobs), or the [release steps](updates.md#release-steps) of a service, after this time.",
 });

@@ -19,7 +19,7 @@ export const affinity: LabelDefinition<readonly string[] | null> = label({
   access: "free",
   values: "a list of service names, such as `db,cache`",
   effect:
-    "[Places tasks](../operate/services.md#placement) only on nodes that run a task of each of these services.",
+    "[Places tasks](services.md#placement) only on nodes that run a task of each of these services.",
 });
 
 export const antiAffinity: LabelDefinition<readonly string[] | null> = label({
@@ -30,8 +30,7 @@ export const antiAffinity: LabelDefinition<readonly string[] | null> = label({
   change: "next-task",
   access: "checked",
   values: "a list of service names, such as `db,cache`",
-  effect:
-    "[Never places tasks](../operate/services.md#placement) on a node with tasks of these services.",
+  effect: "[Never places tasks](services.md#placement) on a node with tasks of these services.",
 });
 
 export const placement: LabelDefinition<"spread" | "binpack"> = label({
@@ -43,7 +42,7 @@ export const placement: LabelDefinition<"spread" | "binpack"> = label({
   access: "free",
   soakValue: "binpack",
   values: "`spread`, `binpack`",
-  effect: "Selects the [placement strategy](../operate/services.md#placement).",
+  effect: "Selects the [placement strategy](services.md#placement).",
 });
 
 export const priority: LabelDefinition<number> = label({
@@ -54,8 +53,7 @@ export const priority: LabelDefinition<number> = label({
   change: "live",
   access: "checked",
   values: "an integer from `-1000` to `1000`",
-  effect:
-    "[Evicts tasks of a lower priority](../operate/services.md#placement) when no node has capacity.",
+  effect: "[Evicts tasks of a lower priority](services.md#placement) when no node has capacity.",
 });
 
 export const sticky: LabelDefinition<boolean> = label({
@@ -67,7 +65,7 @@ export const sticky: LabelDefinition<boolean> = label({
   change: "live",
   access: "free",
   values: "`true`, `false`",
-  effect: "[Keeps each slot on the node](../operate/services.md#placement) where it first ran.",
+  effect: "[Keeps each slot on the node](services.md#placement) where it first ran.",
 });
 
 export const rebalance: LabelDefinition<"auto" | "off" | null> = label({
@@ -81,7 +79,7 @@ export const rebalance: LabelDefinition<"auto" | "off" | null> = label({
   soakValue: "auto",
   values: "`auto`, `off`",
   effect:
-    "[Moves tasks](../operate/services.md#rebalance-tasks) when a node joins or returns. A service without the label follows the swarm, where the default is `off`.",
+    "[Moves tasks](services.md#rebalance-tasks) when a node joins or returns. A service without the label follows the swarm, where the default is `off`.",
 });
 
 export const drain: LabelDefinition<"start-first" | "stop-first" | null> = label({
@@ -94,7 +92,7 @@ export const drain: LabelDefinition<"start-first" | "stop-first" | null> = label
   soakValue: "start-first",
   values: "`start-first`, `stop-first`",
   effect:
-    "Sets [the order in which tasks leave a drained node](../operate/nodes.md#drain-a-node). Without it, the update order applies. With `stop-first`, a task that loses its node is replaced even if the restart condition is `none`.",
+    "Sets [the order in which tasks leave a drained node](nodes.md#drains-and-removals). Without it, the update order applies. With `stop-first`, a task that loses its node is replaced even if the restart condition is `none`.",
 });
 
 export const dataWait: LabelDefinition<number | null> = label({
@@ -142,5 +140,5 @@ export const exclusive: LabelDefinition<"wait" | number | null> = label({
   taskPart: (value) => (value === "wait" ? null : value),
   values: "`wait`, or a duration from `10s` to `1h`",
   effect:
-    "[Never runs two tasks of a slot at the same time](../operate/exclusive.md), even if a node is unreachable. Only a change that involves a lease replaces tasks.",
+    "[Never runs two tasks of a slot at the same time](exclusive.md), even if a node is unreachable. Only a change that involves a lease replaces tasks.",
 });

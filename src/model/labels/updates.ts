@@ -20,7 +20,7 @@ export const canary: LabelDefinition<parse.CanarySize | null> = label({
   default: null,
   access: "free",
   values: "a number of tasks or a share of the replicas, such as `1` or `10%`",
-  effect: "Starts each update with [canaries](../operate/updates.md#canaries).",
+  effect: "Starts each update with [canaries](updates.md#canaries).",
 });
 
 export const canaryCheck: LabelDefinition<string | null> = label({
@@ -67,7 +67,7 @@ export const health: LabelDefinition<ProbeAddress | null> = label({
   soakValue: "tcp://:80",
   values: "an address such as `http://:8080/path`, `https://:8443/path` or `tcp://:5432`",
   effect:
-    "[A health check that the node makes](../operate/services.md#health-and-readiness-checks), for images without a shell.",
+    "[A health check that the node makes](services.md#health-and-readiness-checks), for images without a shell.",
 });
 
 export const ready: LabelDefinition<ProbeAddress | null> = label({
@@ -80,7 +80,7 @@ export const ready: LabelDefinition<ProbeAddress | null> = label({
   access: "free",
   values: "an address such as `http://:8080/path`, `https://:8443/path` or `tcp://:5432`",
   effect:
-    "[Takes a task out of load balancing](../operate/services.md#health-and-readiness-checks) while this check fails.",
+    "[Takes a task out of load balancing](services.md#health-and-readiness-checks) while this check fails.",
 });
 
 export const readyInterval: LabelDefinition<number> = label({
@@ -104,8 +104,7 @@ export const dependsOn: LabelDefinition<string | null> = label({
   withOlderManager: "warning",
   access: "free",
   values: "a list of `NAME`, `NAME:healthy` or `NAME:completed`",
-  effect:
-    "[Delays the start of tasks](../operate/services.md#startup-order) until these services are ready.",
+  effect: "[Delays the start of tasks](services.md#startup-order) until these services are ready.",
 });
 
 export const preStart: LabelDefinition<readonly ReleaseStep[] | null> = label({
@@ -120,8 +119,7 @@ export const preStart: LabelDefinition<readonly ReleaseStep[] | null> = label({
   access: "free",
   isConfidential: true,
   values: 'a JSON list of steps, such as `[{"command":["./migrate"]}]`',
-  effect:
-    "Runs [release steps](../operate/updates.md#release-steps) once, before an update replaces a task.",
+  effect: "Runs [release steps](updates.md#release-steps) once, before an update replaces a task.",
 });
 
 export const restartMaxDelay: LabelDefinition<number | null> = label({
@@ -136,5 +134,5 @@ export const restartMaxDelay: LabelDefinition<number | null> = label({
   soakValue: "2s",
   values: "a duration, such as `5m`",
   effect:
-    "[Doubles the restart delay](../operate/services.md#restart-backoff) after each failure, up to this value.",
+    "[Doubles the restart delay](services.md#restart-backoff) after each failure, up to this value.",
 });

@@ -49,7 +49,7 @@ export const userNamespace: LabelDefinition<boolean | null> = label({
   soakValue: "on",
   values: "`on`, `off`",
   effect:
-    "Runs the tasks in a [user namespace](../operate/user-namespaces.md), with IDs that no other stack has.",
+    "Runs the tasks in a [user namespace](user-namespaces.md), with IDs that no other stack has.",
 });
 
 export const userNamespaceRequired: LabelDefinition<readonly string[] | null> = label({
@@ -63,7 +63,7 @@ export const userNamespaceRequired: LabelDefinition<readonly string[] | null> = 
   flag: "userns-required-add",
   values: "a list of STACK, PREFIX* or user:NAME, such as `pr-*,user:ci`",
   effect:
-    "[Requires a user namespace](../operate/users.md#require-user-namespaces) in these stacks, and in all stacks of these users.",
+    "[Requires a user namespace](user-namespaces.md#require-user-namespaces) in these stacks, and in all stacks of these users.",
 });
 
 export const userNamespaceSource: LabelDefinition<UserNamespaceSource | null> = label({

@@ -20,6 +20,5 @@ export const api: LabelDefinition<string | null> = label({
   nodeLevel: featureLevels.accessControl,
   access: "checked",
   values: "`discover`, or user:NAME such as `user:ci`",
-  effect:
-    "Gives each task [a Docker socket with limited rights](../operate/task-socket.md), on workers too.",
+  effect: "Gives each task [a Docker socket with limited rights](task-socket.md), on workers too.",
 });

@@ -20,7 +20,7 @@ import { SocketDirectory } from "./adapters/socket-directory.ts";
 
 /**
  * @limit Connections: Connections to the socket of one task. Applies to
- * [`shoal.api`](../operate/task-socket.md).
+ * [`shoal.api`](task-socket.md).
  */
 const taskConnectionsMax = 16;
 /** A socket's file name consists of the task's ID and the kind of access. */

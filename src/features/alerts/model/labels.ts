@@ -31,7 +31,7 @@ export const alertCalm: LabelDefinition<number | null> = label({
   flag: "alert-calm",
   values: "a duration, such as `2m`",
   effect:
-    "Sets the time without trouble after which an [alert ends](../operate/alerts.md#what-raises-an-alert). The default is 5 minutes.",
+    "Sets the time without trouble after which an [alert ends](alerts.md#rules). The default is 5 minutes.",
 });
 
 export const alertDelay: LabelDefinition<number | null> = label({
@@ -43,5 +43,5 @@ export const alertDelay: LabelDefinition<number | null> = label({
   flag: "alert-delay",
   values: "a duration, such as `2m`",
   effect:
-    "Limits how long trouble must last before it [raises an alert](../operate/alerts.md#what-raises-an-alert), and how long a message waits for further alerts.",
+    "Limits how long trouble must last before it [raises an alert](alerts.md#rules), and how long a message waits for further alerts.",
 });

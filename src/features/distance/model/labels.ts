@@ -26,7 +26,7 @@ export const balance: LabelDefinition<"all" | "nearest"> = label({
   soakValue: "nearest",
   values: "`all`, `nearest`",
   effect:
-    "With `nearest`, clients [prefer tasks on their node or in their zone](../operate/zones.md#prefer-the-nearest-task).",
+    "With `nearest`, clients [prefer tasks on their node or in their zone](zones.md#prefer-the-nearest-task).",
 });
 
 export const zone: LabelDefinition<string | null> = label({
@@ -40,5 +40,5 @@ export const zone: LabelDefinition<string | null> = label({
   nodeLevel: null,
   access: "admin",
   values: "a name of up to 63 letters, digits, dots, dashes and underscores, such as `eu-west-1a`",
-  effect: "States [where the node is](../operate/zones.md). Case is ignored.",
+  effect: "States [where the node is](zones.md). Case is ignored.",
 });

@@ -17,5 +17,5 @@ export const pullPolicy: LabelDefinition<number | null> = label({
   values:
     "`daily`, `weekly`, or an interval of at least 10 seconds, such as `every_12h` or `every_1d12h`",
   effect:
-    "The leader [looks up the tag](../operate/images.md#follow-a-tag) of the service's image at this interval, and deploys a new digest.",
+    "The leader [looks up the tag](images.md#follow-a-tag) of the service's image at this interval, and deploys a new digest.",
 });

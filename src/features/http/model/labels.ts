@@ -60,7 +60,7 @@ export const httpRedirect: LabelDefinition<Redirects | null> = label({
   access: "checked",
   values: "a list of host names and of PATH -> TARGET, such as `www.example.com`",
   effect:
-    "[Redirects](../operate/sites.md#redirects) these names to the host of the first route, and these paths to their targets.",
+    "[Redirects](sites.md#redirects) these names to the host of the first route, and these paths to their targets.",
 });
 
 export const httpSticky: LabelDefinition<boolean> = label({
@@ -91,7 +91,7 @@ export const httpTls: LabelDefinition<syntax.TlsChoice | null> = label({
   access: "checked",
   values: "`auto`, `off`, `internal`, `dns`, dns:JOB, or the name of a secret",
   effect:
-    "Selects [the source of the certificates](../operate/https.md#certificates). It is `auto` unless a service of the name sets it.",
+    "Selects [the source of the certificates](certificates.md#sources). It is `auto` unless a service of the name sets it.",
 });
 
 const siteRule = { ...common, level: featureLevels.frontDoor, access: "free" } as const;
@@ -102,7 +102,7 @@ export const httpResponseHeaders: LabelDefinition<readonly site.Header[] | null>
   parser: site.headers,
   default: null,
   values: "one header on each line, such as `X-Frame-Options: DENY`",
-  effect: "[Sets or removes headers](../operate/sites.md#headers) of the tasks' responses.",
+  effect: "[Sets or removes headers](sites.md#headers) of the tasks' responses.",
 });
 
 export const httpRequestHeaders: LabelDefinition<readonly site.Header[] | null> = label({
@@ -111,7 +111,7 @@ export const httpRequestHeaders: LabelDefinition<readonly site.Header[] | null> 
   parser: site.headers,
   default: null,
   values: "one header on each line, such as `X-Script-Name: /wiki`",
-  effect: "[Sets or removes headers](../operate/sites.md#headers) of the requests to the tasks.",
+  effect: "[Sets or removes headers](sites.md#headers) of the requests to the tasks.",
 });
 
 export const httpHsts: LabelDefinition<string | false | null> = label({
@@ -120,7 +120,7 @@ export const httpHsts: LabelDefinition<string | false | null> = label({
   parser: site.hsts,
   default: null,
   values: "`true`, `false`, or a duration and options, such as `730d, includeSubDomains, preload`",
-  effect: "Sends [Strict-Transport-Security](../operate/sites.md#headers). `true` means a year.",
+  effect: "Sends [Strict-Transport-Security](sites.md#headers). `true` means a year.",
 });
 
 export const httpStripPrefix: LabelDefinition<boolean | readonly string[]> = label({
@@ -129,7 +129,7 @@ export const httpStripPrefix: LabelDefinition<boolean | readonly string[]> = lab
   parser: site.strippedPrefixes,
   default: "false",
   values: "`true`, `false`, or a list of paths, such as `/api`",
-  effect: "[Removes the route's path](../operate/sites.md#paths) from each request.",
+  effect: "[Removes the route's path](sites.md#paths) from each request.",
 });
 
 export const httpPublic: LabelDefinition<readonly string[] | null> = label({
@@ -138,7 +138,7 @@ export const httpPublic: LabelDefinition<readonly string[] | null> = label({
   parser: site.publicPaths,
   default: null,
   values: "a list of paths and OPTIONS, such as `/webhooks, /static`",
-  effect: "[Exempts these paths](../operate/sites.md#public-paths) from the routes' restrictions.",
+  effect: "[Exempts these paths](sites.md#public-paths) from the routes' restrictions.",
 });
 
 export const httpCompress: LabelDefinition<boolean> = label({
@@ -147,7 +147,7 @@ export const httpCompress: LabelDefinition<boolean> = label({
   parser: parse.boolean,
   default: "false",
   values: "`true`, `false`",
-  effect: "[Compresses text responses](../operate/sites.md#compression) with gzip.",
+  effect: "[Compresses text responses](sites.md#compression) with gzip.",
 });
 
 export const httpRateLimit: LabelDefinition<site.RateLimit | null> = label({
@@ -156,8 +156,7 @@ export const httpRateLimit: LabelDefinition<site.RateLimit | null> = label({
   parser: site.rateLimit,
   default: null,
   values: "requests per second, minute or hour, such as `20/s`, `600/m` or `5000/h`",
-  effect:
-    "[Limits the requests](../operate/sites.md#rate-limits) of each client on each entry node.",
+  effect: "[Limits the requests](sites.md#rate-limits) of each client on each entry node.",
 });
 
 export const httpForwardAuth: LabelDefinition<site.ForwardAuth | null> = label({
@@ -167,7 +166,7 @@ export const httpForwardAuth: LabelDefinition<site.ForwardAuth | null> = label({
   parser: site.forwardAuth,
   default: null,
   values: "SERVICE:PORT/PATH and further headers to copy, such as `sso:4180/oauth2/auth`",
-  effect: "[Asks this service](../operate/sites.md#single-sign-on) whether a request may pass.",
+  effect: "[Asks this service](sites.md#single-sign-on) whether a request may pass.",
 });
 
 export const httpLogin: LabelDefinition<readonly LoginRule[] | null> = label({
@@ -188,7 +187,7 @@ export const httpUnavailablePage: LabelDefinition<string | null> = label({
   parser: site.page,
   default: null,
   values: "HTML or JSON, such as `<h1>Back soon</h1>`",
-  effect: "The [response](../operate/sites.md#a-page-for-outages) while no task is ready.",
+  effect: "The [response](sites.md#a-page-for-outages) while no task is ready.",
 });
 
 export const httpScheme: LabelDefinition<site.Schemes> = label({
@@ -198,8 +197,7 @@ export const httpScheme: LabelDefinition<site.Schemes> = label({
   default: "http",
   change: "replaces-task",
   values: "`http`, `https`, `h2c`, `tcp`, `passthrough`, or a list of PORT=SCHEME",
-  effect:
-    "The [protocol that the tasks speak](../operate/sites.md#other-protocols) on their routed ports.",
+  effect: "The [protocol that the tasks speak](sites.md#other-protocols) on their routed ports.",
 });
 
 export const canaryHeader: LabelDefinition<string | null> = label({
@@ -210,7 +208,7 @@ export const canaryHeader: LabelDefinition<string | null> = label({
   access: "free",
   values: "a word, such as `preview`",
   effect:
-    "Sends HTTP requests whose header `X-Canary` has this value [to the canaries](../operate/https.md#updates-and-canaries).",
+    "Sends HTTP requests whose header `X-Canary` has this value [to the canaries](http.md#canaries).",
 });
 
 export const canaryRequests: LabelDefinition<number | null> = label({

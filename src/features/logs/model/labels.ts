@@ -41,7 +41,7 @@ export const logs: LabelDefinition<boolean> = label({
   change: "replaces-task",
   access: "free",
   values: "`on`, `off`",
-  effect: "With `off`, the logs of the tasks are [not archived](../operate/logs.md#remove-logs).",
+  effect: "With `off`, the logs of the tasks are [not archived](logging.md#retention-and-space).",
 });
 
 export const logCopies: LabelDefinition<number> = label({
@@ -52,8 +52,7 @@ export const logCopies: LabelDefinition<number> = label({
   access: "admin",
   flag: "log-copies",
   values: "`1`, `2`",
-  effect:
-    "With `2`, [a partner holds a copy](../operate/logs.md#keep-logs-when-a-node-is-lost) of each node's logs.",
+  effect: "With `2`, [a partner holds a copy](logging.md#copies) of each node's logs.",
 });
 
 export const logPartners: LabelDefinition<readonly string[] | null> = label({
@@ -75,7 +74,7 @@ export const logRetention: LabelDefinition<number> = label({
   access: "admin",
   flag: "log-retention",
   values: "a duration, such as `30d`",
-  effect: "Sets [how long archived logs are kept](../operate/logs.md#retention-and-space).",
+  effect: "Sets [how long archived logs are kept](logging.md#retention-and-space).",
 });
 
 export const logSpace: LabelDefinition<number | null> = label({

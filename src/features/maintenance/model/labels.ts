@@ -16,5 +16,5 @@ export const reboot: LabelDefinition<"allow" | "wait"> = label({
   soakValue: "allow",
   values: "`allow`, `wait`",
   effect:
-    "`allow` accepts that the [reboot of a node](../operate/reboots.md#when-a-node-is-rebooted) interrupts the service or job.",
+    "`allow` accepts that the [reboot of a node](maintenance.md#when-a-node-is-rebooted) interrupts the service or job.",
 });

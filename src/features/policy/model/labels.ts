@@ -24,8 +24,7 @@ export const allowFrom: LabelDefinition<readonly AllowRule[] | null> = label({
   nodeFeature: "network policy",
   values:
     "a list of clients such as `api`, `shop_api`, `shop_*`, `shop_api:80` or `shop_api:53/udp`",
-  effect:
-    "Accepts connections [only from these clients](../operate/network-policy.md#allow-clients).",
+  effect: "Accepts connections [only from these clients](networks.md#network-policy).",
 });
 
 export const policy: LabelDefinition<"stack" | "http" | null> = label({
@@ -41,5 +40,5 @@ export const policy: LabelDefinition<"stack" | "http" | null> = label({
   nodeFeature: "network policy",
   values: "`stack`, `http`",
   effect:
-    "[Separates the stacks](../operate/network-policy.md#separate-the-stacks-on-a-shared-network) on an overlay network, or makes it [the network of the HTTP proxy](http.md#the-network).",
+    "[Separates the stacks](../operate/network-policy.md) on an overlay network, or makes it [the network of the HTTP proxy](http.md#the-network).",
 });

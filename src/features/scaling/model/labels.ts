@@ -137,8 +137,7 @@ export const scaleQueue: LabelDefinition<QueueAddress | null> = label({
   // The address is read from a task's network namespace, so it reaches only what the task reaches.
   access: "free",
   values: "an address such as `http://stats:9000/depth`",
-  effect:
-    "[Scales by the number](../operate/scaling.md#scale-by-a-queue) that this address returns.",
+  effect: "[Scales by the number](scaling.md#scale-by-a-queue) that this address returns.",
 });
 
 export const scaleRequests: LabelDefinition<number | null> = label({

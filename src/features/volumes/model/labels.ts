@@ -62,7 +62,7 @@ export const volumeFiles: LabelDefinition<string | null> = label({
   access: "free",
   values: "an image such as `shop_files.conf`, or `none`",
   effect:
-    "Places the image's files in the volume, and [keeps what the application wrote](../operate/project-files.md#folders-that-the-application-writes). `shoal stack deploy` sets it.",
+    "Places the image's files in the volume, and [keeps what the application wrote](project-files.md#folders-that-the-application-writes). `shoal stack deploy` sets it.",
 });
 
 export const volumeFrom: LabelDefinition<string | null> = label({
@@ -76,7 +76,7 @@ export const volumeFrom: LabelDefinition<string | null> = label({
   access: "checked",
   values: "the full name of a volume, such as `shop_db`",
   effect:
-    "Fills a new volume from the [newest backup of another volume](../operate/backups.md#start-a-volume-as-a-copy).",
+    "Fills a new volume from the [newest backup of another volume](volumes.md#start-a-volume-as-a-copy).",
 });
 
 export const volumeMaxDowntime: LabelDefinition<number> = label({
@@ -114,7 +114,7 @@ export const volumeStandby: LabelDefinition<number | null> = label({
   access: "free",
   values: "a duration of at least `5s`, such as `5m`",
   effect:
-    "[Keeps a copy on a second node](../operate/volumes.md#keep-a-standby-copy), and updates it at this interval.",
+    "[Keeps a copy on a second node](../operate/volumes.md), and updates it at this interval.",
 });
 
 export const volumeWriters: LabelDefinition<"one" | "many" | null> = label({
@@ -127,8 +127,7 @@ export const volumeWriters: LabelDefinition<"one" | "many" | null> = label({
   access: "free",
   neutralValue: "many",
   values: "`one`, `many`",
-  effect:
-    "Whether [only one container](../operate/volumes.md#one-writer) at a time may write to the volume.",
+  effect: "Whether [only one container](writers.md) at a time may write to the volume.",
 });
 
 export const backup: LabelDefinition<string | null> = label({
@@ -154,8 +153,7 @@ export const backupCheck: LabelDefinition<number | null> = label({
   level: featureLevels.dataSafety,
   access: "admin",
   values: "`0%` to `100%`",
-  effect:
-    "The share of the repository's data that each weekly [check](../operate/backups.md#checks) reads.",
+  effect: "The share of the repository's data that each weekly [check](snapshots.md#checks) reads.",
 });
 
 export const backupKeep: LabelDefinition<BackupRetention | null> = label({
@@ -169,7 +167,7 @@ export const backupKeep: LabelDefinition<BackupRetention | null> = label({
   access: "admin",
   values: "counts such as `7d,4w,6m`",
   effect:
-    "The [snapshots to keep](../operate/backups.md#retention). Without it, a volume keeps all, and the swarm `24h,7d,4w,6m`.",
+    "The [snapshots to keep](snapshots.md#retention). Without it, a volume keeps all, and the swarm `24h,7d,4w,6m`.",
 });
 
 export const backupMode: LabelDefinition<"pause" | "stop" | "live"> = label({
@@ -180,7 +178,7 @@ export const backupMode: LabelDefinition<"pause" | "stop" | "live"> = label({
   level: featureLevels.storage,
   access: "admin",
   values: "`pause`, `stop`, `live`",
-  effect: "How a backup is made [consistent](../operate/backups.md#consistency).",
+  effect: "How a backup is made [consistent](snapshots.md#consistency).",
 });
 
 export const backupSchedule: LabelDefinition<string> = label({

@@ -52,7 +52,8 @@ test.skipIf(!hasOauth2Proxy)(
     await once((await proxy.addTask("sso", "sso")).close(), "close");
     const address = `${proxy.peers.get("sso")?.address}:${proxy.services.get("sso")?.ports[0]}`;
     const example =
-      /command: >-\n([^[]*)secrets:/.exec(readFileSync("docs/operate/sites.md", "utf8"))?.[1] ?? "";
+      /command: >-\n([^[]*)secrets:/.exec(readFileSync("docs/reference/sites.md", "utf8"))?.[1] ??
+      "";
     const flags = example.split(/\s+/).filter((flag) => /^--(?!config|http-address)/.test(flag));
     child = spawn(
       "oauth2-proxy",
