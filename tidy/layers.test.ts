@@ -45,6 +45,8 @@ const packageOwners: Readonly<Record<string, string>> = {
   "find-my-way": "api",
   ignore: "features/stacks/project/mounts",
   level: "worker/adapters",
+  "log-update": "features/stacks/cli/report",
+  "slice-ansi": "features/stacks/cli/report",
   "modern-tar": "features/maintenance/cli",
   msgpackr: "wire features/history/store",
   nodemailer: "features/alerts/notifier/adapters",

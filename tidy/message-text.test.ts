@@ -28,7 +28,6 @@ const classifiers: Readonly<Record<string, string>> = {
   "features/volumes/node/adapters/rsync-client.ts": "rsync",
   // These read our own text, but only to display something.
   "cli/commands/swarm-user-namespaces.ts": "the warnings of a daemon, to repeat some of them",
-  "features/stacks/cli/task-output.ts": "the message of an update, to print the canary's output",
   "features/stacks/files/error-location.ts": "an error, to add the line of the stack file",
   "dashboard/page/advice-parts.ts": "advice, to format its commands",
   "dashboard/page/applications.ts": "the message of a revision, to show its Git commit",

@@ -37,7 +37,9 @@ test("the same source gives the same image, and only changed files are uploaded"
   const [web, worker] = first.references;
   expect(web).toMatch(/^shop_web@sha256:/);
   expect(worker).toBe(web?.replace("web", "worker"));
-  expect(first.output.match(/Building .*/g)).toEqual([`Building shop_web on node ${w1}`]);
+  expect(first.output.match(/Building .*/g)).toEqual([
+    `Building one image for shop_web, shop_worker on node ${w1}`,
+  ]);
   for (const manager of [m1, m2]) expect(await run(manager, web, "cat /app/main")).toBe("one");
 
   project.write({ "app/main": "two" });

@@ -193,8 +193,8 @@ export interface BuildOutput {
   readonly outputStep: string;
   readonly text: string;
   readonly stream: "stdout" | "stderr";
-  /** Set if the builder, and not the command, has written the text. */
-  readonly isWarning?: true;
+  /** The text without its prefix, if it is a warning of the builder and not from the command. */
+  readonly warning?: string;
 }
 /**
  * A progress message. The classic builder uses text, pull progress and the image ID of a stage.

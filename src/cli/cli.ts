@@ -2,8 +2,12 @@
  * The dependencies of a command: the engine client, the terminal and the environment. They are
  * injected so that tests can replace them.
  */
+
 import type { Agent } from "node:http";
 import type { Readable, Writable } from "node:stream";
+import type { BuildEvent } from "../features/builds/model/progress.ts";
+import { type Advice, type Message, toAdvice } from "../lib/advice.ts";
+import type { CauseCode } from "../lib/cause-codes.ts";
 import type { EngineClient } from "./client.ts";
 import { escapeLine, escapeText, templateColors } from "./output/escape.ts";
 
@@ -24,6 +28,8 @@ export interface Terminal {
   now(): number;
   /** Keeps the command running if its terminal or its reader goes away. Its output is then lost. */
   outliveTerminal?(): void;
+  /** Keeps the command running if the reader of a pipe goes away. Its output is then lost. */
+  outliveReader?(): void;
   /** Passes SIGINT, SIGTERM and SIGQUIT to `handler` instead of ending the command. Returns a function that undoes it. */
   handleSignals?(handler: (signal: string) => void): () => void;
   /** Replaces the connections to the daemon. The simulator has no sockets. */
@@ -49,6 +55,26 @@ export interface Cli extends Omit<Terminal, "out" | "err"> {
   selectedContext?(): string | null;
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal;
+  /** The words of the command line after `shoal`. */
+  readonly args?: readonly string[];
+  readonly listener?: Listener;
+}
+/** Receives the warnings and the builds of a command that presents them itself. */
+export interface Listener {
+  /** False if a program reads the result, so that no question may be asked. */
+  readonly mayAsk: boolean;
+  /** If true, a build prints nothing. */
+  readonly showsBuilds: boolean;
+  /** `line` is the warning in plain output. */
+  warn(warning: Advice, line: string): void;
+  build(event: BuildEvent): void;
+  /** Leaves the terminal to a question until the result is called. */
+  pause(): () => void;
+}
+
+/** Some CI systems give their jobs a terminal at which nobody sits. */
+export function isPipeline({ env }: Pick<Cli, "env">): boolean {
+  return !/^(|0|false)$/i.test(env["CI"] ?? "");
 }
 
 /**
@@ -95,4 +121,16 @@ export function printLines(cli: Pick<Cli, "out">, text: string): void {
 /** Writes a message, which may have several lines, to stderr. */
 export function warn(cli: Pick<Cli, "err">, message: string): void {
   cli.err.write(`${message}\n`);
+}
+/** Writes a warning that `--format json` lists too. `code` applies unless the message has its own. */
+export function reportWarning(
+  cli: Pick<Cli, "err" | "listener">,
+  code: CauseCode,
+  message: Message,
+  prefix = "WARNING: ",
+): void {
+  const advice = toAdvice(message);
+  const line = prefix + escapeLine(advice.text);
+  if (cli.listener === undefined) warn(cli, line);
+  else cli.listener.warn({ ...advice, code: advice.code ?? code }, line);
 }

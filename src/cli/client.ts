@@ -54,6 +54,7 @@ export class EngineClient {
   readonly endpoint: Endpoint;
   readonly #agent: HttpAgent | HttpsAgent;
   #version: Promise<string> | null = null;
+  #hasAnswered = false;
 
   constructor(endpoint: Endpoint, agent?: HttpAgent) {
     this.endpoint = endpoint;
@@ -70,6 +71,11 @@ export class EngineClient {
             ...(tls.cert === null ? {} : { cert: tls.cert }),
             ...(tls.key === null ? {} : { key: tls.key }),
           }));
+  }
+
+  /** True while ssh may ask for a passphrase or about a host key. */
+  get isLoggingIn(): boolean {
+    return this.endpoint.kind === "ssh" && !this.#hasAnswered;
   }
 
   /** Closes the client's connections. */
@@ -205,6 +211,9 @@ export class EngineClient {
         },
         resolve,
       );
+      request.once("response", () => {
+        this.#hasAnswered = true;
+      });
       request.once("upgrade", (response: IncomingMessage, socket: Socket, head: Buffer) => {
         socket.allowHalfOpen = true;
         socket.setNoDelay(true).setKeepAlive(true, streamKeepAliveMs);

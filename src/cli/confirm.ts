@@ -20,6 +20,7 @@ export async function confirmAction(cli: Cli, flags: Flags): Promise<boolean> {
 /** Asks on standard error. Ctrl-C, the end of the input and the deadline all mean no. */
 export async function askToContinue(cli: Cli, timeoutMs: number): Promise<boolean> {
   const { createInterface } = await import("node:readline");
+  const resume = cli.listener?.pause();
   cli.err.write("Continue? [y/N] ");
   // Without raw mode, the terminal itself edits the line, and sends the signal for Ctrl-C.
   const lines = createInterface({ input: cli.input(), terminal: false, signal: cli.signal });
@@ -30,5 +31,6 @@ export async function askToContinue(cli: Cli, timeoutMs: number): Promise<boolea
   clearTimeout(timer);
   lines.close();
   if (answer === null) cli.err.write("\n");
+  resume?.();
   return /^y(es)?$/i.test(answer?.trim() ?? "");
 }

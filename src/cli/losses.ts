@@ -6,8 +6,10 @@ import {
   type ReviewJson,
   withService,
 } from "../features/stacks/model/loss.ts";
-import { failure } from "../lib/errors.ts";
-import { type Cli, warn } from "./cli.ts";
+import { type Advice, getText, joinAdvice, type Message, named } from "../lib/advice.ts";
+import type { CauseCode } from "../lib/cause-codes.ts";
+import { failure, ShoalError } from "../lib/errors.ts";
+import { type Cli, isPipeline, reportWarning, warn } from "./cli.ts";
 import { askToContinue } from "./confirm.ts";
 import type { FlagSpec, Flags } from "./flag.ts";
 import { escapeLine } from "./output/escape.ts";
@@ -23,6 +25,29 @@ export const lossFlags: readonly FlagSpec[] = [
   },
   { name: "yes", short: "y", kind: "bool", help: "Accept all losses without asking" },
 ];
+
+/** Its action is the refused command line with `--yes`. */
+export class UnconfirmedLosses extends ShoalError {
+  readonly losses: readonly LossJson[];
+  constructor(text: string, losses: readonly LossJson[], args: readonly string[]) {
+    const { objects } = joinAdvice(
+      losses.map(({ Service }) => (Service ? named("service", Service) : "")),
+      "",
+    );
+    const kept = args.filter((word) => !/^--fail-on-loss(=|$)/.test(word));
+    const words = kept.toSpliced(
+      kept.includes("--") ? kept.indexOf("--") : kept.length,
+      0,
+      "--yes",
+    );
+    const noun = words.findIndex((word) => word === "stack" || word === "node");
+    const verb = words.slice(noun, noun + 2).join(" ");
+    const action = { verb, target: null, words, placeholders: [], loses: { after: null } };
+    const advice: Advice = { text, code: "unconfirmed-loss", objects, actions: [action] };
+    super("failed-precondition", advice);
+    this.losses = losses;
+  }
+}
 
 /** Remembers what one command has printed, and what its user has accepted. */
 export class LossConfirmation {
@@ -49,10 +74,10 @@ export class LossConfirmation {
   }
 
   /** Prints those that it has not printed yet. */
-  warn(warnings: readonly string[]): void {
+  warn(warnings: readonly Message[], code: CauseCode = "plan-warning"): void {
     for (const warning of warnings) {
-      if (!this.#printed.has(warning)) warn(this.#cli, `WARNING: ${escapeLine(warning)}`);
-      this.#printed.add(warning);
+      if (!this.#printed.has(getText(warning))) reportWarning(this.#cli, code, warning);
+      this.#printed.add(getText(warning));
     }
   }
 
@@ -68,17 +93,15 @@ export class LossConfirmation {
     this.warn(review?.Warnings ?? []);
     const losses = (review?.Losses ?? []).filter(({ ID }) => !this.#accepted.has(ID));
     if (losses.length === 0) return;
-    if (failsOnLoss) {
-      throw failure(
-        "failed-precondition",
-        `${formatLosses(losses)}\nNothing was changed. To accept the ${losses.length === 1 ? "loss" : "losses"}, repeat the command with --yes instead of --fail-on-loss.`,
-      );
+    if (failsOnLoss || (this.mayRefuse() && this.#cli.listener?.mayAsk === false)) {
+      const text = `${formatLosses(losses)}\nNothing was changed. To accept the ${losses.length === 1 ? "loss" : "losses"}, repeat the command with --yes${failsOnLoss ? " instead of --fail-on-loss" : ""}.`;
+      throw new UnconfirmedLosses(text, losses, this.#cli.args ?? []);
     }
     if (this.mayRefuse()) {
       warn(this.#cli, formatLosses(losses));
       if (!(await askToContinue(this.#cli, answerWaitMsMax)))
         throw failure("failed-precondition", "Nothing was changed.");
-    } else this.warn(losses.map(describeLoss));
+    } else this.warn(losses.map(describeLoss), "accepted-loss");
     for (const loss of losses) {
       this.#accepted.add(loss.ID);
       this.#printed.add(describeLoss(loss));
@@ -95,8 +118,8 @@ function formatLosses(losses: readonly LossJson[]): string {
   return [`The change has ${count}:`, ...lines.map(escapeLine)].join("\n");
 }
 
-/** Some CI systems give their jobs a terminal at which nobody sits. */
 function canAsk(cli: Cli): boolean {
-  const isPipeline = !/^(|0|false)$/i.test(cli.env["CI"] ?? "");
-  return !isPipeline && Reflect.get(cli.raw.err, "isTTY") === true && cli.input().isTTY === true;
+  return (
+    !isPipeline(cli) && Reflect.get(cli.raw.err, "isTTY") === true && cli.input().isTTY === true
+  );
 }

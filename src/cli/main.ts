@@ -13,10 +13,14 @@ function interrupt(): void {
   setTimeout(() => process.exit(130), interruptGraceMs).unref();
 }
 process.on("SIGINT", interrupt);
-let outlivesTerminal = false;
+let outlivesReader = false;
+function outliveReader(): void {
+  outlivesReader = true;
+  process.stderr.on("error", () => {});
+}
 // Exit quietly if the reader closes the pipe (`| head`), as other Unix commands do.
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-  if (outlivesTerminal) return;
+  if (outlivesReader) return;
   if (error.code === "EPIPE") process.exit(0);
   throw error;
 });
@@ -48,10 +52,10 @@ void runShoal(
         for (const signal of signals) process.off(signal, handler);
       };
     },
+    outliveReader,
     outliveTerminal() {
-      outlivesTerminal = true;
+      outliveReader();
       process.on("SIGHUP", () => {});
-      process.stderr.on("error", () => {});
     },
   },
   abort.signal,

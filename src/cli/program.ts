@@ -253,6 +253,7 @@ export async function runShoal(
       return directory === null ? terminal.env : { ...terminal.env, DOCKER_CONFIG: directory };
     },
     signal,
+    args,
     hasHostFlag: () => hasHostFlag(hostOptions(root.opts())),
     selectedContext: () => selectedContext(hostOptions(root.opts()), cli.env),
     engine: () => {

@@ -77,7 +77,7 @@ describe("stack rollback --format", () => {
   });
 
   test.each([
-    ["--format json", "--format requires --dry-run"],
+    ["--show-values", "--show-values requires --dry-run"],
     ["--dry-run --format yaml", 'invalid format "yaml": expected json or text'],
   ])("refuses %s", async (flags, message) => {
     const { code, err } = await shoal("deployer", `stack rollback ${flags} shop`);

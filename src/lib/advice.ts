@@ -6,7 +6,17 @@ import type { CauseCode } from "./cause-codes.ts";
 import { shellQuote } from "./shell-quote.ts";
 
 export type ObjectKind =
-  "stack" | "service" | "task" | "node" | "volume" | "network" | "secret" | "config" | "user";
+  | "stack"
+  | "service"
+  | "task"
+  | "node"
+  | "volume"
+  | "network"
+  | "secret"
+  | "config"
+  | "user"
+  | "variable"
+  | "port";
 
 export interface NamedObject {
   readonly kind: ObjectKind;

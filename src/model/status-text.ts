@@ -63,3 +63,13 @@ export function isBackupCancellationText(reason: string): boolean {
 export function isLeaseExpiryText(error: string): boolean {
   return error === "lease expired: the node could not renew it with the managers";
 }
+
+/** Returns the ID of the canary that an update's message names, for a swarm that records no deployments. */
+export function findEndedCanary(message: string): string | undefined {
+  return /canary task (\w+) has ended /.exec(message)?.[1];
+}
+
+/** Returns the reason in the `restoreError` of a deployment, which these releases store as a refused abort. */
+export function toRestoreReason(error: string): string {
+  return error.replace(/^cannot abort [^:]*: /, "");
+}

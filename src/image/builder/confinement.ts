@@ -218,7 +218,7 @@ function findStepLimits(room: BuildRoom, requestedBytes: number) {
 function limitOutput(emit: Emit): Emit {
   let length = 0;
   return async (line) => {
-    if (!("outputStep" in line) || line.isWarning) return await emit(line);
+    if (!("outputStep" in line) || line.warning !== undefined) return await emit(line);
     if (length > outputLengthMax) return;
     length += line.text.length;
     const notice = `\n[the output exceeds ${outputLengthMax} characters; the rest is not shown]\n`;

@@ -44,7 +44,7 @@ export class BuildReport {
   /** Emits a warning as output of the current step, which all clients display. */
   async warn(text: string): Promise<void> {
     const outputStep = this.#currentStep ?? "";
-    await this.#emit({ outputStep, text: `WARNING: ${text}\n`, stream: "stderr", isWarning: true });
+    await this.#emit({ outputStep, text: `WARNING: ${text}\n`, stream: "stderr", warning: text });
   }
 
   async line(line: BuildLine): Promise<void> {

@@ -22,6 +22,7 @@ import {
 import { checkJob, findCacheScope, mayUseHostNetwork } from "../control/rights.ts";
 import { computeImageKey, digestDefinition } from "../digests.ts";
 import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
+import { toWarning } from "../model/messages.ts";
 import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
 
 export interface BaseImageHost {
@@ -66,12 +67,14 @@ export async function coordinateBuild(
       ? planHolders(view, [nodes.ownId]).candidates.filter(({ id }) => !lostNodes.includes(id))
       : [chooseBuilder(view, { cacheScope, user, architecture, lostNodes, userNamespace })];
   if (node === undefined) throw failure("unavailable", 'no manager is ready; see "shoal node ls"');
-  if (kind === "build")
-    await report(build, { type: "notice", text: `Building ${name} on node ${nameNode(node)}` });
+  if (kind === "build") {
+    const text = `Building ${name} on node ${nameNode(node)}`;
+    await report(build, { type: "notice", text, isStatus: true, node: nameNode(node) });
+  }
   // A node of this release gives the warning itself.
   if (userNamespace !== undefined && node.description?.userNamespaces === undefined) {
-    const text = `WARNING: RUN has the host's user IDs, because node ${nameNode(node)} runs an earlier release`;
-    await report(build, { type: "notice", text });
+    const text = `RUN has the host's user IDs, because node ${nameNode(node)} runs an earlier release`;
+    await report(build, toWarning(text));
   }
   const lost = (message: string) =>
     new RetryableFailure(message, { with: "other-node", nodeId: node.id });

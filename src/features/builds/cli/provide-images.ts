@@ -1,10 +1,11 @@
 /** Gets the images of a project from the swarm, which builds those that it does not have. */
 
 import { relative } from "node:path";
-import { type Cli, warn } from "../../../cli/cli.ts";
+import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
-import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { say, withCode } from "../../../lib/advice.ts";
+import { errorAdvice, failure, ShoalError } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
@@ -87,7 +88,11 @@ class Provision {
       const isFound = imageId !== null && !isAlwaysBuilt(prepared);
       let image = this.#made.get(key) ?? (isFound ? { imageId, isNew: false } : null);
       if (image === null && (source.kind === "files" || this.#options.runsBuilds)) {
-        image = await naming(source, () => this.#make(prepared));
+        const sharing = sources.filter((_, other) => lookups[other]?.key === key);
+        const images = [...new Set(sharing.map((one) => one.source.name))];
+        this.#cli.listener?.build({ kind: "begin", images, isUpload: source.kind === "files" });
+        image = await naming(source, () => this.#make(prepared, images));
+        this.#cli.listener?.build({ kind: "end" });
         this.#made.set(key, image);
       }
       this.#images.set(source.name, {
@@ -112,7 +117,7 @@ class Provision {
     );
   }
 
-  async #make(first: PreparedSource) {
+  async #make(first: PreparedSource, images: readonly string[]) {
     const { directory: project } = this.#options;
     const { source } = first;
     const lostNodes: string[] = [];
@@ -120,12 +125,13 @@ class Provision {
     for (let attempt = 1; ; attempt++) {
       try {
         const job = this.#toJob(prepared, lostNodes);
-        return await sendJob(this.#cli, job, prepared.lists, this.#options);
+        return await sendJob(this.#cli, job, prepared.lists, this.#options, images);
       } catch (error) {
         if (!(error instanceof RetryableFailure) || attempt === attemptsMax) throw error;
         const { retry } = error;
         isWhole ||= retry.with === "whole-context";
-        if (retry.with !== "whole-context") warn(this.#cli, `${error.message}; trying again`);
+        if (retry.with !== "whole-context")
+          reportWarning(this.#cli, "build-warning", `${error.message}; trying again`, "");
         if (retry.with === "other-node") lostNodes.push(retry.nodeId);
         else {
           const reading = { project, known: new Map(), signal: this.#cli.signal };
@@ -229,6 +235,7 @@ async function naming<T>({ kind, name }: ImageSource, work: () => Promise<T>): P
     const code = error instanceof ShoalError ? error.code : "invalid";
     const action = kind === "build" ? "building" : "uploading the files of";
     const advice = error instanceof ChannelClosed ? "; run the command again" : "";
-    throw failure(code, `${action} ${name}: ${errorMessage(error)}${advice}`, error);
+    const message = say`${action} ${name}: ${errorAdvice(error)}${advice}`;
+    throw failure(code, withCode(message.code ?? "build-failed", message), error);
   }
 }

@@ -1,13 +1,16 @@
 /** Sends one job to a manager, uploads the files that the swarm asks for, and shows the output. */
+
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { systemClock } from "../../../io/host/system-clock.ts";
+import { withCode } from "../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { formatDiskSize } from "../../../model/disk-usage.ts";
 import { Channel, fromFailed, RetryableFailure } from "../channel.ts";
 import { batchLengthMax, messageBytesMax } from "../model/limits.ts";
 import type { BuildJob, ClientMessage } from "../model/messages.ts";
+import type { BuildEvent } from "../model/progress.ts";
 import type { ProvideOptions } from "../model/source.ts";
 import { type FileList, readChunks } from "./file-list.ts";
 
@@ -27,6 +30,8 @@ export async function sendJob(
   job: BuildJob,
   lists: Lists,
   { stack, isQuiet }: ProvideOptions,
+  /** The names of all sources that get the image. */
+  images: readonly string[],
 ): Promise<{ readonly imageId: string; readonly isNew: boolean }> {
   if (Buffer.byteLength(JSON.stringify(job)) > messageBytesMax) {
     const limit = formatDiskSize(messageBytesMax);
@@ -43,9 +48,11 @@ export async function sendJob(
       const message = await channel.receiveMessage();
       if (message.type === "done") return message;
       if (message.type === "failed") throw fromFailed(message);
-      if (message.type === "notice") warn(cli, message.text);
+      if (message.type === "output") cli.listener?.build(toEvent(message));
+      if (message.type === "notice") showNotice(cli, message, images);
       else if (message.type === "list") await sendList(channel, lists.get(message.context));
       else if (message.type === "send") await sendFiles(channel, lists, message.digests);
+      else if (cli.listener?.showsBuilds) continue;
       else if (isQuiet) heldOutput = `${heldOutput}${message.text}`.slice(-quietLengthMax);
       else cli.err.write(message.text);
     }
@@ -57,6 +64,30 @@ export async function sendJob(
     cli.signal.removeEventListener("abort", cancel);
     channel.destroy();
   }
+}
+
+function toEvent({ text, step, isCached }: Extract<ClientMessage, { type: "output" }>): BuildEvent {
+  if (step !== undefined) return { kind: "step", name: step };
+  return isCached ? { kind: "cached" } : { kind: "output", text };
+}
+
+function showNotice(
+  cli: Cli,
+  notice: Extract<ClientMessage, { type: "notice" }>,
+  images: readonly string[],
+): void {
+  const { text, isStatus, node, warning } = notice;
+  if (warning !== undefined && cli.listener !== undefined) {
+    cli.listener.warn(withCode("build-warning", warning), text);
+    return;
+  }
+  cli.listener?.build({
+    kind: isStatus ? "status" : "notice",
+    text: node ? `on node ${node}` : text,
+  });
+  if (cli.listener?.showsBuilds) return;
+  const isShared = node !== undefined && images.length > 1;
+  warn(cli, isShared ? `Building one image for ${images.join(", ")} on node ${node}` : text);
 }
 
 async function connect(cli: Cli, stack: string): Promise<Duplex> {

@@ -81,13 +81,32 @@ export interface Failed {
 
 /** The messages that the manager passes from the node to the client. The client replies with data. */
 export type BuilderMessage =
-  | { readonly type: "output"; readonly text: string }
-  /** It is shown even if the build is quiet. */
-  | { readonly type: "notice"; readonly text: string }
+  /** `step` is set if the text announces that step, and `isCached` if it says that one was cached. */
+  | {
+      readonly type: "output";
+      readonly text: string;
+      readonly step?: string;
+      readonly isCached?: true;
+    }
+  /** It is shown even if the build is quiet. An earlier release sends only its text. */
+  | {
+      readonly type: "notice";
+      readonly text: string;
+      /** Set if the text only says what the build is doing. */
+      readonly isStatus?: true;
+      /** The name of the node that builds, if the text announces it. */
+      readonly node?: string;
+      /** The text without its prefix, if it is a warning. */
+      readonly warning?: string;
+    }
   /** Each reply is a JSON array of entries, and an empty array ends the list. */
   | { readonly type: "list"; readonly context: string }
   /** The reply is the content of the files, without separators. */
   | { readonly type: "send"; readonly digests: readonly string[] };
+
+export function toWarning(warning: string): Extract<BuilderMessage, { type: "notice" }> {
+  return { type: "notice", text: `WARNING: ${warning}`, warning };
+}
 
 export type ClientMessage =
   | BuilderMessage

@@ -11,6 +11,7 @@ import type { DiskSpace } from "../../../model/disk-level.ts";
 import { projectLabel } from "../../../model/image.ts";
 import { type Channel, RetryableFailure } from "../channel.ts";
 import type { BaseImageReply, FileEntry, NodeReply, NodeRequest } from "../model/messages.ts";
+import { toWarning } from "../model/messages.ts";
 import { describeBuild, type SourceFiles } from "./build-request.ts";
 import { FileStore } from "./file-store.ts";
 import { type BaseImageContext, type ImageSupply, resolveBaseImage } from "./images.ts";
@@ -57,8 +58,8 @@ export async function runJob(
     const layers = images.layerDirectories({ ...stored, diffIds });
     const advice = job.definition.kind === "build" ? "add it to .dockerignore" : "mount less";
     for (const path of await findPrivateFiles(source.entries, job.privatePaths, layers)) {
-      const text = `WARNING: the image ${job.name} contains ${path} from the project; ${advice}`;
-      await channel.send({ type: "notice", text });
+      const text = `the image ${job.name} contains ${path} from the project; ${advice}`;
+      await channel.send(toWarning(text));
     }
     result = { type: "built", imageId: image.id, contentKey: image.contentKey };
   };
@@ -188,18 +189,19 @@ class ReceivedSource implements SourceFiles {
 
 function toMessage(line: BuildLine): NodeReply | null {
   if ("outputStep" in line) {
-    const { text, isWarning } = line;
-    return isWarning ? { type: "notice", text: text.trimEnd() } : { type: "output", text };
+    const { text, warning } = line;
+    return warning === undefined ? { type: "output", text } : toWarning(warning);
   }
   if ("text" in line) {
     const warning = /^(?: ---> )?\[warning\]:? (.*)/i.exec(line.text)?.[1];
-    return warning === undefined ? null : { type: "notice", text: `WARNING: ${warning}` };
+    return warning === undefined ? null : toWarning(warning);
   }
   if (!("state" in line) || line.name.startsWith("[internal]")) return null;
   const { step, name, state, error } = line;
-  if (step.startsWith("queue-")) return state === "running" ? { type: "notice", text: name } : null;
-  if (state === "running") return { type: "output", text: `=> ${name}\n` };
-  if (state === "cached") return { type: "output", text: "   cached\n" };
+  if (step.startsWith("queue-"))
+    return state === "running" ? { type: "notice", text: name, isStatus: true } : null;
+  if (state === "running") return { type: "output", text: `=> ${name}\n`, step: name };
+  if (state === "cached") return { type: "output", text: "   cached\n", isCached: true };
   const isCacheSource = state === "failed" && name.startsWith("importing cache");
   return isCacheSource ? { type: "output", text: `   skipped: ${error}\n` } : null;
 }

@@ -41,6 +41,7 @@ export async function receiveSource(
   const count = entries.filter(([, kind]) => kind === "file" || kind === "executable").length;
   await channel.send({
     type: "notice",
+    isStatus: true,
     text: `Uploading ${missing.length} of ${count} files for ${job.name} (${formatDiskSize(missingBytes)} of ${formatDiskSize(totalBytes)})`,
   });
   let rest: Buffer = Buffer.alloc(0);

@@ -1,9 +1,8 @@
 /** Plans and deploys a stack from the command line, with the Docker CLI's output. */
 
-import { type Cli, printLine, warn } from "../../../cli/cli.ts";
+import { type Cli, printLine, reportWarning } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import type { LossConfirmation } from "../../../cli/losses.ts";
-import { escapeLine } from "../../../cli/output/escape.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
 import { failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
@@ -23,6 +22,7 @@ import type { ReviewJson } from "../model/loss.ts";
 import type { OriginJson } from "../model/origin.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 import { withDependencyHashes } from "../project/pins.ts";
+import type { Report } from "./report/events.ts";
 import { isUnknownRoute, requestReview, sendReviewed } from "./review.ts";
 import { checkStackName } from "./stack-name.ts";
 import { warnAboutStepRegistries } from "./step-images.ts";
@@ -104,6 +104,7 @@ export async function deployStack(
   stack: DesiredStack,
   options: StackOptions & RevisionOptions,
   confirmation: LossConfirmation,
+  report: Report,
 ): Promise<DeploymentJson | null> {
   const { ifUnchanged, message, defaultMessage, file, isAtomic, wantsBackup } = options;
   const { deployment, state, body } = await prepare(cli, stack, options);
@@ -111,18 +112,23 @@ export async function deployStack(
   // A manager of an earlier release refuses these fields.
   const atomic = isAtomic && { Atomic: true, Backup: wantsBackup };
   const send = (fields: object) =>
-    sendReviewed(cli, confirmation, {
-      path: stackPath(stack.name, "deploy"),
-      reviewedFields: { Origin: options.origin },
-      body: {
-        ...body,
-        IfUnchanged: ifUnchanged,
-        Message: message,
-        File: file,
-        ...atomic,
-        ...fields,
+    sendReviewed(
+      cli,
+      confirmation,
+      {
+        path: stackPath(stack.name, "deploy"),
+        reviewedFields: { Origin: options.origin },
+        body: {
+          ...body,
+          IfUnchanged: ifUnchanged,
+          Message: message,
+          File: file,
+          ...atomic,
+          ...fields,
+        },
       },
-    });
+      report,
+    );
   let result: DeploymentJson;
   try {
     result = await send(defaultMessage ? { DefaultMessage: defaultMessage } : {}).catch(
@@ -141,11 +147,12 @@ export async function deployStack(
     if (!isUnknownRoute(error)) throw error;
     if (usesRevisions) throw unsupportedError("--if-unchanged and --message");
     // An earlier release, or dockerd, receives the objects one by one.
-    for (const warning of stack.warnings) warn(cli, warning);
+    for (const warning of stack.warnings) reportWarning(cli, "file-warning", warning, "");
     await deployment.execute(state);
+    report({ kind: "written", result: { Revision: null, RollbackTo: null, Steps: [] } });
     return null;
   }
-  printDeployment(cli, result);
+  report({ kind: "written", result });
   confirmation.warn(result.Warnings);
   if (result.ExpiresAt !== undefined) {
     printLine(cli, `Stack ${stack.name} ${describeExpiry(result.ExpiresAt)}`);
@@ -176,23 +183,6 @@ export async function beginPeriod(
     });
 }
 
-export function printDeployment(cli: Cli, { Steps }: DeploymentJson): void {
-  for (const { Kind, Name, ID, Action, RunsAgain, RepeatsSteps, IsDeferred, Successors } of Steps) {
-    if (Successors)
-      printLine(cli, `Service ${Name} is removed before ${Successors.join(" and ")} gets its data`);
-    else if (IsDeferred)
-      printLine(cli, `Service ${Name} is removed once the deployment has succeeded`);
-    else if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
-    else if (Action === "remove") printLine(cli, `Removing ${Kind} ${Name}`);
-    else if (Kind !== "service") {
-      if (Action === "update") printLine(cli, `Updating ${Kind} ${Name}`);
-    } else if (Action === "update") printLine(cli, `Updating service ${Name} (id: ${ID})`);
-    else if (RepeatsSteps)
-      printLine(cli, `Service ${Name} is unchanged, and runs its release steps`);
-    else printLine(cli, `Service ${Name} is unchanged${RunsAgain ? ", and runs again" : ""}`);
-  }
-}
-
 /** Resolves the images, and builds the request for the manager. */
 async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
   // Credentials are read first, so that a broken credential helper fails before the first change.
@@ -209,7 +199,7 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
     getStatus: (error) => (error instanceof DaemonError ? error.status : null),
     createError: (message, cause) => failure("invalid", message, cause),
     progress: (message) => printLine(cli, message),
-    warn: (message) => warn(cli, escapeLine(message)),
+    warn: (message) => reportWarning(cli, "plan-warning", message, ""),
   };
   const deployment = new Deployment(client, stack, options);
   const { state, steps } = await deployment.prepare();

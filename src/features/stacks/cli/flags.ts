@@ -1,6 +1,6 @@
 /** The flags that several `shoal stack` commands share. */
 
-import { type Cli, warn } from "../../../cli/cli.ts";
+import type { Cli } from "../../../cli/cli.ts";
 import { quietFlag } from "../../../cli/common-flags.ts";
 import type { FlagSpec, Flags } from "../../../cli/flag.ts";
 import { nsPerMs } from "../../../lib/clock.ts";
@@ -8,6 +8,7 @@ import { failure } from "../../../lib/errors.ts";
 import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { resolveModes } from "../files/deploy/deploy-plan.ts";
 import type { StackOptions } from "./deploy.ts";
+import type { Report, WaitEnd } from "./report/events.ts";
 import { requireWorkingRoutes } from "./rollback-report.ts";
 import { type WaitGoal, waitForServices } from "./wait.ts";
 import { waitForDeployment } from "./wait-deployment.ts";
@@ -82,6 +83,12 @@ export const planFormatFlag: FlagSpec = {
   help: "Format the plan as 'json'",
 };
 
+export const formatFlag: FlagSpec = {
+  name: "format",
+  kind: "string",
+  help: "Print the result as one 'json' document, and the progress to stderr",
+};
+
 export const waitFlags: readonly FlagSpec[] = [
   {
     name: "detach",
@@ -134,43 +141,40 @@ export function parseStackOptions(flags: Flags): StackOptions {
   };
 }
 
-export function parsePlanFormat(flags: Flags): "json" | "text" {
+export function parseFormat(flags: Flags): "json" | "text" {
   const format = flags.text("format") ?? "text";
   if (format === "json" || format === "text") return format;
   throw failure("invalid", `invalid format ${JSON.stringify(format)}: expected json or text`);
 }
 
+export function isWaiting(flags: Flags, waitsByDefault = false): boolean {
+  if (flags.isEnabled("wait") || flags.has("timeout")) return true;
+  return flags.has("detach") ? !flags.isEnabled("detach") : waitsByDefault && !flags.has("wait");
+}
+
 /** Returns a function that waits for the stack, or null unless the flags request it. */
 export function parseWaitFlags(
   flags: Flags,
+  report: Report,
   waitsByDefault = false,
 ): ((cli: Cli, stack: string, goal: WaitGoal) => Promise<void>) | null {
-  const timeoutNs = flags.durationNs("timeout");
-  const shouldWait = flags.isEnabled("wait") || timeoutNs !== null;
-  if (shouldWait && flags.isEnabled("detach")) {
+  if (!isWaiting(flags, waitsByDefault)) return null;
+  if (flags.isEnabled("detach")) {
     throw failure("invalid", "--detach cannot be combined with --wait or --timeout");
   }
-  const isDetached = flags.has("detach")
-    ? flags.isEnabled("detach")
-    : !waitsByDefault || flags.has("wait");
-  if (!shouldWait && isDetached) return null;
+  const timeoutNs = flags.durationNs("timeout");
   const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
   return async (cli, stack, goal) => {
-    const report = new WaitReport(cli, flags.isEnabled("quiet"));
-    const wait = { cli, stack, timeoutMs, deadline: cli.now() + timeoutMs, report };
+    const progress = new WaitReport(cli, report, flags.isEnabled("quiet"));
+    const wait = { cli, stack, timeoutMs, deadline: cli.now() + timeoutMs, report: progress };
+    let end: WaitEnd;
     try {
       const { follows } = goal;
-      const end = await (follows
-        ? waitForDeployment(wait, follows, goal)
-        : waitForServices(wait, goal));
+      end = await (follows ? waitForDeployment(wait, follows, goal) : waitForServices(wait, goal));
       if (goal.kind === "rollback") await requireWorkingRoutes(cli, stack, goal.revision);
-      report.say("end", `Stack ${stack} ${end}`);
     } finally {
-      if (cli.signal.aborted && goal.kind === "deploy") {
-        const advice = `see "shoal stack history ${stack}", or, if the stack ran before, undo it with "shoal stack abort ${stack}"`;
-        warn(cli, `The deployment continues; ${advice}`);
-      }
-      await report.close();
+      await progress.close();
     }
+    report({ kind: "end", end });
   };
 }

@@ -1,7 +1,7 @@
 /** Gets what `shoal stack deploy` and `plan` work on, from stack files or from a Compose project. */
 
 import { dirname, resolve } from "node:path";
-import { type Cli, warn } from "../../../cli/cli.ts";
+import type { Cli } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import type { Flags } from "../../../cli/flag.ts";
 import type { LossConfirmation } from "../../../cli/losses.ts";
@@ -46,6 +46,7 @@ export async function readInput(
   argument: string | null,
   flags: Flags,
   confirmation: LossConfirmation | null,
+  onName?: (stack: string) => void,
 ): Promise<CommandInput> {
   const flagOptions = parseStackOptions(flags);
   if (!isProjectMode(flags)) {
@@ -56,6 +57,7 @@ export async function readInput(
     return { ...input, options, project: null, warnings };
   }
   const project = await loadProject(cli, argument, flags);
+  onName?.(project.stack.name);
   const { directory, locate, restartsWith } = project;
   const options = { ...flagOptions, origin: await describeProject(project) };
   const toName = (key: string | null) =>
@@ -88,7 +90,6 @@ export async function readInput(
     });
   };
   const { stack, builds } = await prepare().catch((error: unknown) => {
-    if (cli.signal.aborted && confirmation !== null) warn(cli, "Interrupted; nothing was deployed");
     throw locate(error);
   });
   const needed = builds.flatMap(({ Service, Status }) => (Status === "needed" ? Service : []));

@@ -1,7 +1,6 @@
 /** Explains a deployment that had to wait for tasks that ignored their stop signal. */
-import { type Cli, warn } from "../../../cli/cli.ts";
+import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
-import { escapeLine } from "../../../cli/output/escape.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 import { stackLabel } from "../files/stack.ts";
 
@@ -19,7 +18,8 @@ export async function warnAboutKilledTasks(cli: Cli, stack: string, since: strin
   const tasks = await list<TaskJson>("/tasks", { "desired-state": { shutdown: true } });
   if (!tasks.some((task) => wasKilled(task, since))) return;
   const services = await list<ServiceJson>("/services", {});
-  for (const line of describeKilledTasks(services, tasks, since)) warn(cli, escapeLine(line));
+  for (const line of describeKilledTasks(services, tasks, since))
+    reportWarning(cli, "task-killed", line, "");
 }
 
 export function describeKilledTasks(

@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
-import { type Cli, warn } from "../../../cli/cli.ts";
+import { type Cli, reportWarning, warn } from "../../../cli/cli.ts";
 import type { Flags } from "../../../cli/flag.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { readUserFile } from "../../../cli/user-file.ts";
@@ -104,7 +104,7 @@ export async function loadProject(
   };
   const project = problems.all.length === 0 ? problems.collect(translate) : undefined;
   // An unset variable often explains a problem.
-  for (const warning of warnings) warn(cli, `WARNING: ${escapeLine(warning)}`);
+  for (const warning of warnings) reportWarning(cli, "file-warning", warning);
   if (project === undefined || problems.all.length > 0) {
     problems.collect(() => {
       for (const problem of project ? findSpecProblems(project.stack, problems.all) : [])

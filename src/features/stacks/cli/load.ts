@@ -1,7 +1,7 @@
 /** Reads stack files, and reports their problems with the file and the line. */
 import { basename, dirname, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
-import { type Cli, warn } from "../../../cli/cli.ts";
+import { type Cli, reportWarning, warn } from "../../../cli/cli.ts";
 import { readEnvFile } from "../../../cli/env-file.ts";
 import type { Flags } from "../../../cli/flag.ts";
 import { readUserFile } from "../../../cli/user-file.ts";
@@ -52,11 +52,12 @@ export async function loadStack(
   const [envFiles, profiles] = [flags.list("env-file"), flags.list("profile")];
   const hasComposeFlags = envFiles.length > 0 || profiles.length > 0;
   const { report } = problems;
+  const warnAboutFile = (text: string) => reportWarning(cli, "file-warning", text, "");
   const toAbsolute = (path: string) => sources.resolve(dirname(resolve(first)), path);
   const read = (): LoadedStack & { readonly name: string | null } => {
     const documents = files.map(({ document }) => document);
     if (hasComposeFlags || documents.some(usesComposeFeatures)) {
-      const environment = readEnvFiles(envFiles, cli.env, sources, (text) => warn(cli, text));
+      const environment = readEnvFiles(envFiles, cli.env, sources, warnAboutFile);
       return readProject(files, { name: argument, environment, profiles, files: sources, report });
     }
     const readVariables = (path: string) => readEnvFile(toAbsolute(path));
@@ -96,9 +97,12 @@ export async function loadStack(
     );
     // The omission of an invalid value can cause false warnings.
     if (problems.all.length > 0) return stack;
-    for (const warning of warnings) warn(cli, warning);
-    if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
-    if (ignored.length > 0) suggestProject(cli, first);
+    for (const warning of warnings) warnAboutFile(warning);
+    if (ignored.length > 0) {
+      warnAboutFile(`Ignoring unsupported options: ${ignored.join(", ")}`);
+      warn(cli, "");
+      suggestProject(cli, first);
+    }
     return stack;
   };
   const stack = problems.all.length === 0 ? problems.collect(convert) : undefined;

@@ -6,6 +6,7 @@ import type { LossConfirmation } from "../../../cli/losses.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import type { ReviewJson } from "../model/loss.ts";
 import type { DeploymentJson } from "../model/stack-plan.ts";
+import type { Report } from "./report/events.ts";
 
 /** How often a change is reviewed if others keep adding losses to it. */
 const reviewsMax = 3;
@@ -38,6 +39,7 @@ export async function sendReviewed(
   cli: Cli,
   confirmation: LossConfirmation,
   request: ChangeRequest,
+  report: Report,
 ): Promise<DeploymentJson> {
   const { path, query = {}, reviewedFields } = request;
   for (let count = 1; ; count += 1) {
@@ -47,11 +49,14 @@ export async function sendReviewed(
       ...reviewedFields,
       AcceptedLosses: review.Losses.map(({ ID }) => ID),
     };
+    cli.signal.throwIfAborted();
+    report({ kind: "phase", name: "write" });
     try {
       const body = { ...request.body, ...added };
       return await cli.engine().unversionedJson<DeploymentJson>("POST", path, { query, body });
     } catch (error) {
       if (count === reviewsMax || classifyApiError(error) !== "unaccepted-loss") throw error;
+      report({ kind: "phase", name: "check" });
     }
   }
 }

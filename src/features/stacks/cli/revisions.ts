@@ -19,15 +19,17 @@ import type {
   RevisionJson,
   StackFileJson,
 } from "../model/stack-plan.ts";
-import { printDeployment, stackPath } from "./deploy.ts";
+import { stackPath } from "./deploy.ts";
 import {
+  formatFlag,
+  isWaiting,
   messageFlag,
-  parsePlanFormat,
+  parseFormat,
   parseWaitFlags,
-  planFormatFlag,
   showValuesFlag,
   waitFlags,
 } from "./flags.ts";
+import { runReported } from "./report/run.ts";
 import { sendReviewed } from "./review.ts";
 import { describeChangedVariables, fetchVariables } from "./rollback-report.ts";
 
@@ -60,40 +62,30 @@ export const stackRollback: CommandSpec = {
   arguments: [1, 1],
   flags: [
     { name: "dry-run", kind: "bool", help: "Show the plan of the rollback, and change nothing" },
-    planFormatFlag,
+    formatFlag,
     ...lossFlags,
     messageFlag,
     showValuesFlag,
     { name: "to", kind: "string", help: "Revision to restore (default: the last that succeeded)" },
     ...waitFlags,
   ],
-  run: async ({ cli, args, flags }) => {
-    const name = args[0] ?? "";
-    const query = { to: parseRevisionFlag(flags) };
-    const wait = parseWaitFlags(flags);
-    const engine = cli.engine();
-    if (flags.isEnabled("dry-run")) {
-      const conflict = [...lossFlags, messageFlag, ...waitFlags].find((flag) =>
-        flags.has(flag.name),
-      );
-      if (conflict !== undefined) {
-        throw failure("invalid", `--dry-run cannot be combined with --${conflict.name}`);
-      }
-      const format = parsePlanFormat(flags);
-      const plan = await engine.unversionedJson<PlanJson>(
-        "POST",
-        stackPath(name, "rollback/plan"),
-        { query: { ...query, values: flags.isEnabled("show-values") ? "1" : null } },
-      );
-      if (format === "json") printLines(cli, JSON.stringify(plan));
-      else printRollbackPlan(cli, plan);
-      return planExitCode(plan);
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const isJson = parseFormat(flags) === "json";
+    if (!flags.isEnabled("dry-run")) return await restore(cli, name, "rollback", flags, isJson);
+    const conflict = [...lossFlags, messageFlag, ...waitFlags].find((flag) => flags.has(flag.name));
+    if (conflict !== undefined) {
+      throw failure("invalid", `--dry-run cannot be combined with --${conflict.name}`);
     }
-    const unused = [planFormatFlag, showValuesFlag].find((flag) => flags.has(flag.name));
-    if (unused !== undefined) throw failure("invalid", `--${unused.name} requires --dry-run`);
-    const result = await restore(cli, name, "rollback", flags, query);
-    await waitForRollback(cli, name, wait, result);
-    return 0;
+    const query = {
+      to: parseRevisionFlag(flags),
+      values: flags.isEnabled("show-values") ? "1" : null,
+    };
+    const plan = await cli
+      .engine()
+      .unversionedJson<PlanJson>("POST", stackPath(name, "rollback/plan"), { query });
+    if (isJson) printLines(cli, JSON.stringify(plan));
+    else printRollbackPlan(cli, plan);
+    return planExitCode(plan);
   },
 };
 
@@ -103,12 +95,7 @@ export const stackAbort: CommandSpec = {
   summary: "Undo an unfinished deployment in all services of a stack",
   arguments: [1, 1],
   flags: [...lossFlags, messageFlag, ...waitFlags],
-  run: async ({ cli, args: [name = ""], flags }) => {
-    const wait = parseWaitFlags(flags);
-    const result = await restore(cli, name, "abort", flags);
-    await waitForRollback(cli, name, wait, result);
-    return 0;
-  },
+  run: ({ cli, args: [name = ""], flags }) => restore(cli, name, "abort", flags, false),
 };
 
 export const stackPromote: CommandSpec = {
@@ -117,35 +104,56 @@ export const stackPromote: CommandSpec = {
   summary: "Accept the canaries of all services of a stack",
   arguments: [1, 1],
   flags: waitFlags,
-  run: async ({ cli, args: [name = ""], flags }) => {
-    const wait = parseWaitFlags(flags);
-    const path = stackPath(name, "promote");
-    const { Services, Revision: follows = null } = await cli
-      .engine()
-      .unversionedJson<PromotionJson>("POST", path);
-    for (const service of Services) printLine(cli, `Promoting service ${service}`);
-    await wait?.(cli, name, { kind: "promote", promoted: Services, follows });
-    return 0;
+  run: ({ cli, args: [stack = ""], flags }) => {
+    const options = { stack, flags, isJson: false, waits: isWaiting(flags) };
+    return runReported(cli, { ...options, operation: "promote" }, async (cli, report) => {
+      const wait = parseWaitFlags(flags, report);
+      const path = stackPath(stack, "promote");
+      report({ kind: "phase", name: "write" });
+      const { Services, Revision = null } = await cli
+        .engine()
+        .unversionedJson<PromotionJson>("POST", path);
+      report({ kind: "written", result: { Revision, RollbackTo: null, Steps: [] } });
+      for (const service of Services) printLine(cli, `Promoting service ${service}`);
+      await wait?.(cli, stack, { kind: "promote", promoted: Services, follows: Revision });
+    });
   },
 };
 
-async function restore(
+function restore(
   cli: Cli,
-  name: string,
+  stack: string,
   operation: "rollback" | "abort",
   flags: Flags,
-  query: Readonly<Record<string, string | null>> = {},
-): Promise<DeploymentJson> {
-  const confirmation = new LossConfirmation(cli, flags);
-  const [path, body] = [stackPath(name, operation), { Message: flags.text("message") }];
-  const before = await fetchVariables(cli, name);
-  const result = await sendReviewed(cli, confirmation, { path, query, body });
-  confirmation.warn(result.Warnings);
-  printRollback(cli, name, result);
-  for (const line of describeChangedVariables(before, await fetchVariables(cli, name))) {
-    printLine(cli, escapeLine(line));
-  }
-  return result;
+  isJson: boolean,
+): Promise<number> {
+  const options = { operation, stack, flags, isJson, waits: isWaiting(flags) };
+  return runReported(cli, options, async (cli, report) => {
+    const query = { to: parseRevisionFlag(flags) };
+    const wait = parseWaitFlags(flags, report);
+    if (flags.has("show-values")) throw failure("invalid", "--show-values requires --dry-run");
+    const confirmation = new LossConfirmation(cli, flags);
+    const [path, body] = [stackPath(stack, operation), { Message: flags.text("message") }];
+    const before = await fetchVariables(cli, stack);
+    const result = await sendReviewed(cli, confirmation, { path, query, body }, report);
+    const { Revision: revision, Steps, IsRecorded } = result;
+    confirmation.warn(result.Warnings);
+    report({
+      kind: "written",
+      result: { ...result, Steps: Steps.filter(({ Action }) => Action !== "none") },
+    });
+    printRollback(cli, stack, result);
+    for (const line of describeChangedVariables(before, await fetchVariables(cli, stack))) {
+      printLine(cli, escapeLine(line));
+    }
+    const names = Steps.flatMap(({ Kind, Name }) => (Kind === "service" ? Name : []));
+    await wait?.(cli, stack, {
+      kind: "rollback",
+      revision,
+      names,
+      follows: IsRecorded ? revision : null,
+    });
+  });
 }
 
 function printRollbackPlan(cli: Cli, plan: PlanJson): void {
@@ -156,8 +164,7 @@ function printRollbackPlan(cli: Cli, plan: PlanJson): void {
 }
 
 function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
-  const { Steps, Revision, RollbackTo } = result;
-  printDeployment(cli, { ...result, Steps: Steps.filter(({ Action }) => Action !== "none") });
+  const { Revision, RollbackTo } = result;
   const target = RollbackTo === null ? "the earlier services" : `revision ${RollbackTo}`;
   printLine(cli, `Revision ${Revision} of stack ${name} restores ${target}`);
   printLine(cli, dataNotice);
@@ -169,22 +176,6 @@ function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
     );
   }
   for (const line of describeSnapshots(Snapshots)) printLine(cli, line);
-}
-
-async function waitForRollback(
-  cli: Cli,
-  name: string,
-  wait: ReturnType<typeof parseWaitFlags>,
-  { Revision: revision, Steps, IsRecorded }: DeploymentJson,
-): Promise<void> {
-  if (wait === null) return;
-  const names = Steps.flatMap(({ Kind, Name }) => (Kind === "service" ? Name : []));
-  await wait(cli, name, {
-    kind: "rollback",
-    revision,
-    names,
-    follows: IsRecorded ? revision : null,
-  });
 }
 
 export const stackExport: CommandSpec = {

@@ -1,9 +1,10 @@
 /** Reports what the rollback or the abort of a stack has changed, and whether its sites work. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cli, warn } from "../../../cli/cli.ts";
+import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
+import { command, named, say, withCode } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { isRouted } from "../../../model/http-routes.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
@@ -76,9 +77,10 @@ export async function requireWorkingRoutes(
     });
   }
   for (const route of failing.filter(({ Errors }) => Errors < errorsMin)) {
-    warn(
+    reportWarning(
       cli,
-      escapeLine(`WARNING: ${route.Route}: ${countErrors(route)}, which is too few to judge`),
+      "route-errors",
+      `${route.Route}: ${countErrors(route)}, which is too few to judge`,
     );
   }
   const degraded = failing.filter(({ Errors }) => Errors >= errorsMin);
@@ -86,10 +88,8 @@ export async function requireWorkingRoutes(
   if (worst === undefined) return;
   const states = degraded.map((route) => `${route.Route} is degraded: ${countErrors(route)}`);
   const advice = await advise(cli, stack, worst);
-  throw failure(
-    "failed-precondition",
-    escapeLine(`stack ${stack} runs revision ${revision}, but ${states.join("; ")}. ${advice}`),
-  );
+  const message = say`stack ${named("stack", stack)} runs revision ${String(revision)}, but ${escapeLine(states.join("; "))}. ${advice}`;
+  throw failure("failed-precondition", withCode("route-errors", message));
 }
 
 function isFailing({ Requests, Errors }: Pick<Responses, "Requests" | "Errors">): boolean {
@@ -101,7 +101,7 @@ function countErrors({ Requests, Errors }: Responses): string {
 }
 
 async function advise(cli: Cli, stack: string, { Service, RollForwardTo }: Responses) {
-  const look = `See "shoal service logs --tail 50 ${Service}"`;
+  const look = say`See ${command("service logs", Service, { flags: ["--tail", "50"] })}`;
   if (RollForwardTo === null) return look;
   const history = await fetchHistory(cli, stack).catch(() => []);
   const { Outcome = "deployed" } = history.find(({ Revision }) => Revision === RollForwardTo) ?? {};
@@ -109,7 +109,8 @@ async function advise(cli: Cli, stack: string, { Service, RollForwardTo }: Respo
     Outcome === "deployed"
       ? ""
       : `; the outcome of that revision is "${Outcome}", and a rollback runs none of its jobs and release steps`;
-  return `${look}. If the rollback has caused the errors, roll forward with "shoal stack rollback --to ${RollForwardTo} ${stack}"${caveat}`;
+  const forward = command("stack rollback", stack, { flags: ["--to", String(RollForwardTo)] });
+  return say`${look}. If the rollback has caused the errors, roll forward with ${forward}${caveat}`;
 }
 
 /** Returns null if the leader did not answer. One of an earlier release counts no responses. */
@@ -132,7 +133,11 @@ async function fetchResponses(
 async function warnAboutUnknownRoutes(cli: Cli, stack: string): Promise<void> {
   const services = await fetchServices(cli, stack);
   if (services?.some(({ Spec }) => isRouted(Spec.Labels ?? {})) === false) return;
-  warn(cli, `WARNING: the routes of stack ${stack} could not be checked; see "shoal http ls"`);
+  reportWarning(
+    cli,
+    "route-problem",
+    say`the routes of stack ${stack} could not be checked; see ${command("http ls")}`,
+  );
 }
 
 /** Returns null after an error, because a report must neither prevent nor fail a rollback. */

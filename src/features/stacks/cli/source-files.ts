@@ -1,7 +1,7 @@
 /** Reads the YAML files of a stack, and adds the file and the line to their problems. */
 import { existsSync } from "node:fs";
 import { isAbsolute, relative, resolve } from "node:path";
-import { type Cli, warn } from "../../../cli/cli.ts";
+import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { readUserFile } from "../../../cli/user-file.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
@@ -77,7 +77,9 @@ export class SourceFiles implements ComposeFileSystem {
     const name = formatPath(path);
     const text = decodeYaml(bytes ?? readUserFile(name), name);
     try {
-      const document = readYaml(text, (message) => warn(this.#cli, message));
+      const document = readYaml(text, (message) =>
+        reportWarning(this.#cli, "file-warning", message, ""),
+      );
       this.#parsed.set(path, { text, document });
       return document;
     } catch (error) {
@@ -101,7 +103,10 @@ export class SourceFiles implements ComposeFileSystem {
     const { file, line } = found;
     const key = error.message.includes(found.key) ? "" : `${found.key}: `;
     const message = `${formatPath(files[file]?.[0] ?? "")}:${line}: ${key}${error.message}`;
-    return { position: [file, line], error: failure(error.code, message) };
+    return {
+      position: [file, line],
+      error: failure(error.code, { ...error.advice, text: message }),
+    };
   }
 
   /** Returns the text of the only file, unless its meaning depends on where it is deployed from. */

@@ -1,9 +1,10 @@
 /** The `shoal stack` commands that plan, deploy and remove a stack. */
 
-import { printLine, printLines, warn } from "../../../cli/cli.ts";
+import { type Cli, printLine, printLines, reportWarning } from "../../../cli/cli.ts";
 import { DaemonError, filterQuery } from "../../../cli/client.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
+import type { Flags } from "../../../cli/flag.ts";
 import { LossConfirmation, lossFlags } from "../../../cli/losses.ts";
 import { formatPlan, planExitCode } from "../../../cli/output/plan.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -12,9 +13,11 @@ import { stackLabel } from "../files/stack.ts";
 import { hideValues } from "../model/hidden-values.ts";
 import { deployStack, planStack } from "./deploy.ts";
 import {
+  formatFlag,
   isProjectMode,
+  isWaiting,
   messageFlag,
-  parsePlanFormat,
+  parseFormat,
   parseWaitFlags,
   planFormatFlag,
   showValuesFlag,
@@ -25,6 +28,8 @@ import { describeCommit } from "./git-commit.ts";
 import { readInput } from "./input.ts";
 import { warnAboutKilledTasks } from "./killed-tasks.ts";
 import { describeBuild, formatNotes } from "./project-output.ts";
+import type { Report } from "./report/events.ts";
+import { runReported } from "./report/run.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { describeRoutes } from "./routes.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
@@ -48,6 +53,7 @@ const deploy: CommandSpec = {
       help: "Back up the stack's volumes before the release steps run (implies --atomic)",
     },
     ...stackFileFlags,
+    formatFlag,
     {
       name: "if-unchanged",
       kind: "string",
@@ -62,64 +68,80 @@ const deploy: CommandSpec = {
         : { ...flag, ...(value && { default: value }) },
     ),
   ],
-  run: async ({ cli, args, flags }) => {
-    const isProject = isProjectMode(flags);
-    const wait = parseWaitFlags(flags, isProject);
-    const [ifUnchanged, message] = [flags.text("if-unchanged"), flags.text("message")];
-    if (ifUnchanged === "") {
-      throw failure("invalid", "--if-unchanged needs the token that `shoal stack plan` prints");
-    }
-    const wantsBackup = flags.isEnabled("backup");
-    if (wantsBackup && flags.has("atomic") && !flags.isEnabled("atomic")) {
-      throw failure("invalid", "--backup cannot be combined with --atomic=false");
-    }
-    const confirmation = new LossConfirmation(cli, flags);
-    const { stack, file, locate, options, project } = await readInput(
-      cli,
-      args[0] ?? null,
-      flags,
-      confirmation,
-    );
-    const revisionOptions = {
-      ifUnchanged,
-      message,
-      file,
-      defaultMessage: project && message === null ? await describeCommit(project.directory) : null,
-      isAtomic: wantsBackup || (flags.has("atomic") ? flags.isEnabled("atomic") : isProject),
-      wantsBackup,
-    };
-    const request = { ...options, ...revisionOptions };
-    const result = await deployStack(cli, stack, request, confirmation).catch((error) => {
-      throw locate(error);
-    });
-    const changed = (result?.Steps ?? []).filter(({ Action }) => Action !== "none");
-    const notes = (project?.notes ?? []).filter(({ Service }) =>
-      changed.some(({ Name }) => Service === null || Name === Service),
-    );
-    if (!flags.isEnabled("quiet")) cli.out.write(formatNotes(notes));
-    const readRoutes = () => describeRoutes(cli, stack, result?.Warnings ?? []);
-    const early = await readRoutes();
-    for (const warning of early.warnings) warn(cli, warning);
-    const revision = result?.IsAtomic ? result.Revision : null;
-    const since = result?.StartedAt;
-    const follows = result?.IsRecorded ? result.Revision : revision;
-    await wait?.(cli, stack.name, {
-      kind: "deploy",
-      follows,
-      since,
-      isUnchanged: changed.length === 0,
-    });
-    if (revision && wait === null) {
-      const command = `shoal stack history ${stack.name}`;
-      printLine(cli, `The managers deploy revision ${revision}; "${command}" shows its outcome`);
-    }
-    if (wait !== null && since !== undefined) await warnAboutKilledTasks(cli, stack.name, since);
-    const { urls, warnings } = wait === null ? early : await readRoutes();
-    for (const warning of warnings) if (!early.warnings.includes(warning)) warn(cli, warning);
-    for (const url of urls) printLine(cli, url);
-    return 0;
+  run: ({ cli, args: [stack = null], flags }) => {
+    const isJson = parseFormat(flags) === "json";
+    const waits = isWaiting(flags, !flags.has("compose-file"));
+    const options = { operation: "deploy", stack, flags, isJson, waits } as const;
+    return runReported(cli, options, (cli, report) => runDeployment(cli, stack, flags, report));
   },
 };
+
+async function runDeployment(
+  cli: Cli,
+  argument: string | null,
+  flags: Flags,
+  report: Report,
+): Promise<void> {
+  const isProject = isProjectMode(flags);
+  const wait = parseWaitFlags(flags, report, isProject);
+  const [ifUnchanged, message] = [flags.text("if-unchanged"), flags.text("message")];
+  if (ifUnchanged === "") {
+    throw failure("invalid", "--if-unchanged needs the token that `shoal stack plan` prints");
+  }
+  const wantsBackup = flags.isEnabled("backup");
+  if (wantsBackup && flags.has("atomic") && !flags.isEnabled("atomic")) {
+    throw failure("invalid", "--backup cannot be combined with --atomic=false");
+  }
+  const confirmation = new LossConfirmation(cli, flags);
+  const onName = (name: string) => report({ kind: "stack", name });
+  const { stack, file, locate, options, project } = await readInput(
+    cli,
+    argument,
+    flags,
+    confirmation,
+    onName,
+  );
+  onName(stack.name);
+  const revisionOptions = {
+    ifUnchanged,
+    message,
+    file,
+    defaultMessage: project && message === null ? await describeCommit(project.directory) : null,
+    isAtomic: wantsBackup || (flags.has("atomic") ? flags.isEnabled("atomic") : isProject),
+    wantsBackup,
+  };
+  const request = { ...options, ...revisionOptions };
+  const result = await deployStack(cli, stack, request, confirmation, report).catch((error) => {
+    throw locate(error);
+  });
+  const changed = (result?.Steps ?? []).filter(({ Action }) => Action !== "none");
+  const notes = (project?.notes ?? []).filter(({ Service }) =>
+    changed.some(({ Name }) => Service === null || Name === Service),
+  );
+  if (!flags.isEnabled("quiet")) cli.out.write(formatNotes(notes));
+  const readRoutes = () => describeRoutes(cli, stack, result?.Warnings ?? []);
+  const early = await readRoutes();
+  for (const warning of early.warnings) reportWarning(cli, "route-problem", warning);
+  const revision = result?.IsAtomic ? result.Revision : null;
+  const since = result?.StartedAt;
+  const follows = result?.IsRecorded ? result.Revision : revision;
+  await wait?.(cli, stack.name, {
+    kind: "deploy",
+    follows,
+    since,
+    isUnchanged: changed.length === 0,
+  });
+  if (revision && wait === null) {
+    const command = `shoal stack history ${stack.name}`;
+    printLine(cli, `The managers deploy revision ${revision}; "${command}" shows its outcome`);
+  }
+  if (wait !== null && since !== undefined) await warnAboutKilledTasks(cli, stack.name, since);
+  const { urls, warnings } = wait === null ? early : await readRoutes();
+  for (const warning of warnings) {
+    if (!early.warnings.includes(warning)) reportWarning(cli, "route-problem", warning);
+  }
+  for (const url of urls) report({ kind: "url", ...url });
+}
 
 const plan: CommandSpec = {
   name: "plan",
@@ -128,7 +150,7 @@ const plan: CommandSpec = {
   arguments: [0, 1],
   flags: [...stackFileFlags, planFormatFlag, showValuesFlag],
   run: async ({ cli, args, flags }) => {
-    const format = parsePlanFormat(flags);
+    const format = parseFormat(flags);
     const { stack, locate, options, project, warnings, interpolated } = await readInput(
       cli,
       args[0] ?? null,

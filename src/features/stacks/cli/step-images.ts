@@ -1,5 +1,5 @@
 /** Prepares the images of release steps for the commands that write a service. */
-import { type Cli, warn } from "../../../cli/cli.ts";
+import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
 import { lookUpImage } from "../../../cli/service-lookup.ts";
 import { getRegistryHost } from "../../../model/image-mounts.ts";
@@ -31,9 +31,11 @@ export function warnAboutStepRegistries(cli: Cli, spec: ServiceSpecJson): void {
   const hosts = new Set(getStepImages(spec).map(getRegistryHost));
   hosts.delete(getRegistryHost(spec.TaskTemplate.ContainerSpec?.Image ?? ""));
   for (const host of hosts) {
-    warn(
+    reportWarning(
       cli,
+      "plan-warning",
       `service ${spec.Name}: --with-registry-auth sends only the credentials for the service's own image; if a release step needs credentials for ${host}, store them with \`shoal registry login\``,
+      "",
     );
   }
 }

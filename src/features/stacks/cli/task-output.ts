@@ -1,11 +1,11 @@
-/** Prints the output of release steps while they run, and the last lines of a task that has failed. */
-import { type Cli, printLine, warn } from "../../../cli/cli.ts";
-import { escapeLine } from "../../../cli/output/escape.ts";
+/** Reads the output of release steps while they run, and the last lines of a task that has failed. */
+import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { readFrames } from "../../../cli/output/stdcopy.ts";
 import { errorMessage } from "../../../lib/errors.ts";
 import type { TaskJson } from "../../../specs/engine-types.ts";
+import type { Report } from "./report/events.ts";
+import { lastLinesMax } from "./report/summary.ts";
 
-const lastLineCount = 20;
 /** The output is a convenience, so a node that does not send it delays a command only this long. */
 const readTimeoutMs = 10_000;
 const lineLengthMax = 4_096;
@@ -22,9 +22,11 @@ interface Followed {
 export class TaskOutput {
   readonly #cli: Cli;
   readonly #tasks = new Map<string, Followed>();
+  readonly #report: Report;
 
-  constructor(cli: Cli) {
+  constructor(cli: Cli, report: Report) {
     this.#cli = cli;
+    this.#report = report;
   }
 
   /** Begins to follow a task that runs, or prints the rest of one that has ended. */
@@ -49,9 +51,11 @@ export class TaskOutput {
       task.stop.abort();
       await task.reading;
       await this.#print(id, task, AbortSignal.timeout(readTimeoutMs), false).catch((error) =>
-        warn(
+        reportWarning(
           this.#cli,
-          escapeLine(`${label}: its output is not available: ${errorMessage(error)}`),
+          "output-unavailable",
+          `${label}: its output is not available: ${errorMessage(error)}`,
+          "",
         ),
       );
     }
@@ -68,17 +72,12 @@ export class TaskOutput {
     for await (const line of readLines(this.#cli, `/tasks/${id}`, query, signal)) {
       if (++count <= task.printedCount) continue;
       task.printedCount = count;
-      printLine(this.#cli, `${task.label} | ${escapeLine(line)}`);
+      this.#report({ kind: "output", label: task.label, line });
     }
   }
 }
 
-/** Returns the ID of the canary that an update's message names. The Engine API has no field for it. */
-export function findEndedCanary(message: string): string | undefined {
-  return /canary task (\w+) has ended /.exec(message)?.[1];
-}
-
-/** Returns the text to print, which is empty if the task has no output or its node does not answer. */
+/** Returns no lines if the task has no output or its node does not answer. */
 export async function readLastLines(cli: Cli, taskId: string, service: string): Promise<string[]> {
   const read = async (path: string, query: Record<string, string>, marker: string | null) => {
     const lines: string[] = [];
@@ -87,9 +86,9 @@ export async function readLastLines(cli: Cli, taskId: string, service: string): 
       else if (line.split(" ", 1)[0]?.includes(marker))
         lines.push(line.slice(line.indexOf(" ") + 1));
     }
-    return lines.slice(-lastLineCount);
+    return lines.slice(-lastLinesMax);
   };
-  const lines = await read(`/tasks/${taskId}`, { tail: String(lastLineCount) }, null)
+  return await read(`/tasks/${taskId}`, { tail: String(lastLinesMax) }, null)
     // The row of a canary is removed at once, but the archive has its lines, which only `since` includes.
     .catch(() =>
       read(
@@ -99,8 +98,6 @@ export async function readLastLines(cli: Cli, taskId: string, service: string): 
       ),
     )
     .catch(() => []);
-  const header = `Last output of task ${taskId} of service ${service}:`;
-  return lines.length === 0 ? [] : [header, ...lines.map((line) => `  ${escapeLine(line)}`)];
 }
 
 async function* readLines(

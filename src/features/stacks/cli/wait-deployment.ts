@@ -1,17 +1,29 @@
 /** Follows the record of a deployment. The leader decides, so an interrupted command changes nothing. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { warn } from "../../../cli/cli.ts";
+import { reportWarning } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
+import { command, named, say, withCode } from "../../../lib/advice.ts";
+import type { CauseCode } from "../../../lib/cause-codes.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { adviseOnExecError } from "../../../model/exec-advice.ts";
-import { formatUser } from "../../login/model/identity.ts";
+import { toRestoreReason } from "../../../model/status-text.ts";
+import type { TaskJson } from "../../../specs/engine-types.ts";
 import { isActivePhase } from "../model/rollout.ts";
-import { describeSnapshots, phaseTexts } from "../model/rollout-text.ts";
+import { describeSnapshots } from "../model/rollout-text.ts";
 import type { DeploymentRecordJson, RevisionJson, RolloutJson } from "../model/stack-plan.ts";
 import { createRolloutReader } from "./earlier-rollouts.ts";
+import {
+  describeTask,
+  describeTimeout,
+  explainProblems,
+  readDiagnosis,
+  replaced,
+  withMeaning,
+} from "./failure.ts";
 import type { ServiceProgress } from "./progress.ts";
+import { DeploymentFailure, type FailureDetails, type WaitEnd } from "./report/events.ts";
 import { requireWorkingRoutes } from "./rollback-report.ts";
 import {
   fetchHistory,
@@ -20,16 +32,21 @@ import {
   type StackState,
   selectMigrations,
 } from "./stack-state.ts";
-import { readLastLines } from "./task-output.ts";
 import {
-  explainProblems,
+  beginUpdate,
   listProgress,
   pollIntervalMs,
   readPatiently,
   type StackGoal,
-  type Wait,
   waitForServices,
 } from "./wait.ts";
+import type { Wait } from "./wait-context.ts";
+
+/** The causes that the phase of a failure tells. */
+const phaseCodes: Readonly<Record<string, CauseCode>> = {
+  images: "pull-failed",
+  steps: "migration-failed",
+};
 
 interface Observation {
   readonly history: readonly RevisionJson[];
@@ -42,12 +59,12 @@ interface Observation {
   readonly atomic: RolloutJson | undefined;
 }
 
-/** Returns the word for the end, as `waitForServices` does, or throws. */
+/** Throws the same errors as `waitForServices`. */
 export async function waitForDeployment(
   wait: Wait,
   number: number,
   goal: StackGoal,
-): Promise<string> {
+): Promise<WaitEnd> {
   const { cli, stack, report } = wait;
   const readRollout = createRolloutReader(cli.now);
   for (;;) {
@@ -55,29 +72,28 @@ export async function waitForDeployment(
     const { record, members, atomic } = seen;
     await showProgress(wait, seen, goal);
     const outcome = record.Result?.Outcome;
+    const known = { state: seen.state, since: goal.kind === "deploy" ? goal.since : undefined };
     if (outcome === "deployed") return await waitForOthers(wait, seen, goal);
     if (atomic && record.Failure !== null) throw await followFailure(wait, seen, atomic);
     if (outcome !== undefined && record.Failure === null) throw describeReplacement(wait, seen);
     if (outcome !== undefined || record.Hold === "failure" || (record.Hold === "user" && !atomic)) {
-      const problems = await explainProblems(wait, listCauses(seen), seen.state, sinceOf(goal));
-      const verdict = outcome === undefined && record.Hold === "user" ? "is paused" : "failed";
-      throw failure("failed-precondition", `stack ${stack} ${verdict}: ${problems}`);
+      const verdict = outcome === undefined && record.Hold === "user" ? "paused" : "failed";
+      const services = listCauses(seen);
+      throw await explainProblems(wait, { ...known, verdict, services, recorded: record.Failure });
     }
     if (record.Hold === "promotion" && goal.kind === "deploy") {
-      const advice = `To continue or undo the whole deployment, run "shoal stack promote ${stack}" or "shoal stack abort ${stack}"`;
-      if (atomic) report.say("advice", advice);
-      return "has a held update";
+      const { text } =
+        say`To continue or undo the whole deployment, run ${command("stack promote", stack)} or ${command("stack abort", stack)}`;
+      if (atomic) report.say("advice", { kind: "remark", text });
+      return "held";
     }
     if (cli.now() >= wait.deadline) {
       const pending = members.filter(({ state }) => state !== "done");
-      const details =
-        (atomic && record.Hold !== "user") || pending.length === 0
-          ? `revision ${number} is in the phase "${record.Phases.at(-1)?.Name}", and the managers continue it; repeat the command to wait again or, if the stack ran before, run "shoal stack abort ${stack}"`
-          : await explainProblems(wait, pending, seen.state, sinceOf(goal));
-      throw failure(
-        "unavailable",
-        `stack ${stack} did not converge within ${wait.timeoutMs / 1000} s: ${details}`,
-      );
+      if ((!atomic || record.Hold === "user") && pending.length > 0) {
+        throw await explainProblems(wait, { ...known, verdict: "timeout", services: pending });
+      }
+      const message = say`stack ${named("stack", stack)} ${describeTimeout(wait)}: revision ${number} is in the phase "${record.Phases.at(-1)?.Name ?? ""}", and the managers continue it; repeat the command to wait again or, if the stack ran before, run ${command("stack abort", stack)}`;
+      throw failure("unavailable", withCode("wait-timeout", message));
     }
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
@@ -126,10 +142,23 @@ async function showProgress(wait: Wait, seen: Observation, goal: StackGoal): Pro
   const showSteps = () =>
     readPatiently(wait, () => report.showSteps(state.services, revision.CreatedAt));
   const reached = new Set<string>(record.Phases.map(({ Name }) => Name));
-  for (const [phase, text] of atomic ? phaseTexts.filter(([one]) => reached.has(one)) : []) {
-    report.say(phase, text);
+  const isMember = (name = "") => record.Members.some(({ Name }) => Name === name);
+  const hasWork = {
+    images: record.Members.length > 0,
+    backup: true,
+    steps: selectMigrations(state.services).some(({ Spec }) => isMember(Spec.Name)),
+    update: true,
+  };
+  if (!atomic) beginUpdate(wait, goal);
+  for (const { Name, StartedAt: managerTime } of atomic ? record.Phases : []) {
+    if (!Object.hasOwn(hasWork, Name)) continue;
+    const phase = Name as keyof typeof hasWork;
+    // A first deployment that has failed may already have lost its services.
+    const hasFailed = record.Failure !== null && phase === findLastPhase(record);
+    if (hasWork[phase] || hasFailed) report.say(phase, { kind: "phase", name: phase, managerTime });
     for (const { Volume, ID } of phase === "backup" ? (atomic?.Snapshots ?? []) : []) {
-      report.say(`volume ${Volume}`, `Volume ${Volume} has the snapshot ${ID.slice(0, 8)}`);
+      const text = `Volume ${Volume} has the snapshot ${ID.slice(0, 8)}`;
+      report.say(`volume ${Volume}`, { kind: "remark", text });
     }
     if (phase === "steps") await showSteps();
   }
@@ -141,8 +170,12 @@ async function showProgress(wait: Wait, seen: Observation, goal: StackGoal): Pro
   report.showWarnings(state);
 }
 
+function findLastPhase({ Phases }: DeploymentRecordJson): string | undefined {
+  return Phases.findLast(({ Name }) => Name !== "failing")?.Name;
+}
+
 /** Only an atomic deployment ends without waiting for the services that it has not changed. */
-async function waitForOthers(wait: Wait, seen: Observation, goal: StackGoal): Promise<string> {
+async function waitForOthers(wait: Wait, seen: Observation, goal: StackGoal): Promise<WaitEnd> {
   const { cli } = wait;
   const { revision, record, others, atomic } = seen;
   if (!atomic || goal.kind !== "deploy") {
@@ -150,13 +183,14 @@ async function waitForOthers(wait: Wait, seen: Observation, goal: StackGoal): Pr
     return await waitForServices(wait, goal, judged);
   }
   for (const { name, text } of others) {
-    const line = `service ${name} was not changed, and is not ready: ${text}; see "shoal service explain ${name}"`;
-    warn(cli, escapeLine(line));
+    const message = say`service ${named("service", name)} was not changed, and is not ready: ${text}; see ${command("service explain", name)}`;
+    reportWarning(cli, "service-not-ready", message, "");
   }
   if (revision.VolumeAdvice !== undefined) {
-    warn(
+    reportWarning(
       cli,
-      escapeLine(`WARNING: a task has failed at its first start; ${revision.VolumeAdvice}`),
+      "task-warning",
+      `a task has failed at its first start; ${revision.VolumeAdvice}`,
     );
   }
   return "converged";
@@ -165,56 +199,88 @@ async function waitForOthers(wait: Wait, seen: Observation, goal: StackGoal): Pr
 /** Returns the services that have stopped the deployment, with the record's cause first. */
 function listCauses({ record: { Failure }, members }: Observation): readonly ServiceProgress[] {
   const failed = members.filter(({ state }) => state === "failed");
-  if (Failure === null) return failed;
-  const own = failed.find(({ name }) => name === Failure.Service);
-  const text = Failure.Message.replace(`service ${Failure.Service}: `, "");
-  const cause = own ?? { name: Failure.Service, state: "failed", text };
-  return [cause, ...failed.filter((one) => one !== own)];
+  return failed.toSorted(
+    (a, b) => Number(b.name === Failure?.Service) - Number(a.name === Failure?.Service),
+  );
 }
 
-function sinceOf(goal: StackGoal): string | undefined {
-  return goal.kind === "deploy" ? goal.since : undefined;
-}
-
-/** Waits until the stack has returned, prints the last lines of what has failed, and returns the error. */
+/** Waits until the stack has returned, and returns the error. */
 async function followFailure(wait: Wait, seen: Observation, atomic: RolloutJson): Promise<Error> {
   const { cli, stack, report } = wait;
-  const { Revision: number, CreatedAt } = seen.revision;
-  const { Task: task, Message: message, Snapshots } = atomic;
-  const migrated = await listMigrated(wait, seen.state, CreatedAt);
-  report.say("failure", `Revision ${number} has failed: ${message}`);
-  const lines = task === null ? [] : await readLastLines(cli, task.ID, task.Service);
-  const outcome = await followRestoration(wait, number).catch((error: unknown) => {
+  const { record, revision, state } = seen;
+  const { Revision: number, CreatedAt } = revision;
+  const { Task, Message: message, Snapshots } = atomic;
+  const migrated = await listMigrated(wait, state, CreatedAt);
+  report.say("failure", { kind: "failing", message });
+  const culprit = Task && (await describeTask(wait, state, Task));
+  const undoing = await followRestoration(wait, number).catch((error: unknown) => {
     if (!(error instanceof ShoalError)) throw error;
-    return `its return to the last good revision has not finished: ${errorMessage(error)}`;
+    const text = `its return to the last good revision has not finished: ${errorMessage(error)}`;
+    return { text, revision: null };
   });
   const kept = `The release steps and jobs of ${migrated.join(", ")} that have succeeded are not undone.`;
-  if (migrated.length > 0) warn(cli, escapeLine(kept));
-  for (const line of [...describeSnapshots(Snapshots), ...lines]) warn(cli, line);
-  const advice = adviseOnExecError(message);
-  if (advice !== null) warn(cli, advice);
+  const notes = [
+    ...(migrated.length > 0 ? [kept] : []),
+    ...describeSnapshots(Snapshots),
+    ...[adviseOnExecError(message) ?? []].flat(),
+  ];
   // The commands depend on the services that the rollback has left.
   const history = await fetchHistory(cli, stack).catch(() => []);
   const volumeAdvice = history.find(({ Revision }) => Revision === number)?.VolumeAdvice ?? [];
-  const clauses = [message, volumeAdvice, outcome].flat();
-  return failure("failed-precondition", escapeLine(`stack ${stack} failed: ${clauses.join("; ")}`));
+  const cause = [message, volumeAdvice].flat().join("; ");
+  const service = record.Failure?.Service || (Task?.Service ?? null);
+  const code = phaseCodes[findLastPhase(record) ?? ""] ?? "deployment-failed";
+  const hasLogs = Task !== null && (await exists(wait, Task.ID));
+  const advice = withMeaning(
+    say`stack ${named("stack", stack)} failed: ${cause}; ${undoing.text}`,
+    [
+      readDiagnosis(record.Failure),
+      withCode(
+        code === "pull-failed" ? code : (culprit?.code ?? code),
+        service === null ? "" : named("service", service),
+      ),
+      hasLogs ? command("service logs", { kind: "task", name: Task.ID }) : "",
+      command("stack history", stack),
+    ],
+  );
+  const { task = null, output = [] } = culprit ?? {};
+  return new DeploymentFailure("failed-precondition", advice, {
+    cause,
+    service,
+    task,
+    output,
+    undoing,
+    notes,
+  });
 }
 
-/** Returns a clause that says what the stack runs now. */
-async function followRestoration(wait: Wait, number: number): Promise<string> {
+function exists({ cli }: Wait, taskId: string): Promise<boolean> {
+  return cli
+    .engine()
+    .json<TaskJson>("GET", `/tasks/${taskId}`)
+    .then(
+      ({ DesiredState }) => DesiredState !== "remove",
+      () => false,
+    );
+}
+
+async function followRestoration(
+  wait: Wait,
+  number: number,
+): Promise<NonNullable<FailureDetails["undoing"]>> {
   const { cli, stack, report } = wait;
   for (;;) {
     const history = await readPatiently(wait, () => fetchHistory(cli, stack));
     const find = (wanted: number) => history.find(({ Revision }) => Revision === wanted);
     const [failed, next] = [find(number)?.Rollout, find(number + 1)];
     const error = failed?.RestoreError || next?.Rollout?.RestoreError;
-    if (error) return `it was not rolled back: ${error.replace(/^cannot abort [^:]*: /, "")}`;
+    if (error) return { text: `it was not rolled back: ${toRestoreReason(error)}`, revision: null };
     if (failed === undefined || (next !== undefined && !next.Rollout?.IsRestoration)) {
       throw replaced(stack, number, next);
     }
     if (next !== undefined && !isActivePhase(next.Rollout?.Phase)) {
       const target = describeTarget(next, history);
-      report.say("restoring", `Returning stack ${stack} to ${target}`);
+      report.say("restoring", { kind: "restoring", target });
       const goal = { kind: "rollback", revision: next.Revision, names: failed.Services } as const;
       await (next.Deployment
         ? waitForDeployment(wait, next.Revision, goal)
@@ -223,10 +289,10 @@ async function followRestoration(wait: Wait, number: number): Promise<string> {
         () => "",
         (error: unknown) => `; ${errorMessage(error)}`,
       );
-      return `the stack has returned to ${target}${degradation}`;
+      return { text: `the stack has returned to ${target}${degradation}`, revision: next.Revision };
     }
     if (cli.now() >= wait.deadline)
-      throw failure("unavailable", `see "shoal stack history ${stack}"`);
+      throw failure("unavailable", say`see ${command("stack history", stack)}`);
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
 }
@@ -260,17 +326,5 @@ function describeReplacement({ stack }: Wait, { history, revision }: Observation
     stack,
     number,
     history.find(({ Revision }) => Revision === number + 1),
-  );
-}
-
-function replaced(stack: string, number: number, next?: RevisionJson): ShoalError {
-  const message = next?.Message ? ` (${next.Message})` : "";
-  const other =
-    next && `: revision ${next.Revision} by ${formatUser(next.User, next.Identity)}${message}`;
-  return failure(
-    "failed-precondition",
-    escapeLine(
-      `stack ${stack} does not run revision ${number}, because another change has replaced it${other ?? ""}; see "shoal stack history ${stack}"`,
-    ),
   );
 }

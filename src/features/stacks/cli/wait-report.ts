@@ -1,8 +1,10 @@
-/** Prints what happens to a stack while a command waits for it. */
-import { type Cli, printLine, warn } from "../../../cli/cli.ts";
-import { escapeLine } from "../../../cli/output/escape.ts";
+/** Turns the states of a stack that a wait sees into events, each of which is reported once. */
+import { type Cli, reportWarning } from "../../../cli/cli.ts";
+import { command, getText, type Message, named, say } from "../../../lib/advice.ts";
+import type { CauseCode } from "../../../lib/cause-codes.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import type { ServiceProgress } from "./progress.ts";
+import type { DeployEvent, Report } from "./report/events.ts";
 import { fetchTasks, type StackState, selectMigrations } from "./stack-state.ts";
 import { TaskOutput } from "./task-output.ts";
 
@@ -10,38 +12,44 @@ export class WaitReport {
   readonly #cli: Cli;
   readonly #isQuiet: boolean;
   readonly #output: TaskOutput;
-  readonly #lastLines = new Map<string, string>();
+  readonly #report: Report;
+  readonly #lastEvents = new Map<string, string>();
   readonly #warnings = new Set<string>();
 
-  constructor(cli: Cli, isQuiet: boolean) {
+  constructor(cli: Cli, report: Report, isQuiet: boolean) {
     this.#cli = cli;
+    this.#report = report;
     this.#isQuiet = isQuiet;
-    this.#output = new TaskOutput(cli);
+    this.#output = new TaskOutput(cli, report);
   }
 
-  /** Prints the line unless it is the last one that was printed for its subject. */
-  say(subject: string, line: string): void {
-    if (!this.#isQuiet && this.#lastLines.get(subject) !== line)
-      printLine(this.#cli, escapeLine(line));
-    this.#lastLines.set(subject, line);
+  /** Reports the event unless it is the last one that was reported for its subject. */
+  say(subject: string, event: DeployEvent): void {
+    const text = JSON.stringify(event);
+    if (this.#lastEvents.get(subject) !== text) this.#report(event);
+    this.#lastEvents.set(subject, text);
   }
 
-  showProgress(progress: readonly ServiceProgress[]): void {
-    for (const { name, text } of progress) this.say(`service ${name}`, `${name}: ${text}`);
+  showProgress(all: readonly ServiceProgress[]): void {
+    for (const progress of all) this.#report({ kind: "service", progress });
   }
 
-  /** Prints the warnings of the current tasks, each once. */
+  /** Reports the warnings of the current tasks, each once. */
   showWarnings({ services, getTasks }: StackState): void {
     for (const service of services) {
       for (const { Status, DesiredState } of getTasks(service).current) {
         if (Status.Warning === undefined || DesiredState === "shutdown") continue;
-        this.#warnOnce(`service ${service.Spec.Name}: ${Status.Warning}`);
+        this.#warnOnce(
+          "task-warning",
+          say`service ${named("service", service.Spec.Name ?? "")}: ${Status.Warning}`,
+          "",
+        );
       }
     }
   }
 
   /**
-   * Prints the output of the release steps and the awaited jobs that have started since `since`, and
+   * Reports the output of the release steps and the awaited jobs that have started since `since`, and
    * warns about earlier ones that have failed since then.
    */
   async showSteps(services: readonly ServiceJson[], since: string): Promise<void> {
@@ -56,17 +64,19 @@ export class WaitReport {
         if (Date.parse(task.CreatedAt ?? "") >= Date.parse(since)) {
           if (!this.#isQuiet) await this.#output.show(task, label);
         } else if (State === "failed" && Date.parse(Timestamp) >= Date.parse(since)) {
+          const logs = command("service logs", { kind: "task", name: task.ID });
           this.#warnOnce(
-            `WARNING: ${label} of an earlier deployment has failed meanwhile: ${Err}; read "docker service logs ${task.ID}", and check what it has changed`,
+            "earlier-migration-failed",
+            say`${label} of an earlier deployment has failed meanwhile: ${Err ?? ""}; read ${logs}, and check what it has changed`,
           );
         }
       }
     }
   }
 
-  #warnOnce(line: string): void {
-    if (!this.#warnings.has(line)) warn(this.#cli, escapeLine(line));
-    this.#warnings.add(line);
+  #warnOnce(code: CauseCode, message: Message, prefix?: string): void {
+    if (!this.#warnings.has(getText(message))) reportWarning(this.#cli, code, message, prefix);
+    this.#warnings.add(getText(message));
   }
 
   close(): Promise<void> {

@@ -1,50 +1,15 @@
-/** What `--wait` prints, against the real controllers. Each poll lets two simulated seconds pass. */
+/** What `--wait` prints, against the real controllers. */
 
-import { expect, onTestFinished, test } from "vitest";
-import { serve } from "../../../api/testing/serve.ts";
+import { expect, test } from "vitest";
 import type { Cli } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
-import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
 import { fetchTasks } from "./stack-state.ts";
-import { readPatiently, type Wait } from "./wait.ts";
-
-async function open() {
-  const stack = new ReleaseFixture();
-  const { services, tasks, stacks, networks, secrets, configs } = stack.backend;
-  const server = await serve(undefined, (backend) => ({
-    ...backend,
-    stacks,
-    networks,
-    secrets,
-    configs,
-    services: {
-      ...services,
-      async list(...args) {
-        await stack.cluster.clock.advance(2_000);
-        return await services.list(...args);
-      },
-    },
-    tasks: {
-      ...tasks,
-      async *logs(reference) {
-        const task = await tasks.get(reference);
-        const { image, args } = task.spec.container;
-        const line = Buffer.from(`${[image, ...args].join(" ")}\n`);
-        const source = { taskId: task.id, serviceId: task.serviceId, nodeId: task.nodeId ?? "" };
-        yield { ...source, stream: "stdout", time: "2026-01-01T00:00:00Z", line };
-      },
-    },
-  }));
-  onTestFinished(() => server.close());
-  const env = { DOCKER_HOST: `unix://${server.socketPath}` };
-  const shoal = (...args: string[]) => runCli(["stack", ...args, "st"], env);
-  const deploy = (text: string, ...flags: string[]) =>
-    runCli(["stack", "deploy", "--resolve-image=never", ...flags, "-c", "-", "st"], env, text);
-  return { stack, shoal, deploy, env };
-}
+import { openSwarm } from "./testing/release-swarm.ts";
+import { readPatiently } from "./wait.ts";
+import type { Wait } from "./wait-context.ts";
 
 const file = (image: string, step: string) => `services:
   web: {image: '${image}', pre_start: [{command: [${step}]}]}
@@ -55,7 +20,7 @@ const withJob = (image: string) => `services:
 const lastLines = /Last output of task \w+ of service st_web:\n {2}app:2 broken\n/;
 
 test("an atomic deployment shows its phases and the output of its step once", async () => {
-  const { deploy } = await open();
+  const { deploy } = await openSwarm();
   const { code, out } = await deploy(file("app:1", "migrate"), "--atomic", "--wait");
   expect(code).toBe(0);
   expect(out.split("\n").filter((line) => !/^(Creating|st_\w+:)/.test(line))).toEqual([
@@ -63,13 +28,23 @@ test("an atomic deployment shows its phases and the output of its step once", as
     "Running release steps",
     "st_web step 1 | app:1 migrate",
     "Updating services",
+    expect.stringMatching(/^Revision 1 is deployed after [\d.]+s$/),
     "Stack st converged",
     "",
   ]);
 });
 
+test("an atomic deployment does not announce the phases that have no work", async () => {
+  const { deploy } = await openSwarm();
+  const { out } = await deploy("services: {web: {image: 'app:1'}}", "--atomic", "--wait");
+  expect(out).toMatch(/Pulling images\nUpdating services\n/);
+  const again = await deploy("services: {web: {image: 'app:1'}}", "--atomic", "--wait");
+  expect(again.out).not.toMatch(/Pulling images|release steps/);
+  expect(again.out).toContain("Revision 1 is up to date after");
+});
+
 test("an atomic deployment names an unchanged service that is not ready", async () => {
-  const { stack, deploy, env } = await open();
+  const { stack, deploy, env } = await openSwarm();
   const withWeb = (image: string) => `services: {web: {image: '${image}'}, db: {image: 'db:1'}}`;
   await stack.deployAtomically(withWeb("app:1"));
   stack.cluster.plan = {
@@ -90,7 +65,7 @@ test("an atomic deployment names an unchanged service that is not ready", async 
 });
 
 test("a failed atomic deployment ends with the last lines and the cause, after its return", async () => {
-  const { stack, deploy } = await open();
+  const { stack, deploy } = await openSwarm();
   await stack.deploy(file("app:1", "migrate"));
   const { code, err } = await deploy(file("app:2", "broken"), "--atomic", "--wait");
   expect(code).toBe(1);
@@ -105,7 +80,7 @@ test("a service that a rollback has removed between two requests has no tasks", 
 });
 
 test("a return names the steps that stay, and the revision that it comes from", async () => {
-  const { stack, deploy } = await open();
+  const { stack, deploy } = await openSwarm();
   await stack.deploy(file("app:1", "migrate"));
   await stack.deployAtomically(file("crash:2", "migrate"));
   const { err } = await deploy(file("crash:3", "migrate"), "--atomic", "--wait");
@@ -114,7 +89,7 @@ test("a return names the steps that stay, and the revision that it comes from", 
 });
 
 test("after a timeout, the managers continue, and the advised abort succeeds", async () => {
-  const { stack, deploy, shoal } = await open();
+  const { stack, deploy, shoal } = await openSwarm();
   await stack.deploy(file("app:1", "migrate"));
   const { err } = await deploy(file("app:2", "slow"), "--atomic", "--timeout", "1s");
   expect(err).toMatch(/in the phase "steps", and the managers continue.*"shoal stack abort st"/);
@@ -127,7 +102,7 @@ test("after a timeout, the managers continue, and the advised abort succeeds", a
 });
 
 test("a plain deployment names the service that it leaves behind", async () => {
-  const { stack, deploy } = await open();
+  const { stack, deploy } = await openSwarm();
   await stack.deploy(file("app:1", "migrate"));
   const { code, err } = await deploy(file("app:2", "broken"), "--wait");
   expect(code).toBe(1);
@@ -138,7 +113,7 @@ test("a plain deployment names the service that it leaves behind", async () => {
 });
 
 test("the abort of a failed migration succeeds although the service has lost its tasks", async () => {
-  const { stack, shoal } = await open();
+  const { stack, shoal } = await openSwarm();
   await stack.deploy(withJob("app:1"));
   await stack.deploy(withJob("app:broken"));
   // The replacement is still starting when the abort begins.
@@ -151,7 +126,7 @@ test("the abort of a failed migration succeeds although the service has lost its
 test("a wait outlasts a broken connection, and then says that the deployment continues", async () => {
   let now = 0;
   const cli = { now: () => now, signal: new AbortController().signal };
-  const wait = { cli, stack: "st", deadline: 600_000 } as Wait;
+  const wait = { cli, stack: "st", deadline: 600_000, report: { say() {} } } as unknown as Wait;
   const readUntil = (end: number) =>
     readPatiently(wait, async () => {
       now += 40_000;
@@ -165,7 +140,7 @@ test("a wait outlasts a broken connection, and then says that the deployment con
 });
 
 test("the second of two deployments waits for the migration, and each is told about the other", async () => {
-  const { stack, deploy } = await open();
+  const { stack, deploy } = await openSwarm();
   await stack.deployAtomically(withJob("app:1"));
   const first = deploy(withJob("slow:2"), "--atomic", "--wait", "--message", "first");
   await expect.poll(() => stack.runs, { timeout: 10_000 }).toContain("st_migrate slow:2");
@@ -186,14 +161,14 @@ test.each([
   ["job", withJob, "st_migrate"],
   ["step", (image: string) => file(image, "migrate"), "st_web step 1"],
 ])("a deployment reports that the %s for which it waits has failed", async (_, define, label) => {
-  const { stack, deploy, env } = await open();
+  const { stack, deploy, env } = await openSwarm();
   await stack.deployAtomically(define("app:1"));
   await stack.begin(define("slow-broken:2"));
   await stack.cluster.clock.advance(590_000);
   const { code, err } = await deploy(define("app:3"), "--atomic", "--wait", "--quiet");
   expect(code).toBe(0);
   expect(err).toContain(`WARNING: ${label} of an earlier deployment has failed meanwhile: task: `);
-  const [, taskId = ""] = /"docker service logs (\S+)"/.exec(err) ?? [];
+  const [, taskId = ""] = /"shoal service logs (\S+)"/.exec(err) ?? [];
   expect((await runCli(["service", "logs", taskId], env)).out).toContain("slow-broken:2");
 });
 
@@ -201,7 +176,7 @@ test.each([
   [["--wait"], "is paused"],
   [["--atomic", "--timeout", "3s"], "did not converge within 3 s"],
 ])("a wait with %s names a user's pause, and the command that ends it", async (flags, verdict) => {
-  const { stack, deploy, env } = await open();
+  const { stack, deploy, env } = await openSwarm();
   const withWeb = (image: string) => `services:
   web: {image: '${image}', deploy: {replicas: 2, update_config: {delay: 10m}}}`;
   await stack.deploy(withWeb("app:1"));
@@ -219,7 +194,7 @@ test.each([
 });
 
 test("the advice for a migration that fails after an abort shows its output and runs the job", async () => {
-  const { stack, shoal, env } = await open();
+  const { stack, shoal, env } = await openSwarm();
   await stack.deployAtomically(withJob("app:1"));
   await stack.deployAtomically(withJob("slow-broken:2"));
   await shoal("abort");
@@ -241,7 +216,7 @@ test("the advice for a migration that fails after an abort shows its output and 
 test.each(["--wait", "--atomic"])(
   "an earlier rollback is no news to a deployment with %s",
   async (flag) => {
-    const { stack, deploy, shoal } = await open();
+    const { stack, deploy, shoal } = await openSwarm();
     for (const image of ["app:1", "app:2"]) await stack.deploy(file(image, "migrate"));
     await shoal("rollback");
     await stack.settle();
@@ -251,7 +226,7 @@ test.each(["--wait", "--atomic"])(
 );
 
 test("a deployment that has succeeded names an unchanged service that has failed", async () => {
-  const { stack, deploy } = await open();
+  const { stack, deploy } = await openSwarm();
   const withWeb = (image: string) => `services:
   web: {image: '${image}'}
   db: {image: 'db:1', deploy: {restart_policy: {condition: none}}}`;

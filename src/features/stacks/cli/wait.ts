@@ -1,18 +1,18 @@
 /** Waits until the services of a stack are running that no record of a deployment judges. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Cli, warn } from "../../../cli/cli.ts";
-import { DaemonError } from "../../../cli/client.ts";
-import { escapeLine } from "../../../cli/output/escape.ts";
-import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { isTransient } from "../../../cli/polling.ts";
+import { command, named, say, withCode } from "../../../lib/advice.ts";
+import { errorMessage, failure } from "../../../lib/errors.ts";
 import { findCheckJob } from "../../../model/canary.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { failedCopyState } from "../../volumes/model/initial-copy.ts";
 import { stableMsMin } from "../model/deployment.ts";
+import { describeTimeout, explainProblems, replaced } from "./failure.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
-import { fetchHistory, fetchStack, fetchTasks, type StackState } from "./stack-state.ts";
-import { findEndedCanary, readLastLines } from "./task-output.ts";
-import type { WaitReport } from "./wait-report.ts";
+import type { WaitEnd } from "./report/events.ts";
+import { fetchHistory, fetchStack, type StackState } from "./stack-state.ts";
+import type { Wait } from "./wait-context.ts";
 
 export const pollIntervalMs = 500;
 /** How long a manager may be unable to answer, as during an election, before a wait gives up. */
@@ -36,25 +36,17 @@ export type StackGoal =
 /** `follows` is the revision whose record decides, if the daemon has one for the command. */
 export type WaitGoal = StackGoal & { readonly follows?: number | null };
 
-export interface Wait {
-  readonly cli: Cli;
-  readonly stack: string;
-  readonly timeoutMs: number;
-  readonly deadline: number;
-  readonly report: WaitReport;
-}
-
 /**
  * Throws `unavailable` on timeout, and `failed-precondition` if a service has failed permanently.
- * Returns the word for the end: `converged` or `has a held update`. `judged` is a revision that has
- * been deployed, with the names of its members.
+ * `judged` is a revision that has been deployed, with the names of its members.
  */
 export async function waitForServices(
   wait: Wait,
   goal: StackGoal,
   judged?: { readonly number: number; readonly names: readonly string[] },
-): Promise<string> {
+): Promise<WaitEnd> {
   const { cli, stack, report } = wait;
+  if (judged === undefined) beginUpdate(wait, goal);
   // The services that a deployment has not changed need no watch, unless they are seen to start.
   let convergedAt: number | null = judged ? Number.NEGATIVE_INFINITY : null;
   const remark = judged ? `revision ${judged.number} is deployed, but has not changed ` : "";
@@ -72,35 +64,30 @@ export async function waitForServices(
     report.showProgress(progress);
     report.showWarnings(state);
     if (goal.kind === "rollback") await requireRevision(wait, goal.revision);
-    const explain = (services: readonly ServiceProgress[]) =>
-      explainProblems(wait, services, state, since);
+    const explain = (verdict: "failed" | "timeout", services: readonly ServiceProgress[]) =>
+      explainProblems(wait, { verdict, services, state, since, remark });
     const failed = progress.filter(({ state }) => state === "failed");
-    if (failed.length > 0) {
-      throw failure(
-        "failed-precondition",
-        `stack ${stack} failed: ${remark}${await explain(failed)}`,
-      );
-    }
+    if (failed.length > 0) throw await explain("failed", failed);
     const pending = progress.filter(({ state }) => state === "open");
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
     if (
       convergedAt !== null &&
       (cli.now() - convergedAt >= stableMsMin || wasStable(state, goal))
     ) {
-      return progress.some((service) => service.isHeld) ? "has a held update" : "converged";
+      return progress.some((service) => service.isHeld) ? "held" : "converged";
     }
     if (cli.now() >= wait.deadline) {
-      const details =
-        pending.length > 0
-          ? remark + (await explain(pending))
-          : "its services are running but have not been stable for long enough";
-      throw failure(
-        "unavailable",
-        `stack ${stack} did not converge within ${wait.timeoutMs / 1000} s: ${details}`,
-      );
+      if (pending.length > 0) throw await explain("timeout", pending);
+      const message = say`stack ${named("stack", stack)} ${describeTimeout(wait)}: its services are running but have not been stable for long enough`;
+      throw failure("unavailable", withCode("wait-timeout", message));
     }
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
+}
+
+/** Begins the only phase of a change that is not an atomic deployment. */
+export function beginUpdate({ report }: Wait, { kind }: StackGoal): void {
+  report.say("phase", { kind: "phase", name: kind === "rollback" ? "rollback" : "update" });
 }
 
 /** A deployment that has changed nothing need not watch tasks that have worked for a while. */
@@ -133,27 +120,22 @@ export function listProgress(
 
 /** Repeats a read while the manager is down or has no leader, because the deployment outlasts that. */
 export async function readPatiently<T>(
-  { cli, stack, deadline }: Wait,
+  { cli, stack, deadline, report }: Wait,
   read: () => Promise<T>,
 ): Promise<T> {
   const giveUpAt = Math.min(deadline, cli.now() + outageMsMax);
   for (;;) {
     try {
-      return await read();
+      const result = await read();
+      report.say("outage", { kind: "outage", error: null });
+      return result;
     } catch (error) {
-      const isTransient =
-        error instanceof DaemonError
-          ? error.status >= 500 && error.status !== 501
-          : error instanceof ShoalError && error.code === "unavailable";
-      if (!isTransient) throw error;
+      if (cli.signal.aborted || !isTransient(error)) throw error;
       if (cli.now() >= giveUpAt) {
-        const outlook = `the outcome is unknown, because the managers continue without this command; see "shoal stack history ${stack}"`;
-        throw failure(
-          "unavailable",
-          `waiting for stack ${stack}: ${errorMessage(error)}; ${outlook}`,
-          error,
-        );
+        const message = say`waiting for stack ${named("stack", stack)}: ${errorMessage(error)}; the outcome is unknown, because the managers continue without this command; see ${command("stack history", stack)}`;
+        throw failure("unavailable", withCode("connection-lost", message), error);
       }
+      report.say("outage", { kind: "outage", error: errorMessage(error) });
     }
     await sleep(pollIntervalMs, undefined, { signal: cli.signal });
   }
@@ -193,42 +175,5 @@ async function requireRevision(wait: Wait, revision: number | null): Promise<voi
   const { cli, stack } = wait;
   const latest = (await readPatiently(wait, () => fetchHistory(cli, stack))).at(-1);
   if (latest?.Revision === revision && !latest.Edited) return;
-  throw failure(
-    "failed-precondition",
-    `stack ${stack} does not run revision ${revision}, because another change has replaced it; see "shoal stack history ${stack}"`,
-  );
-}
-
-/**
- * Describes the services that have not converged, and advises a next step. It first prints the last
- * lines of a task that has failed since the deployment began.
- */
-export async function explainProblems(
-  { cli, stack }: Wait,
-  problems: readonly ServiceProgress[],
-  { services }: StackState,
-  since: string | undefined,
-): Promise<string> {
-  const states: string[] = [];
-  let hasLines = false;
-  for (const { name, text } of problems) {
-    const service = services.find(({ Spec }) => Spec.Name === name);
-    const tasks = service && since ? await fetchTasks(cli, service, since).catch(() => []) : [];
-    const failed = tasks.findLast(({ Status }) => ["failed", "rejected"].includes(Status.State));
-    const { Err: error = "" } = failed?.Status ?? {};
-    const isKnown = text.includes(error) || text.includes("exited with code");
-    states.push(`${name}: ${text}${isKnown ? "" : ` (${error})`}`);
-    const taskId = findEndedCanary(text) ?? failed?.ID;
-    const lines: string[] = taskId && !hasLines ? await readLastLines(cli, taskId, name) : [];
-    for (const line of lines) warn(cli, line);
-    hasLines ||= lines.length > 0;
-  }
-  // Docker's daemon has no history.
-  const latest = (await fetchHistory(cli, stack).catch(() => [])).at(-1);
-  const advice = latest?.Advice;
-  if (latest?.VolumeAdvice !== undefined) states.push(latest.VolumeAdvice);
-  const first = problems[0]?.name;
-  const command = first ? `service explain ${first}` : `stack history ${stack}`;
-  const explanation = `${states.join("; ")}; see "shoal ${command}"`;
-  return escapeLine(advice === undefined ? explanation : `${explanation}. ${advice}`);
+  throw replaced(stack, revision);
 }

@@ -1,5 +1,6 @@
 /** Applies the steps of a deployment to a copy of the store. Nothing is written to the cluster. */
 
+import { named, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { filterInSteps, mapInSteps, type Steps } from "../../../lib/steps.ts";
@@ -274,5 +275,12 @@ export function describeStepError(
       : step.kind !== "network" &&
         view.table(`${step.kind}s`).by("name", step.name.toLowerCase()).next().done !== true;
   const verb = exists ? "update" : "create";
-  return failure(error.code, `failed to ${verb} ${step.kind} ${step.name}: ${reason}`);
+  const { code, objects } = error.advice;
+  // The other objects may belong to a stack that the user cannot see.
+  const ports = objects.filter(({ kind }) => kind === "port");
+  const cause = { text: reason, code, objects: ports, actions: [] };
+  return failure(
+    error.code,
+    say`failed to ${verb} ${step.kind} ${named(step.kind, step.name)}: ${cause}`,
+  );
 }

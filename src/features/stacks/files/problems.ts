@@ -1,5 +1,7 @@
 /** Collects the problems of a stack's files, so that one run reports all of them. */
+
 import { abbreviate } from "../../../lib/abbreviate.ts";
+import { joinAdvice, named, withCode } from "../../../lib/advice.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { YamlNode } from "./yaml-node.ts";
 
@@ -25,7 +27,7 @@ export class MissingVariable extends ShoalError {
   readonly variable: string;
 
   constructor(message: string, variable: string) {
-    super("invalid", message);
+    super("invalid", { ...named("variable", variable), text: message, code: "missing-variable" });
     this.variable = variable;
   }
 }
@@ -101,11 +103,17 @@ export class ProblemList {
       .map(locate)
       .sort(({ position: a }, { position: b }) => a[0] - b[0] || a[1] - b[1])
       .map(({ error }) => error);
-    if (errors.length === 1 && errors[0] !== undefined) return errors[0];
+    const meaning = joinAdvice(
+      [...errors.map(({ advice }) => advice), withCode("invalid-file", "")],
+      "",
+    );
+    const [only] = errors;
+    if (errors.length === 1 && only !== undefined) return failure(only.code, meaning, only);
     const lines = errors.map(({ message }) =>
       abbreviate(message, listedLengthMax).trim().replace(/\n+/g, " "),
     );
     const rest = `there are more than ${problemsMax} problems; correct these, and try again`;
-    return failure("invalid", [...lines, ...(this.#isTruncated ? [rest] : [])].join("\n"));
+    const text = [...lines, ...(this.#isTruncated ? [rest] : [])].join("\n");
+    return failure("invalid", { ...meaning, text });
   }
 }

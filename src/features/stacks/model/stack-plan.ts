@@ -1,4 +1,5 @@
 /** The JSON responses of the API's routes for plans, deployments and revisions. */
+import type { DiagnosisJson } from "../../../model/diagnosis.ts";
 import type { IdentityJson } from "../../login/model/identity.ts";
 import type { FinalOutcome, Hold, PhaseName } from "./deployment.ts";
 import type { LossJson } from "./loss.ts";
@@ -143,6 +144,7 @@ export interface DeploymentRecordJson {
     /** It is empty if no service is to blame. */
     readonly Service: string;
     readonly Task: RolloutJson["Task"];
+    readonly Diagnosis?: DiagnosisJson;
   } | null;
   /** It never changes once it is set. */
   readonly Result: { readonly Outcome: FinalOutcome; readonly EndedAt: string } | null;

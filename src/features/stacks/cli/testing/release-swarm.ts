@@ -1,0 +1,49 @@
+/** The real controllers behind the real API, for commands that wait. Each poll lets two simulated seconds pass. */
+import { onTestFinished } from "vitest";
+import { serve } from "../../../../api/testing/serve.ts";
+import { type CliResult, runCli } from "../../../../cli/testing/fixture-engine.ts";
+import { ReleaseFixture } from "../../backend/testing/release-fixture.ts";
+
+export interface ReleaseSwarm {
+  readonly stack: ReleaseFixture;
+  readonly env: { readonly DOCKER_HOST: string };
+  /** Runs a `shoal stack` command on the stack `st`. */
+  shoal(...args: string[]): Promise<CliResult>;
+  deploy(text: string, ...flags: string[]): Promise<CliResult>;
+}
+
+/** The output of each task is one line with its image and its arguments. */
+export async function openSwarm(): Promise<ReleaseSwarm> {
+  const stack = new ReleaseFixture();
+  const { services, tasks, stacks, networks, secrets, configs } = stack.backend;
+  const server = await serve(undefined, (backend) => ({
+    ...backend,
+    stacks,
+    networks,
+    secrets,
+    configs,
+    services: {
+      ...services,
+      async list(...args) {
+        await stack.cluster.clock.advance(2_000);
+        return await services.list(...args);
+      },
+    },
+    tasks: {
+      ...tasks,
+      async *logs(reference) {
+        const task = await tasks.get(reference);
+        const { image, args } = task.spec.container;
+        const line = Buffer.from(`${[image, ...args].join(" ")}\n`);
+        const source = { taskId: task.id, serviceId: task.serviceId, nodeId: task.nodeId ?? "" };
+        yield { ...source, stream: "stdout", time: "2026-01-01T00:00:00Z", line };
+      },
+    },
+  }));
+  onTestFinished(() => server.close());
+  const env = { DOCKER_HOST: `unix://${server.socketPath}` };
+  const shoal = (...args: string[]) => runCli(["stack", ...args, "st"], env);
+  const deploy = (text: string, ...flags: string[]) =>
+    runCli(["stack", "deploy", "--resolve-image=never", ...flags, "-c", "-", "st"], env, text);
+  return { stack, shoal, deploy, env };
+}

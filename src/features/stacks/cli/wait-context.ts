@@ -1,0 +1,11 @@
+/** What all parts of one wait for a stack share. */
+import type { Cli } from "../../../cli/cli.ts";
+import type { WaitReport } from "./wait-report.ts";
+
+export interface Wait {
+  readonly cli: Cli;
+  readonly stack: string;
+  readonly timeoutMs: number;
+  readonly deadline: number;
+  readonly report: WaitReport;
+}
