@@ -117,6 +117,10 @@ describe.runIf(isLong && hasDjango && hasPostgres)("Django", { timeout: 400_000 
       const survivors = [shop.manager, ...swarm.workers].map(
         (name) => shop.addresses.get(name) ?? "",
       );
+      // A node that the previous case has restarted is ready before its proxy is.
+      for (const address of survivors) {
+        await until(`the site on ${address}`, () => shop.orders.place(address));
+      }
       const failures = await shop.orders.during(survivors, async () => {
         const client = startClient(release, deploy);
         const hasArrived = async () => (await isInPhase(phase, release, before)) || null;
