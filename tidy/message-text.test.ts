@@ -30,7 +30,7 @@ const classifiers: Readonly<Record<string, string>> = {
   "cli/commands/swarm-user-namespaces.ts": "the warnings of a daemon, to repeat some of them",
   "features/stacks/files/error-location.ts": "an error, to add the line of the stack file",
   "dashboard/page/advice-parts.ts": "advice, to format its commands",
-  "dashboard/page/applications.ts": "the message of a revision, to show its Git commit",
+  "features/stacks/model/commit.ts": "the message of a revision, which stores its Git commit",
 };
 
 const messageName = /(message|error|err|reason|problem|warning|advice|summary|errorOutput)\)?$/i;

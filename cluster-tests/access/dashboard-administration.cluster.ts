@@ -182,7 +182,7 @@ async function abortsCanary(): Promise<void> {
   await page.open("/stacks/shop");
   await page.expectText(".canaries", /shop_web\s+held[\s\S]+1 running[\s\S]+Promote\s+Abort/);
   expect(await page.readText("article")).toMatch(/Domains[\s\S]+shop\.test/);
-  expect(await page.readText(".filters")).not.toContain("Stack");
+  expect(await page.readText(".stack-services")).toMatch(/shop_web\s+held/);
   await page.checkLayout("stack");
   await browser.click("Abort");
   await page.confirm("Abort");

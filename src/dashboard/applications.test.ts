@@ -18,18 +18,17 @@ const shop: Application = {
   volumes: [],
 };
 
+const { Commit: _, ...withoutCommit } = aRevision({ Message: "Add the search" });
+
 test.each([
-  [{}, "4f2a9c1", 7],
-  [{ Message: "Add the search" }, "web:1.4", 7],
-  [{ Edited: true }, "web:1.4", null],
-  [{ Outcome: "rolled back" }, "web:1.4", null],
-  [{ Outcome: "updating" }, "web:1.4", null],
-  [null, "web:1.4", null],
-])("the version after the revision %j is %s", (fields, name, revision) => {
-  expect(describeVersion({ ...shop, latest: fields && aRevision(fields) })).toEqual({
-    name,
-    revision,
-  });
+  ["a commit", aRevision(), "4f2a9c1", 7],
+  ["no commit", withoutCommit, "web:1.4", 7],
+  ["an edit", aRevision({ Edited: true }), "web:1.4", null],
+  ["a failure", aRevision({ Outcome: "rolled back" }), "web:1.4", null],
+  ["a running rollback", aRevision({ Outcome: "updating", RollbackTo: 5 }), "4f2a9c1", 7],
+  ["no revision", null, "web:1.4", null],
+])("the version of a stack with %s", (_case, latest, name, revision) => {
+  expect(describeVersion({ ...shop, latest })).toMatchObject({ name, revision });
 });
 
 const hour = 3_600_000;

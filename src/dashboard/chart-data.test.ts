@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
-import { findLonePoints, listCharts } from "./page/chart-data.ts";
-import { readRange } from "./page/time-range.ts";
+import { findDataRange, findLonePoints, listCharts } from "./page/chart-data.ts";
+import { groupEvents } from "./page/chart-events.ts";
+import { choosePreset, readRange } from "./page/time-range.ts";
 
 test("counts are drawn per minute, gaps stay gaps, and a metric without data has no chart", () => {
   const Values = {
@@ -45,4 +46,34 @@ test.each([
 
 test.each(["since=1h&until=2h", "since=yesterday"])("the range of %j is refused", (query) => {
   expect(() => readRange(new URLSearchParams(query), 1e8)).toThrow("From");
+});
+
+test.each([
+  ["no data", "15m", 0, 0],
+  ["5 minutes of data", "15m", 5, 0],
+  ["29 minutes of data", "30m", 29, 0],
+  ["40 minutes of data", "1h", 40, 0],
+  ["a week of data", "6h", 7 * 1440, 0],
+  ["data that ended two days ago", "7d", 20 * 1440, 2 * 1440],
+])("charts with %s open on %s", async (_case, expected, firstMinutesAgo, lastMinutesAgo) => {
+  const now = 1_800_000_000;
+  const findData = async (since: string) => {
+    const { since: Since, until: Until } = readRange(new URLSearchParams({ since }), now * 1000);
+    const Step = (Until - Since) / 360;
+    const CPU = Array.from({ length: 360 }, (_, index) => {
+      const minutesAgo = (now - Since - index * Step) / 60;
+      return minutesAgo <= firstMinutesAgo && minutesAgo > lastMinutesAgo ? 0 : null;
+    });
+    const Series = [{ Name: "st", Stack: "st", Values: { CPU }, Total: {} }];
+    return findDataRange({ Since, Until, Step, Series, Warnings: [] }, "st");
+  };
+  expect(await choosePreset(findData, now * 1000)).toBe(expected);
+});
+
+test("a mark shows a failed deployment, and not the rollback that follows it", () => {
+  const events = ["rolled back", "deployed"].map(
+    (Outcome, Time) =>
+      ({ Time, Kind: "deployment", Stack: "st", Service: "", Text: "", Outcome }) as const,
+  );
+  expect(groupEvents(events, 60).map(({ main }) => main.Outcome)).toEqual(["rolled back"]);
 });

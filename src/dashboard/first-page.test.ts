@@ -15,7 +15,10 @@ const timeout = 90_000;
 
 const revisions = new Map([
   ["shop", aRevision()],
-  ["blog", aRevision({ Outcome: "partly rolled back", Message: `9b1d3e7 ${markup}` })],
+  [
+    "blog",
+    aRevision({ Outcome: "partly rolled back", Commit: { ID: "9b1d3e7", Subject: markup } }),
+  ],
   ["pr-42", aRevision()],
 ]);
 const Values = {

@@ -337,6 +337,10 @@ function routeRow(route: RouteStatus, nowMs: number): RouteRow {
     stack: route.Stack,
     target: formatTarget(route),
     state: route.State,
+    isStarting:
+      route.State === "waiting" &&
+      route.Problems.length > 0 &&
+      !route.Problems.some(({ NeedsAction }) => NeedsAction),
     reason: formatReason(route),
     tasks: formatTasks(route),
     certificate: formatCertificate(route, nowMs),

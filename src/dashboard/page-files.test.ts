@@ -1,7 +1,7 @@
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import type { ServerResponse } from "node:http";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { servePageFile } from "./page-files.ts";
 
@@ -22,4 +22,14 @@ test("a feature's module is found by its whole path, also if one of the page has
   expect(await read("/identity.js")).toBe("page");
   expect(await read("/features/login/model/identity.js")).toBe("feature");
   await expect(read("/features/../identity.js")).rejects.toMatchObject({ code: "not-found" });
+});
+
+test("the page imports only modules that a source checkout serves", async () => {
+  const paths = new Set(["src/dashboard/page/main.ts"]);
+  for (const path of paths) {
+    const imports = (await readFile(path, "utf8")).matchAll(/^import (?!type )[^;]*"(\.[^"]+)";/gm);
+    for (const [, target = ""] of imports) paths.add(join(dirname(path), target));
+  }
+  expect(paths).toContain("src/features/stacks/model/change-text.ts");
+  expect([...paths].filter((path) => !/^src\/(dashboard\/page|features)\//.test(path))).toEqual([]);
 });

@@ -1,10 +1,18 @@
 import { expect, test } from "vitest";
 import { ReleaseFixture } from "../features/stacks/backend/testing/release-fixture.ts";
-import { noOptions } from "../features/stacks/backend/testing/stack-fixture.ts";
+import { defineStack, noOptions } from "../features/stacks/backend/testing/stack-fixture.ts";
+import { runToCompletion } from "../lib/steps.ts";
+import { writeRoutes } from "./overview.ts";
 import type { Overview } from "./page/overview.ts";
 import { judgeStack } from "./page/stack-health.ts";
-import { canAbort, findRevision, findRollbackTarget, getStart } from "./page/stack-revisions.ts";
-import { aRevision } from "./testing/applications.ts";
+import {
+  canAbort,
+  findRevision,
+  findRollbackTarget,
+  getStart,
+  listPhases,
+} from "./page/stack-revisions.ts";
+import { aRevision, aRoute } from "./testing/applications.ts";
 
 const healthy = {
   services: { a: { id: "a", name: "st_web", stack: "st" }, b: { id: "b", stack: "other" } },
@@ -76,4 +84,49 @@ test("a revision that has undone a failure offers no rollback to what it has res
     aRevision({ Revision: 3, RollbackTo: 1 }),
   ];
   expect([2, 3].map((number) => findRollbackTarget(revisions, number))).toEqual([1, null]);
+});
+
+test.each([
+  [false, "notice starting"],
+  [true, "problem route waiting"],
+])("a route that waits, and needs action (%s), makes its stack: %s", (NeedsAction, expected) => {
+  const Problems = [{ Summary: "no certificate", Message: "there is none yet", NeedsAction }];
+  const route = aRoute("pr-1.test", { Stack: "st", State: "waiting", Problems });
+  const routes = Object.fromEntries(runToCompletion(writeRoutes([route], 0)));
+  const { severity, state } = judgeStack("st", { ...healthy, routes }, []);
+  expect(`${severity} ${state}`).toBe(expected);
+});
+
+test("a rollback has the commit that it restores, also through another rollback", async () => {
+  const stack = new ReleaseFixture();
+  const { stacks } = stack.backend;
+  const deploy = async (image: string, message: string) => {
+    const atomic = { wantsBackup: false };
+    await stacks.deploy(defineStack(file(image)), { ...noOptions, message, atomic });
+    await stack.settle();
+    await stack.settle();
+  };
+  await deploy("app:1", "4f2a9c1 Open the shop");
+  await deploy("crash:2", "9b1d3e7 Add the search");
+  await deploy("crash:33", "Try again");
+  const revisions = await stacks.history("st");
+  expect(revisions.map(({ Commit }) => Commit?.ID)).toEqual([
+    "4f2a9c1",
+    "9b1d3e7",
+    "4f2a9c1",
+    undefined,
+    "4f2a9c1",
+  ]);
+});
+
+test("a deployment that is not atomic has the time of its update, also while it runs", async () => {
+  const stack = new ReleaseFixture();
+  await stack.deploy(file("app:1"));
+  await stack.backend.stacks.deploy(defineStack(file("app:22")), noOptions);
+  const now = stack.cluster.clock.now() + 3_000;
+  const revisions = await stack.backend.stacks.history("st");
+  expect(revisions.flatMap((revision) => listPhases(revision, now))).toEqual([
+    { text: "Updating services", state: "done", seconds: expect.closeTo(5, 0) },
+    { text: "Updating services", state: "running", seconds: expect.closeTo(3, 0) },
+  ]);
 });

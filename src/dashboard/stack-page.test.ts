@@ -79,10 +79,16 @@ describe.skipIf(!canRun)("the page of a stack", { timeout: timeoutMs }, () => {
       await press("main a[href='#/stacks/st']");
       await page.expectText("[data-chart=Latency]", "p95 900 ms, peak");
       await page.expectText(state, "healthy");
+      await page.expectText(state, `4f2a9c1 Add the search ${markup}`);
+      const services = `document.querySelector("${labeled("Services")}")`;
+      expect(await browser.evaluate(`${services}.getBoundingClientRect().bottom`)).toBeLessThan(
+        700,
+      );
       await audit("stack", appearance);
       await press(".marks a[href*='revision=2']");
       await page.expectText(labeled("Deployment"), `Add the search ${markup}`);
       await page.expectText(labeled("Changes"), /st_web\s+image\s+app@sha256:1+ → app@sha256:2+/);
+      await page.expectText(labeled("Phases"), /Running release steps\s+2\.\d s/);
       await page.expectText(labeled("Log lines"), `slow query ${markup}`);
       await audit("deployment", appearance);
       await press(`${labeled("Deployment")} > .controls button`);
@@ -134,7 +140,7 @@ describe.skipIf(!canRun)("the page of a stack", { timeout: timeoutMs }, () => {
     await audit("deployment-running", appearance);
     await browser.click("Abort", state);
     await page.confirm("Abort");
-    await page.expectText(labeled("Deployment"), /Outcome\s+rolled back/);
+    await page.expectText(".deployment .headline", /Revision 3\s+rolled back/);
 
     await page.open(`/services/${stack.service("st_web").id}/usage`);
     await page.expectText(".charts", /CPU.*Memory.*Replicas.*Restarts/s);
@@ -144,6 +150,20 @@ describe.skipIf(!canRun)("the page of a stack", { timeout: timeoutMs }, () => {
     await page.expectText(state, "Revision 4");
     await press(".marks a[title*='4 other events']");
     await browser.until(`document.querySelectorAll(".marks a[href*=revision]").length === 2`);
+    // The next release step waits for the slow one.
+    await stack.cluster.clock.advance(600_000);
+    await stack.deployAtomically(stackFile(4, "broken"));
+    await page.expectText(state, /rolled back.*Revision 5 was undone: service st_web/s);
+    expect(await page.listLinks(`.stack-state > p`)).toEqual([
+      "/stacks/st/deployment?revision=5",
+      `/services/${stack.service("st_web").id}`,
+    ]);
+    await page.open("/stacks/st/history");
+    await page.expectText(
+      "tbody tr:has(.symbol[data-outcome=failed])",
+      /^Revision 5\s+rolled back/,
+    );
+    await audit("history", appearance);
     await page.open("/stacks/unknown");
     await page.expectText("main", "This stack has no services");
     await audit("stack-unknown", appearance);

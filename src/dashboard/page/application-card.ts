@@ -3,13 +3,16 @@ import { type ComponentChild, h } from "preact";
 import { formatUser } from "../../features/login/model/identity.ts";
 import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { formatCount, type Traffic, trafficSummary } from "./application-traffic.ts";
-import { type Application, describeBackup, describeVersion, splitMessage } from "./applications.ts";
+import { type Application, describeBackup, describeVersion } from "./applications.ts";
 import { formatAge, formatTime, formatTimeLeft } from "./format.ts";
 import { formatState, formatTaskCount } from "./health.ts";
 import { portLinks } from "./lists.ts";
+import { outcomeSymbol } from "./outcomes.ts";
 import type { Overview } from "./overview.ts";
+import { richText } from "./rich-text.ts";
 import { judgeStack, type StackHealth } from "./stack-health.ts";
 import { stackLink } from "./stack-proposals.ts";
+import { classifyOutcome } from "./stack-revisions.ts";
 import { factList, type SearchableRow } from "./table.ts";
 
 const addressesShownMax = 3;
@@ -24,7 +27,7 @@ export function applicationCard(
   const { state, severity, reasons } = judge(application, overview);
   const version = describeVersion(application);
   const backup = describeBackup(application, Date.now());
-  const { subject } = splitMessage(latest?.Message ?? "");
+  const subject = latest?.Commit?.Subject ?? latest?.Message ?? "";
   return h("section", { key: name, class: `application ${severity}` }, [
     h("div", { class: "title" }, [
       h("h2", null, h("a", { href: stackLink(name) }, name)),
@@ -32,13 +35,19 @@ export function applicationCard(
     ]),
     h("div", null, [
       h("p", { class: "addresses" }, addressLinks(application, addressesShownMax)),
-      reasons.length > 0 && h("p", { class: "warning", title: reasons.join("\n") }, reasons[0]),
+      reasons.length > 0 &&
+        h("p", { class: "warning", title: reasons.join("\n") }, richText(reasons[0] ?? "")),
     ]),
     trafficSummary(traffic, name, routes.length > 0),
     factList({
       Version: [
         h("code", null, version.name),
-        version.revision !== null && h("span", { class: "why" }, ` revision ${version.revision}`),
+        version.revision !== null &&
+          h(
+            "span",
+            { class: "why" },
+            ` revision ${version.revision}${latest?.Outcome === "updating" ? ", in progress" : ""}`,
+          ),
       ],
       "Last deployment": [
         describeDeployment(latest),
@@ -91,7 +100,9 @@ export function previewRow(
 
 export function listKeywords({ name, latest, services, routes }: Application): readonly string[] {
   const deployment =
-    latest === null ? [] : [latest.Message, formatUser(latest.User, latest.Identity)];
+    latest === null
+      ? []
+      : [latest.Message, latest.Commit?.ID ?? "", formatUser(latest.User, latest.Identity)];
   return [name, ...deployment, ...[...services, ...routes].map((row) => row.name)];
 }
 
@@ -107,14 +118,15 @@ function judge({ name, services, routes, latest }: Application, { health }: Over
 }
 
 /** `docker stack deploy` records no revision. */
-function describeDeployment(latest: RevisionJson | null): string {
+function describeDeployment(latest: RevisionJson | null): ComponentChild {
   if (latest === null) return "not recorded";
   const { CreatedAt, User, Identity, Outcome, RollbackTo, Revision } = latest;
-  return [
+  const text = [
     `${formatAge(CreatedAt)} ago by ${formatUser(User, Identity)}`,
     ...(RollbackTo === null ? [] : [`rollback to revision ${RollbackTo}`]),
     ...(Outcome === "deployed" ? [] : [`revision ${Revision} ${Outcome}`]),
   ].join(", ");
+  return [outcomeSymbol(classifyOutcome(Outcome)), text];
 }
 
 function addressLinks({ name: stack, routes, services }: Application, max: number): ComponentChild {

@@ -26,30 +26,35 @@ export function listApplications(overview: Overview): readonly Application[] {
   return [...stacks.values()].sort(byName);
 }
 
-/** Splits the message that `shoal stack deploy` takes from Git. Any other message has no commit. */
-export function splitMessage(message: string): { commit: string | null; subject: string } {
-  const [, commit = null, subject = message] = /^([0-9a-f]{7,40})(?: |$)(.*)/s.exec(message) ?? [];
-  return { commit, subject };
+export interface Version {
+  readonly name: string;
+  /** The subject of the commit, or else the message of the revision. It can be empty. */
+  readonly subject: string;
+  readonly revision: number | null;
 }
 
 /**
- * Returns the commit of the latest revision, or else the image of the service that clients reach.
- * A revision that failed, or whose services were changed afterward, does not describe what runs.
+ * Returns the commit that runs or is being rolled out, or else the image of the service that clients
+ * reach. A revision that failed, or whose services were changed afterward, does not describe what runs.
  */
-export function describeVersion(application: Application): {
-  name: string;
-  revision: number | null;
-} {
-  const { latest, services, routes } = application;
-  const current = latest?.Outcome === "deployed" && !latest.Edited ? latest : null;
+export function describeVersion({
+  latest,
+  services,
+  routes,
+}: Pick<Application, "latest" | "services" | "routes">): Version {
+  const isCurrent = ["deployed", "updating"].includes(latest?.Outcome ?? "") && !latest?.Edited;
+  const current = isCurrent ? latest : null;
   const main =
     services.find(({ id }) => routes.some(({ serviceId }) => serviceId === id)) ??
     services.find(({ ports }) => ports.length > 0) ??
     services.find(({ volumes }) => volumes.length === 0) ??
     services[0];
   const image = (main?.canary?.stableImage ?? main?.image ?? "").replace(/^.*\//, "");
-  const { commit } = splitMessage(current?.Message ?? "");
-  return { name: commit?.slice(0, 12) ?? image, revision: current?.Revision ?? null };
+  return {
+    name: current?.Commit?.ID.slice(0, 12) ?? image,
+    subject: current?.Commit?.Subject ?? current?.Message ?? "",
+    revision: current?.Revision ?? null,
+  };
 }
 
 /** Describes the oldest of the volumes' last backups, because that is what a restore could lose. */

@@ -1,7 +1,7 @@
 /** Decides which charts a series of the metrics history has, with their lines and summaries. */
 import type { Metrics, SeriesJson, SeriesListJson } from "../../features/history/model/json.ts";
 import { formatBytes, formatSize } from "./format.ts";
-import { formatMinute } from "./time-range.ts";
+import { formatMinute, type TimeRange } from "./time-range.ts";
 
 type Metric = keyof Metrics<unknown>;
 /** The name of a color variable of the style sheet. */
@@ -161,4 +161,15 @@ export function findLonePoints(values: readonly (number | null)[]): number[] {
   return values.flatMap((value, index) =>
     value !== null && values[index - 1] == null && values[index + 1] == null ? index : [],
   );
+}
+
+/** Returns the beginnings of the first and the last step that have a value, or null if none has. */
+export function findDataRange(list: SeriesListJson, name: string): TimeRange | null {
+  const lines: (readonly (number | null)[])[] = Object.values(
+    list.Series.find(({ Name }) => Name === name)?.Values ?? {},
+  );
+  const times = lines.flatMap((values) =>
+    values.flatMap((value, index) => (value === null ? [] : list.Since + index * list.Step)),
+  );
+  return times.length === 0 ? null : { since: Math.min(...times), until: Math.max(...times) };
 }

@@ -4,20 +4,22 @@ import type { EventJson } from "../../features/history/model/json.ts";
 import type { Color } from "./chart-data.ts";
 import { rangeLink } from "./chart-range.ts";
 import { plural } from "./format.ts";
+import { outcomeSymbol } from "./outcomes.ts";
 import { deploymentLink } from "./stack-proposals.ts";
+import { classifyOutcome } from "./stack-revisions.ts";
 import { formatMinute, type TimeRange, toUrlRange } from "./time-range.ts";
 
 /** The most important kind comes first. */
-export const eventStyles: Readonly<
+const eventStyles: Readonly<
   Record<EventJson["Kind"], { readonly color: Color; readonly symbol: string }>
 > = {
   deployment: { color: "main", symbol: "D" },
-  alert: { color: "bad", symbol: "!" },
-  restart: { color: "warn", symbol: "R" },
+  alert: { color: "warn", symbol: "!" },
+  restart: { color: "soft", symbol: "R" },
   node: { color: "soft", symbol: "N" },
   scaling: { color: "soft", symbol: "S" },
 };
-/** @limit Dashboard: Events of each kind that are listed below a chart. The newest are shown. */
+/** @limit Dashboard: Events of each kind that are listed with a chart. The newest are shown. */
 const listedEventsMax = 10;
 /** The link of an event shows this much time before and after it. */
 const contextSeconds = 300;
@@ -30,10 +32,24 @@ export interface Mark {
   readonly events: EventJson[];
 }
 
-/** Joins the events whose marks would overlap. */
+export function hasFailed({ Outcome = "" }: EventJson): boolean {
+  return classifyOutcome(Outcome) === "failed";
+}
+
+export function getEventColor(event: EventJson): Color {
+  if (event.Outcome === "deployed") return "good";
+  return hasFailed(event) ? "bad" : eventStyles[event.Kind].color;
+}
+
+/** Joins the events whose marks would overlap. A failed deployment is never hidden behind another event. */
 export function groupEvents(events: readonly EventJson[], secondsApart: number): readonly Mark[] {
   const marks: Mark[] = [];
-  for (const event of splitByKind(events).flat()) {
+  const rank = (event: EventJson) =>
+    2 * Number(hasFailed(event)) + Number(event.Outcome !== undefined);
+  const ordered = splitByKind(events)
+    .flat()
+    .sort((a, b) => rank(b) - rank(a));
+  for (const event of ordered) {
     const near = marks.find(({ main }) => Math.abs(main.Time - event.Time) < secondsApart);
     if (near === undefined) marks.push({ main: event, events: [event] });
     else near.events.push(event);
@@ -52,7 +68,8 @@ export function eventMarks(marks: readonly Mark[], { since, until }: TimeRange):
   const links = marks.map((mark) => {
     const { main, events } = mark;
     const others = events.length > 1 ? `, and ${plural(events.length - 1, "other event")}` : "";
-    const title = `${formatMinute(main.Time)}: ${main.Text}${others}`;
+    const outcome = main.Outcome === undefined ? "" : ` (${main.Outcome})`;
+    const title = `${formatMinute(main.Time)}: ${main.Text}${outcome}${others}`;
     const style = `left: ${(100 * (main.Time - since)) / (until - since)}%`;
     return h("a", { href: markLink(mark), title, "aria-label": title, style }, eventSymbol(main));
   });
@@ -67,19 +84,29 @@ export function eventList(events: readonly EventJson[]): ComponentChild {
     .map((main) =>
       h("li", { "data-kind": main.Kind }, [
         eventSymbol(main),
-        h("time", null, formatMinute(main.Time)),
         h("a", { href: markLink({ main, events: [main] }) }, main.Text),
+        h("span", { class: "why" }, [
+          h("time", null, formatMinute(main.Time)),
+          main.Outcome && [
+            ", ",
+            h("span", { class: hasFailed(main) ? "short" : "" }, main.Outcome),
+          ],
+        ]),
       ]),
     );
   const omitted = events.length - items.length;
-  return [
-    h("ul", { class: "chart-events", "aria-label": "Events" }, items),
-    omitted > 0 &&
-      h("p", { class: "why" }, `Select a shorter range to see ${plural(omitted, "more event")}.`),
-  ];
+  return h("section", { class: "card chart-events", "aria-label": "Events" }, [
+    h("div", { tabIndex: 0 }, [
+      h("h3", null, "Events"),
+      h("ul", null, items),
+      omitted > 0 &&
+        h("p", { class: "why" }, `Select a shorter range to see ${plural(omitted, "more event")}.`),
+    ]),
+  ]);
 }
 
-function eventSymbol({ Kind }: EventJson): ComponentChild {
+function eventSymbol({ Kind, Outcome }: EventJson): ComponentChild {
+  if (Outcome !== undefined) return outcomeSymbol(classifyOutcome(Outcome), Kind);
   const { color, symbol } = eventStyles[Kind];
   const style = `--color: var(--${color})`;
   return h("span", { class: "mark", role: "img", "aria-label": Kind, style }, symbol);

@@ -1,13 +1,12 @@
 /** Draws one chart with uPlot. All charts of a page share their cursor. */
 import { Component, type ComponentChild, createRef, h } from "preact";
 import uPlot from "uplot";
-import type { EventJson } from "../../features/history/model/json.ts";
 import { type ChartData, type Color, findLonePoints } from "./chart-data.ts";
-import { eventStyles } from "./chart-events.ts";
+import { getEventColor, hasFailed, type Mark } from "./chart-events.ts";
 import { formatBytes } from "./format.ts";
 import { formatMinute, type TimeRange } from "./time-range.ts";
 
-const heightPx = 104;
+const [plotHeightPx, timesHeightPx] = [64, 22];
 /** The rule for `.marks` in charts.css has the same margins. */
 const [leftPx, rightPx] = [68, 16];
 /** A shorter movement is a click or a tap. */
@@ -17,7 +16,9 @@ const powersOfTwo = Array.from({ length: 52 }, (_, power) => 2 ** power);
 interface Props {
   readonly chart: ChartData;
   readonly range: TimeRange;
-  readonly events: readonly EventJson[];
+  readonly marks: readonly Mark[];
+  /** Only the last chart labels the time axis. */
+  readonly showsTimes: boolean;
   readonly select: (range: TimeRange) => void;
 }
 interface State {
@@ -32,7 +33,7 @@ export class Plot extends Component<Props, State> {
   readonly #redraw = () => this.#plot?.redraw(false);
   readonly #resizing = new ResizeObserver(() => {
     const width = this.#element.current?.clientWidth;
-    if (width && width !== this.#plot?.width) this.#plot?.setSize({ width, height: heightPx });
+    if (width && width !== this.#plot?.width) this.#plot?.setSize({ width, height: this.#height });
   });
 
   override componentDidMount(): void {
@@ -52,6 +53,10 @@ export class Plot extends Component<Props, State> {
     this.#plot?.destroy();
   }
 
+  get #height(): number {
+    return plotHeightPx + (this.props.showsTimes ? timesHeightPx : 0);
+  }
+
   #getData(): uPlot.AlignedData {
     const { times, lines } = this.props.chart;
     return [[...times], ...lines.map(({ values }) => [...values])];
@@ -59,6 +64,7 @@ export class Plot extends Component<Props, State> {
 
   #createOptions(width: number): uPlot.Options {
     const { lines, format, scaleMin } = this.props.chart;
+    const { showsTimes } = this.props;
     const axis: uPlot.Axis = {
       stroke: () => readColor("soft"),
       font: "11px system-ui, sans-serif",
@@ -76,8 +82,8 @@ export class Plot extends Component<Props, State> {
     });
     return {
       width,
-      height: heightPx,
-      padding: [8, rightPx, 0, 0],
+      height: this.#height,
+      padding: [8, rightPx, 6, 0],
       legend: { show: false },
       cursor: {
         y: false,
@@ -90,18 +96,23 @@ export class Plot extends Component<Props, State> {
         y: { range: (_plot, _min, max) => [0, 1.05 * Math.max(scaleMin, max)] },
       },
       axes: [
-        { ...axis, size: 22, space: 64, values: (_plot, times) => times.map(formatTick) },
+        {
+          ...axis,
+          size: showsTimes ? timesHeightPx : 0,
+          space: 64,
+          values: (_plot, times) => times.map((time) => (showsTimes ? formatTick(time) : "")),
+        },
         {
           ...axis,
           size: leftPx,
-          space: 20,
+          space: 18,
           values: (_plot, values) => values.map(format),
           ...(format === formatBytes && { incrs: powersOfTwo }),
         },
       ],
       series: [{}, ...series],
       hooks: {
-        drawAxes: [(plot) => drawEvents(plot, this.props.events)],
+        drawAxes: [(plot) => drawMarks(plot, this.props.marks)],
         setCursor: [({ cursor }) => this.setState({ index: cursor.idx ?? null })],
       },
     };
@@ -117,7 +128,7 @@ export class Plot extends Component<Props, State> {
     return h("figure", { class: "chart", "data-chart": chart.title }, [
       h("figcaption", null, [h("b", null, chart.title), ` ${chart.summary}`]),
       h("p", { class: "keys", "aria-hidden": "true" }, [time && formatMinute(time), keys]),
-      h("div", { ref: this.#element, "aria-hidden": "true" }),
+      h("div", { ref: this.#element, style: `height: ${this.#height}px`, "aria-hidden": "true" }),
     ]);
   }
 }
@@ -133,20 +144,19 @@ function formatTick(seconds: number): string {
   return text.endsWith("00:00") ? text.slice(0, 6) : text.slice(7);
 }
 
-function drawEvents(plot: uPlot, events: readonly EventJson[]): void {
+function drawMarks(plot: uPlot, marks: readonly Mark[]): void {
   const { ctx: context, bbox } = plot;
   context.save();
   context.lineWidth = devicePixelRatio;
-  context.setLineDash([3 * devicePixelRatio, 3 * devicePixelRatio]);
-  for (const [kind, { color }] of Object.entries(eventStyles)) {
-    context.strokeStyle = readColor(color);
+  context.globalAlpha = 0.6;
+  for (const { main } of marks) {
+    const x = Math.round(plot.valToPos(main.Time, "x", true)) + 0.5;
+    context.strokeStyle = readColor(getEventColor(main));
+    context.setLineDash(hasFailed(main) ? [] : [2 * devicePixelRatio, 3 * devicePixelRatio]);
     context.beginPath();
-    for (const { Time } of events.filter(({ Kind }) => Kind === kind)) {
-      const x = Math.round(plot.valToPos(Time, "x", true)) + 0.5;
-      // Other events can be so frequent that lines of full height would hide the data.
-      context.moveTo(x, bbox.top + (kind === "deployment" ? 0 : 0.85 * bbox.height));
-      context.lineTo(x, bbox.top + bbox.height);
-    }
+    // Other events can be so frequent that lines of full height would hide the data.
+    context.moveTo(x, bbox.top + (main.Kind === "deployment" ? 0 : 0.85 * bbox.height));
+    context.lineTo(x, bbox.top + bbox.height);
     context.stroke();
   }
   context.restore();

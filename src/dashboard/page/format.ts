@@ -72,6 +72,17 @@ export function formatAge(since: number | string, now: number = Date.now()): str
   return `${count} ${unit}`;
 }
 
+/** Formats a duration, such as `0.4 s`, `26 s` or `3 min 5 s`. */
+export function formatDuration(seconds: number): string {
+  if (seconds < 9.95) return `${Math.max(0, seconds).toFixed(1)} s`;
+  const whole = Math.round(seconds);
+  if (whole < 60) return `${whole} s`;
+  const minutes = Math.floor(whole / 60);
+  return minutes < 60
+    ? `${minutes} min ${whole % 60} s`
+    : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}
+
 /** Formats a time that should be in the future, such as `in 3 h`. */
 export function formatTimeLeft(until: string): string {
   const [now, end] = [Date.now(), Date.parse(until)];

@@ -4,6 +4,7 @@ import { apiRequest, type ExplanationJson } from "./engine.ts";
 import { compareNames, plural } from "./format.ts";
 import { loader } from "./loader.ts";
 import type { HealthRow, Overview, ServiceRow } from "./overview.ts";
+import { richText } from "./rich-text.ts";
 
 /** The maximum number of services that the first page lists as needing attention. */
 const attentionRowsMax = 20;
@@ -25,11 +26,16 @@ export function formatTaskCount(service: ServiceRow, health: HealthRow | undefin
   return `${health.running}/${health.wanted}`;
 }
 
-/** Renders the state, with its summary unless that would only repeat the task count. */
+/** Returns false if the summary would only repeat the task count. */
+export function hasDetails({ state, error }: HealthRow): boolean {
+  return state !== "healthy" || error !== null;
+}
+
 export function healthCell(health: HealthRow | undefined): ComponentChild {
   if (health === undefined) return null;
-  const hasDetails = health.state !== "healthy" || health.error !== null;
-  return [healthBadge(health), hasDetails && h("span", { class: "why" }, ` ${health.summary}`)];
+  const details =
+    hasDetails(health) && h("span", { class: "why" }, [" ", richText(health.summary)]);
+  return [healthBadge(health), details];
 }
 
 /** Names what keeps each node from running a task that cannot be placed, such as a constraint. */
@@ -86,7 +92,7 @@ export function attentionPanel(
       h("li", { key: verdict.id }, [
         h("a", { href: `#/services/${verdict.id}` }, name),
         healthBadge(verdict),
-        h("span", null, verdict.summary),
+        h("span", null, richText(verdict.summary)),
         verdict.error !== null && h("code", { class: "why" }, verdict.error),
         index < explainedServicesMax && placementReasons(verdict),
       ]),

@@ -7,7 +7,7 @@ import {
   type SeriesListJson,
   seriesApiPath,
 } from "../../features/history/model/json.ts";
-import { listCharts } from "./chart-data.ts";
+import { findDataRange, listCharts } from "./chart-data.ts";
 import { eventList, eventMarks, groupEvents } from "./chart-events.ts";
 import { rangeControls, rangeLink } from "./chart-range.ts";
 import { ApiError, apiRequest } from "./engine.ts";
@@ -15,33 +15,69 @@ import { errorText } from "./format.ts";
 import { linkWithQuery } from "./forms.ts";
 import { loader } from "./loader.ts";
 import { warningList } from "./plan-view.ts";
-import { formatMinute, readRange, type TimeRange, toApiRange, toUrlRange } from "./time-range.ts";
+import {
+  choosePreset,
+  defaultSince,
+  formatMinute,
+  readRange,
+  type TimeRange,
+  toApiRange,
+  toUrlRange,
+} from "./time-range.ts";
 
 const refreshIntervalMs = 30_000;
 const pointWidthPx = 2;
 const markWidthPx = 26;
+const probedPoints = 360;
+/** On a wide screen, the events are beside the charts. charts.css has the same values. */
+const [wideScreenPx, eventsWidthPx] = [1200, 356];
 
 interface Props {
   readonly by: Grouping;
   readonly name: string;
   /** The parameters `since` and `until` select the range. */
   readonly query: URLSearchParams;
-  /** Shown above the charts. */
-  readonly hint?: ComponentChild;
+  readonly title?: string;
+  /** Shown below the charts. It gets the range that they show. */
+  readonly hint?: (query: URLSearchParams) => ComponentChild;
+  /** The data is loaded again whenever one of these values changes. */
+  readonly dependencies?: readonly unknown[];
 }
 
 export function HistoryCharts(props: Props): ComponentChild {
   const { by, name, query } = props;
+  if (query.get("since") || query.get("until")) return renderSection(props);
+  return loader(`range/${by}/${name}`, {
+    // The charts report the error if the history cannot be read.
+    load: () => chooseSince(props).catch(() => defaultSince),
+    render: (since) => renderSection({ ...props, query: new URLSearchParams({ since }) }),
+  });
+}
+
+async function chooseSince({ by, name }: Props): Promise<string> {
+  const now = Date.now();
+  const findData = async (since: string) => {
+    const times = toApiRange(readRange(new URLSearchParams({ since }), now));
+    const query = { ...times, by, name, points: String(probedPoints) };
+    const list = await readHistory<SeriesListJson>(seriesApiPath, query);
+    return list && findDataRange(list, name);
+  };
+  return await choosePreset(findData, now);
+}
+
+function renderSection(props: Props): ComponentChild {
+  const { by, name, query, title, hint, dependencies = [] } = props;
   const until = query.get("until");
   const endsNow = !until || Date.parse(until) > Date.now();
   return h("section", { class: "history", "aria-label": "Metrics" }, [
-    rangeControls(query),
-    props.hint,
+    h("div", { class: "history-title" }, [title && h("h2", null, title), rangeControls(query)]),
     loader([by, name, query.get("since"), until].join("/"), {
       load: () => load(props),
+      dependencies,
       ...(endsNow && { intervalMs: refreshIntervalMs }),
       render,
     }),
+    hint?.(query),
   ]);
 }
 
@@ -55,16 +91,18 @@ export function readHistory<T>(path: string, query: Record<string, string>): Pro
 
 async function load({ by, name, query }: Props) {
   const times = toApiRange(readRange(query, Date.now()));
+  const hasEvents = by === "stack" || by === "service";
+  const sideWidthPx = hasEvents && innerWidth >= wideScreenPx ? eventsWidthPx : 0;
   // The margins of the page and the labels of the axis take the rest.
   const widthPx = Math.max(
     200,
-    Math.min(1500, document.querySelector("main")?.clientWidth ?? 0) - 130,
+    Math.min(1500, document.querySelector("main")?.clientWidth ?? 0) - 130 - sideWidthPx,
   );
   const points = String(Math.floor(widthPx / pointWidthPx));
   const [{ Plot }, list, eventsJson] = await Promise.all([
     import("./chart-plot.ts"),
     readHistory<SeriesListJson>(seriesApiPath, { ...times, by, name, points }),
-    by === "stack" || by === "service" ? readEvents({ ...times, [by]: name }) : null,
+    hasEvents ? readEvents({ ...times, [by]: name }) : null,
   ]);
   if (list === null) return null;
   const series = list.Series.find(({ Name }) => Name === name);
@@ -98,18 +136,22 @@ function render(history: Awaited<ReturnType<typeof load>>): ComponentChild {
   }
   const { Plot, charts, range, events, marks, warnings } = history;
   const period = `from ${formatMinute(range.since)} to ${formatMinute(range.until)}`;
-  const plots = charts.map((chart) =>
-    h(Plot, { key: `${chart.title}/${chart.lines.length}`, chart, range, events, select }),
-  );
+  const plots = charts.map((chart, index) => {
+    const showsTimes = index === charts.length - 1;
+    const key = `${chart.title}/${chart.lines.length}/${showsTimes}`;
+    return h(Plot, { key, chart, range, marks, showsTimes, select });
+  });
   return [
     warningList(warnings),
-    plots.length === 0
-      ? h(
-          "p",
-          { class: "empty" },
-          `There is no data ${period}. Metrics are recorded every minute and kept for 30 days.`,
-        )
-      : h("div", { class: "charts" }, [eventMarks(marks, range), plots]),
-    eventList(events),
+    h("div", { class: "history-body" }, [
+      plots.length === 0
+        ? h(
+            "p",
+            { class: "empty placeholder" },
+            `There is no data ${period}. Metrics are recorded every minute and kept for 30 days.`,
+          )
+        : h("div", { class: "charts" }, [eventMarks(marks, range), plots]),
+      eventList(events),
+    ]),
   ];
 }

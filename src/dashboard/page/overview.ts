@@ -142,6 +142,8 @@ export interface StackRow {
 }
 /** An HTTP route. Its numbers are formatted as in `shoal http ls`. */
 export interface RouteRow {
+  /** True if it only waits for what follows a deployment by itself, such as a task or a certificate. */
+  readonly isStarting: boolean;
   readonly id: string;
   readonly name: string;
   /** Null for a wildcard, which a browser cannot open. */

@@ -8,6 +8,7 @@ import type {
   ServicePlanJson,
 } from "../../features/stacks/model/stack-plan.ts";
 import { plural } from "./format.ts";
+import { richText } from "./rich-text.ts";
 
 /** The maximum number of tasks that are listed for one service. */
 const tasksShownMax = 20;
@@ -27,7 +28,7 @@ export function planView(plan: PlanJson): ComponentChild {
 }
 
 export function warningList(warnings: readonly string[]): ComponentChild {
-  return warnings.map((warning) => h("p", { class: "warning" }, warning));
+  return warnings.map((warning) => h("p", { class: "warning" }, richText(warning)));
 }
 
 export function unschedulableNotice(tasks: number, reason: string): ComponentChild {
@@ -82,7 +83,13 @@ export function serviceChanges({
   return [
     heading(Action, `service ${Name}`),
     Changes.length > 0 &&
-      h("dl", { class: "differences" }, describeChanges({ Action, Changes }).map(fieldChange)),
+      h(
+        "dl",
+        { class: "differences" },
+        describeChanges({ Action, Changes }).map((change) =>
+          fieldChange(change, Action === "create"),
+        ),
+      ),
   ];
 }
 
@@ -101,14 +108,19 @@ function serviceSection(service: ServicePlanJson): ComponentChild {
   ]);
 }
 
-function fieldChange({ key, before, after }: ChangeText): ComponentChild {
+function fieldChange(change: ChangeText, isNewService: boolean): ComponentChild {
+  return [h("dt", null, change.key), h("dd", null, isNewService ? change.after : compare(change))];
+}
+
+function compare({ before, after, isHidden }: ChangeText): ComponentChild {
+  if (isHidden) {
+    const verb = before === null ? "added" : after === null ? "removed" : "changed";
+    return [verb, h("span", { class: "why" }, " (the value is hidden)")];
+  }
   return [
-    h("dt", null, key),
-    h("dd", null, [
-      before === null ? "(not set)" : h("del", null, before),
-      " → ",
-      after === null ? "(not set)" : h("ins", null, after),
-    ]),
+    before === null ? "(not set)" : h("del", null, before),
+    " → ",
+    after === null ? "(not set)" : h("ins", null, after),
   ];
 }
 

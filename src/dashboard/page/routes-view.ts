@@ -2,11 +2,12 @@
 import { type ComponentChild, h } from "preact";
 import { compareNames, plural } from "./format.ts";
 import type { Overview, RouteRow } from "./overview.ts";
+import { richText } from "./rich-text.ts";
+import { judgeRoute } from "./stack-health.ts";
 import { SearchableTable, table } from "./table.ts";
 
 /** The maximum number of routes that the first page lists as needing attention. */
 const attentionRowsMax = 20;
-const severities = { serving: "ok", degraded: "notice", waiting: "problem" } as const;
 const headers = [
   "Route",
   "Service",
@@ -41,7 +42,10 @@ export function stackRoutes(overview: Overview, name: string): ComponentChild {
   const rows = listRoutes(overview)
     .filter(({ stack }) => stack === name)
     .map((route) => ({ key: route.id, cells: renderCells(route) }));
-  return rows.length > 0 && [h("h2", null, "Domains"), table(headers, rows)];
+  return (
+    rows.length > 0 &&
+    h("section", { class: "domains" }, [h("h2", null, "Domains"), table(headers, rows)])
+  );
 }
 
 /** Lists the routes that wait or are degraded. */
@@ -53,7 +57,7 @@ export function routesPanel(
     ({ state, stack }) => state !== "serving" && !omittedStacks.has(stack),
   );
   if (routes.length === 0) return null;
-  const severity = routes.some(({ state }) => state === "waiting") ? "problem" : "notice";
+  const severity = routes.some((route) => judgeRoute(route) === "problem") ? "problem" : "notice";
   const items = routes
     .slice(0, attentionRowsMax)
     .map((route) =>
@@ -64,7 +68,7 @@ export function routesPanel(
           route.name,
         ),
         stateBadge(route),
-        h("span", null, route.reason),
+        h("span", null, richText(route.reason)),
       ]),
     );
   const verb = routes.length === 1 ? "needs" : "need";
@@ -79,8 +83,8 @@ function listRoutes({ routes }: Overview): readonly RouteRow[] {
   return Object.values(routes).sort((a, b) => compareNames(a.name, b.name));
 }
 
-function stateBadge({ state }: RouteRow): ComponentChild {
-  return h("span", { class: `state ${severities[state]}` }, state);
+function stateBadge(route: RouteRow): ComponentChild {
+  return h("span", { class: `state ${judgeRoute(route)}` }, route.state);
 }
 
 function renderCells(route: RouteRow): readonly ComponentChild[] {
@@ -88,7 +92,7 @@ function renderCells(route: RouteRow): readonly ComponentChild[] {
   return [
     url === null ? name : h("a", { href: url, target: "_blank", rel: "noreferrer" }, name),
     serviceId === "" ? target : h("a", { href: `#/services/${serviceId}` }, target),
-    [stateBadge(route), reason !== "" && h("span", { class: "why" }, ` ${reason}`)],
+    [stateBadge(route), reason !== "" && h("span", { class: "why" }, [" ", richText(reason)])],
     route.tasks,
     route.certificate,
     route.rate,

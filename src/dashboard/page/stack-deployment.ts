@@ -1,23 +1,33 @@
-/** The view of one deployment: its author, changes, phases and output, and the ways to undo it. */
+/** The view of one deployment: its commit, result, phases, changes and output, and the ways to undo it. */
 import { type ComponentChild, h } from "preact";
 import { isImageOf } from "../../features/builds/model/build-log.ts";
 import { formatUser } from "../../features/login/model/identity.ts";
 import type { RevisionDetailsJson, RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import { emptyState } from "./empty-state.ts";
 import { apiRequest } from "./engine.ts";
-import { formatAge, plural, withoutDigest } from "./format.ts";
+import { formatAge, formatDuration, plural, withoutDigest } from "./format.ts";
 import { linkWithQuery } from "./forms.ts";
 import { hasRole } from "./identity.ts";
 import { loader } from "./loader.ts";
+import { outcomeBadge } from "./outcomes.ts";
 import { serviceChanges } from "./plan-view.ts";
+import { richText } from "./rich-text.ts";
 import { canariesSection } from "./stack-canaries.ts";
 import { buildsSection, stepsSection } from "./stack-output.ts";
-import { listServices, type StackPageProps, withRevisions } from "./stack-page.ts";
+import { listLinks, listServices, type StackPageProps, withRevisions } from "./stack-page.ts";
+import { phaseList } from "./stack-phases.ts";
 import { proposeStackRollback, stackApiPath, stackLink } from "./stack-proposals.ts";
 import { logsSection } from "./stack-requests.ts";
-import { findRevision, findRollbackTarget, getStart, listPhases } from "./stack-revisions.ts";
-import { statePanel } from "./stack-state.ts";
-import { factList } from "./table.ts";
+import {
+  classifyOutcome,
+  findRevision,
+  findRollbackTarget,
+  getDuration,
+  getOwnMessage,
+  getStart,
+} from "./stack-revisions.ts";
+import { stateLine } from "./stack-state.ts";
+import { factGrid } from "./table.ts";
 import { formatMinute, toUrlRange } from "./time-range.ts";
 
 const detailsIntervalMs = 3_000;
@@ -33,7 +43,7 @@ export function deploymentSection(props: StackPageProps): ComponentChild {
     const start = revision === undefined ? at : getStart(revision);
     const next = revision && revisions.find(({ Revision }) => Revision > number);
     return [
-      revisions.length > 0 && statePanel(props, revisions),
+      revisions.length > 0 && stateLine(props, revisions),
       h("section", { key: String(number), "aria-label": "Deployment" }, [
         revision === undefined
           ? emptyState(
@@ -52,36 +62,9 @@ function renderRevision(
   revisions: readonly RevisionJson[],
 ): ComponentChild {
   const { name } = props;
-  const { Revision, Outcome, Details, Rollout, Deployment, RollbackTo, Services } = revision;
-  const start = getStart(revision);
-  const around = toUrlRange({ since: start - periodSeconds, until: start + periodSeconds });
-  const failedTask = hasRole("operator") && (Deployment?.Failure ?? Rollout)?.Task;
+  const { Revision, Outcome, Services } = revision;
   return [
-    h("h2", null, `Revision ${Revision}`),
-    factList({
-      Author: formatUser(revision.User, revision.Identity) || null,
-      Message: revision.Message || null,
-      Restores: RollbackTo !== null && `Revision ${RollbackTo}`,
-      Started: [
-        `${formatMinute(start)}, ${formatAge(revision.CreatedAt)} ago. `,
-        h("a", { href: linkWithQuery(stackLink(name), around) }, "Show the charts of that time"),
-      ],
-      Outcome,
-      Details: Details || null,
-      "Failed task":
-        failedTask &&
-        h(
-          "a",
-          { href: `${stackLink(name)}/logs?task=${failedTask.ID}` },
-          `Logs of ${failedTask.Service}`,
-        ),
-      Images: h(
-        "code",
-        null,
-        [...new Set(Services.map(({ Image }) => withoutDigest(Image)))].join(", "),
-      ),
-    }),
-    phaseList(revision),
+    summaryCard(props, revision, revisions),
     revision === revisions.at(-1) && canariesSection(props, listServices(props)),
     rollbackControl(props, Revision, revisions),
     hasRole("operator") &&
@@ -100,14 +83,44 @@ function renderRevision(
   ];
 }
 
-function phaseList(revision: RevisionJson): ComponentChild {
-  const items = listPhases(revision).map(({ text, state, seconds }) =>
-    h("li", { "data-state": state, "aria-current": state === "running" ? "step" : undefined }, [
-      `${text} `,
-      h("span", { class: "why" }, seconds === null ? state : `${state}, ${seconds.toFixed(1)} s`),
-    ]),
-  );
-  return items.length > 0 && h("ol", { class: "phases", "aria-label": "Phases" }, items);
+function summaryCard(
+  props: StackPageProps,
+  revision: RevisionJson,
+  revisions: readonly RevisionJson[],
+): ComponentChild {
+  const { name } = props;
+  const { Revision, Outcome, Details, Advice, Commit, RollbackTo, Services } = revision;
+  const [start, seconds] = [getStart(revision), getDuration(revision)];
+  const around = toUrlRange({ since: start - periodSeconds, until: start + periodSeconds });
+  const task = hasRole("operator") && (revision.Deployment?.Failure ?? revision.Rollout)?.Task;
+  const links = listLinks(props, revisions);
+  const images = new Set(Services.map(({ Image }) => withoutDigest(Image)));
+  return h("div", { class: "card deployment", "data-outcome": classifyOutcome(Outcome) }, [
+    h("div", { class: "headline" }, [h("h2", null, `Revision ${Revision}`), outcomeBadge(Outcome)]),
+    Commit && h("p", null, [h("code", { class: "version" }, Commit.ID), ` ${Commit.Subject}`]),
+    getOwnMessage(revision) !== "" && h("p", null, revision.Message),
+    phaseList(revision),
+    Details !== "" &&
+      h("p", { class: "result" }, [
+        h("b", null, "Result: "),
+        richText(Details, links),
+        task && [
+          ". ",
+          h("a", { href: `${stackLink(name)}/logs?task=${task.ID}` }, "Logs of the failed task"),
+        ],
+      ]),
+    Advice && h("p", null, richText(Advice, links)),
+    factGrid({
+      Author: formatUser(revision.User, revision.Identity) || null,
+      Started: [
+        `${formatMinute(start)}, ${formatAge(revision.CreatedAt)} ago. `,
+        h("a", { href: linkWithQuery(stackLink(name), around) }, "Charts of that time"),
+      ],
+      Duration: seconds !== null && formatDuration(seconds),
+      Restores: RollbackTo !== null && richText(`Revision ${RollbackTo}`, links),
+      Images: images.size > 0 && h("code", null, [...images].join(", ")),
+    }),
+  ]);
 }
 
 function rollbackControl(
@@ -137,7 +150,7 @@ function changesSection({ Changes, ComparedWith }: RevisionDetailsJson): Compone
       ),
     Changes?.length === 0 &&
       h("p", { class: "empty" }, "The settings of the services are the same."),
-    Changes?.map(serviceChanges),
+    Changes?.length ? h("div", { class: "card changes" }, Changes.map(serviceChanges)) : null,
   ]);
 }
 

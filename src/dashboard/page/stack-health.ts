@@ -2,7 +2,7 @@
 import { phaseTexts } from "../../features/stacks/model/rollout-text.ts";
 import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
 import type { HealthSeverity, HealthState } from "../../model/service-health.ts";
-import type { Overview } from "./overview.ts";
+import type { Overview, RouteRow } from "./overview.ts";
 
 export interface StackHealth {
   readonly severity: HealthSeverity;
@@ -24,18 +24,23 @@ export function judgeStack(
     const verdict = service.stack === name ? health[service.id] : undefined;
     return verdict === undefined ? [] : { ...verdict, name: service.name };
   });
+  // While a deployment runs, the list of services shows its progress.
+  const isDeploying = revisions.at(-1)?.Outcome === "updating";
+  const isProgress = (state: HealthState) =>
+    isDeploying && ["starting", "updating"].includes(state);
   const findings = [
     ...judgeDeployment(revisions),
     ...verdicts
-      .filter(({ severity }) => severity !== "ok")
+      .filter(({ severity, state }) => severity !== "ok" && !isProgress(state))
       .flatMap(({ name, severity, state, summary }) =>
         finding(severity, state.replaceAll("-", " "), `${name}: ${summary}`),
       ),
     ...Object.values(routes)
       .filter(({ stack, state }) => stack === name && state !== "serving")
-      .flatMap(({ name, state, reason }) =>
-        finding(state === "waiting" ? "problem" : "notice", `route ${state}`, `${name}: ${reason}`),
-      ),
+      .flatMap((route) => {
+        const state = route.isStarting ? "starting" : `route ${route.state}`;
+        return finding(judgeRoute(route), state, `${route.name}: ${route.reason}`);
+      }),
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity));
   const [worst] = findings;
   if (worst !== undefined) return { ...worst, reasons: findings.flatMap(({ reasons }) => reasons) };
@@ -43,6 +48,11 @@ export function judgeStack(
   const usual = find("healthy") ?? find("sleeping") ?? verdicts[0];
   if (usual === undefined) return { severity: "notice", state: "unknown", reasons: [] };
   return { severity: "ok", state: usual.state.replaceAll("-", " "), reasons: [] };
+}
+
+export function judgeRoute({ state, isStarting }: RouteRow): HealthSeverity {
+  if (state === "serving") return "ok";
+  return state === "waiting" && !isStarting ? "problem" : "notice";
 }
 
 function finding(severity: HealthSeverity, state: string, reason: string): StackHealth[] {
@@ -75,6 +85,10 @@ function judgeDeployment(revisions: readonly RevisionJson[]): StackHealth[] {
     `Revision ${Revision} ${text}${Details && ` (${Details})`}. ${Advice}`;
   switch (Outcome) {
     case "updating": {
+      if (latest.RollbackTo !== null) {
+        const text = describe(`returns the stack to revision ${latest.RollbackTo}`);
+        return finding("notice", "rolling back", text);
+      }
       const [, activity] = phaseTexts.find(([phase]) => phase === rollout?.Phase) ?? [];
       return finding(
         "notice",

@@ -1,4 +1,4 @@
-/** The first tab of a stack's page: its state, its URLs, its charts and its parts. */
+/** The first tab of a stack's page: its state, its services, its charts and its other parts. */
 import { type ComponentChild, h } from "preact";
 import type { BuildJson } from "../../features/builds/model/build-log.ts";
 import type { StackJson } from "../../features/expiry/model/stack-json.ts";
@@ -8,25 +8,24 @@ import { apiRequest } from "./engine.ts";
 import { byName, formatTime } from "./format.ts";
 import { HistoryCharts } from "./history-charts.ts";
 import { hasRole } from "./identity.ts";
-import { servicesTable } from "./lists.ts";
 import { loader } from "./loader.ts";
 import { stackQuota } from "./quotas-view.ts";
 import { stackRoutes } from "./routes-view.ts";
 import { canariesSection } from "./stack-canaries.ts";
 import { buildsSection } from "./stack-output.ts";
-import { listServices, type StackPageProps, withRevisions } from "./stack-page.ts";
+import { listLinks, listServices, type StackPageProps, withRevisions } from "./stack-page.ts";
 import { hasObjects, proposeStackRemoval } from "./stack-removal.ts";
 import { rangeDetails, rangeHint } from "./stack-requests.ts";
+import { servicesSection } from "./stack-services.ts";
 import { statePanel } from "./stack-state.ts";
 import { volumeLink } from "./volume-proposals.ts";
 
 const expiryIntervalMs = 10_000;
-/** The table of domains has all of them. */
-const listedUrlsMax = 5;
 
 export function overviewSection(props: StackPageProps): ComponentChild {
   const { name, query, overview } = props;
   const services = listServices(props);
+  const latest = overview.stacks[name]?.latest;
   const volumes = Object.values(overview.volumes).filter(({ stack }) => stack === name);
   return [
     withRevisions(props, (revisions) => [
@@ -39,12 +38,17 @@ export function overviewSection(props: StackPageProps): ComponentChild {
           "This stack has no services, or you may not see it. `shoal stack ls` lists your stacks, and `shoal stack deploy` creates one.",
         )
       : [
-          urlList(props),
           canariesSection(props, services),
-          h(HistoryCharts, { by: "stack", name, query, hint: rangeHint(query) }),
+          servicesSection(services, overview, listLinks(props, [])),
+          h(HistoryCharts, {
+            by: "stack",
+            name,
+            query,
+            title: "Metrics",
+            hint: rangeHint,
+            dependencies: [latest?.Revision, latest?.Outcome],
+          }),
           rangeDetails({ stack: name, service: "" }, query, overview),
-          h("h2", null, "Services"),
-          servicesTable(services, overview, ""),
           stackRoutes(overview, name),
         ],
     volumes.length > 0 && [
@@ -71,17 +75,6 @@ function selectUnfinished(
       (isNewest && build.State !== "succeeded" && Date.parse(build.StartedAt) > since)
     );
   });
-}
-
-function urlList({ name, overview }: StackPageProps): ComponentChild {
-  const urls = Object.values(overview.routes).flatMap(
-    ({ stack, url }) => (stack === name && url) || [],
-  );
-  const links = [...new Set(urls)]
-    .sort()
-    .slice(0, listedUrlsMax)
-    .map((href) => h("a", { href, target: "_blank", rel: "noreferrer" }, href));
-  return links.length > 0 && h("p", { class: "facts stack-urls" }, links);
 }
 
 function removalControl(
@@ -115,7 +108,7 @@ function expiryLine(name: string): ComponentChild {
       const date = formatTime(Date.parse(expiresAt));
       return h(
         "p",
-        { class: "why" },
+        { class: "why expiry" },
         `This stack expires at ${date}, and is then removed with its volumes.`,
       );
     },

@@ -44,27 +44,15 @@ interface Scope {
   readonly service: string;
 }
 
-/** Leads to `rangeDetails`, which is below the charts and therefore out of view. */
+/** Says how to get `rangeDetails`, unless they are shown. */
 export function rangeHint(query: URLSearchParams): ComponentChild {
   const range = tryReadRange(query);
-  if (range === null || !hasRole("operator")) return null;
-  if (!query.get("until")) {
-    return h("p", { class: "why" }, [
-      "Drag across a chart to see the logs and requests of that time, or ",
-      h("a", { href: rangeLink(toUrlRange(range)) }, "select the whole range"),
-      ".",
-    ]);
-  }
-  const onClick = () => {
-    const details = document.querySelector<HTMLElement>(".range-details");
-    details?.focus();
-    details?.scrollIntoView();
-  };
-  return h(
-    "p",
-    { class: "why" },
-    h("button", { onClick }, "Go to the requests and logs of this range"),
-  );
+  if (range === null || !hasRole("operator") || query.get("until")) return null;
+  return h("p", { class: "why" }, [
+    "Drag across a chart to see the logs and requests of that time, or ",
+    h("a", { href: rangeLink(toUrlRange(range)) }, "select the whole range"),
+    ".",
+  ]);
 }
 
 /** Reading logs is expensive and audited, so it waits until the user has selected a range with an end. */
@@ -78,7 +66,7 @@ export function rangeDetails(
   const times = { since: query.get("since") || defaultSince, until: query.get("until") ?? "" };
   if (times.until === "") return null;
   const parameters = { ...scope, ...toApiRange(range) };
-  return h("div", { class: "range-details", tabIndex: -1, key: `${times.since}/${times.until}` }, [
+  return h("div", { key: `${times.since}/${times.until}` }, [
     loader("paths", {
       load: () => readHistory<PathListJson>(pathsApiPath, parameters),
       render: (paths) => paths && pathsSection(paths),

@@ -46,29 +46,49 @@ export function canAbort(revisions: readonly RevisionJson[]): boolean {
   return ["updating", "incomplete"].includes(Outcome) && !isRollback && revisions.length > 1;
 }
 
+export type OutcomeKind = "good" | "failed" | "active" | "other";
+
+export function classifyOutcome(outcome: string): OutcomeKind {
+  if (outcome === "deployed") return "good";
+  if (outcome === "updating") return "active";
+  const failures = ["failing", "failed", "paused", "rolled back", "partly rolled back"];
+  return failures.includes(outcome) ? "failed" : "other";
+}
+
+/** Returns the message, unless it only names the commit. A rollback has the commit of its target. */
+export function getOwnMessage({ Message, Commit, RollbackTo }: RevisionJson): string {
+  return Commit === undefined || RollbackTo !== null ? Message : "";
+}
+
+/** Returns the seconds that a deployment took, or null if it has no recorded end. */
+export function getDuration(revision: RevisionJson): number | null {
+  const end = revision.Deployment?.Result?.EndedAt;
+  return end === undefined ? null : Date.parse(end) / 1000 - getStart(revision);
+}
+
 export interface Phase {
   readonly text: string;
-  readonly state: "done" | "skipped" | "running" | "waiting" | "failed" | "stopped";
-  /** It is null until the phase has ended. */
+  readonly state: "done" | "running" | "waiting" | "failed" | "stopped";
+  /** The time that it took, or has taken so far. It is null for a phase that has not begun. */
   readonly seconds: number | null;
 }
 
-/** Lists the phases of an atomic deployment. The list is empty for any other. */
-export function listPhases({ Rollout, Deployment }: RevisionJson): readonly Phase[] {
-  if (Rollout === undefined || Rollout.IsRestoration || Deployment === undefined) return [];
+/** Lists the phases that a deployment has reached, and the update of its services if that is still to come. */
+export function listPhases({ Deployment }: RevisionJson, nowMs: number): readonly Phase[] {
+  if (Deployment === undefined) return [];
   const { Phases, Result, Failure } = Deployment;
   const last = phaseTexts.findLastIndex(([phase]) => Phases.some(({ Name }) => Name === phase));
-  const isOver = Result !== null || Failure !== null;
-  return phaseTexts.map(([phase, text], position) => {
+  return phaseTexts.flatMap(([phase, text], position): Phase | [] => {
     const index = Phases.findIndex(({ Name }) => Name === phase);
     const start = Phases[index]?.StartedAt;
     if (start === undefined) {
-      return { text, state: isOver || position < last ? "skipped" : "waiting", seconds: null };
+      const isAhead = phase === "update" && Result === null && Failure === null;
+      return isAhead ? { text, state: "waiting", seconds: null } : [];
     }
     const end = Phases[index + 1]?.StartedAt ?? Result?.EndedAt;
-    if (end === undefined) return { text, state: "running", seconds: null };
+    const seconds = ((end === undefined ? nowMs : Date.parse(end)) - Date.parse(start)) / 1000;
+    if (end === undefined) return { text, state: "running", seconds };
     const isDone = position < last || Result?.Outcome === "deployed";
-    const state = isDone ? "done" : Failure === null ? "stopped" : "failed";
-    return { text, state, seconds: (Date.parse(end) - Date.parse(start)) / 1000 };
+    return { text, state: isDone ? "done" : Failure === null ? "stopped" : "failed", seconds };
   });
 }

@@ -29,7 +29,7 @@ export function StackView(props: StackPageProps): ComponentChild {
     ...(hasRole("operator") ? ["Logs", "File", "Export"] : []),
     "History",
   ];
-  return h("article", null, [
+  return h("article", { class: "stack-page" }, [
     h("h1", null, name),
     sectionTabs(stackLink(name), labels, section === "deployment" ? "history" : section),
     renderSection(props),

@@ -53,12 +53,23 @@ export function table(
   );
 }
 
+type Facts = Readonly<Record<string, ComponentChild>>;
+
 /** Renders labeled values. It omits those that are null, undefined or false. */
-export function factList(facts: Readonly<Record<string, ComponentChild>>): ComponentChild {
-  const items = Object.entries(facts)
+export function factList(facts: Facts): ComponentChild {
+  return h("dl", { class: "details" }, renderFacts(facts));
+}
+
+/** Renders labeled values side by side, at the foot of a card. */
+export function factGrid(facts: Facts): ComponentChild {
+  const items = renderFacts(facts).map((item) => h("div", null, item));
+  return h("dl", { class: "fact-grid" }, items);
+}
+
+function renderFacts(facts: Facts): ComponentChild[] {
+  return Object.entries(facts)
     .filter(([, value]) => value != null && value !== false)
     .map(([label, value]) => [h("dt", null, label), h("dd", null, value)]);
-  return h("dl", { class: "details" }, items);
 }
 
 export interface SearchableRow extends TableRow {

@@ -55,7 +55,28 @@ export interface TimeRange {
   readonly until: number;
 }
 
+/** The ranges that end now and have a link of their own, shortest first. */
+export const presets: readonly string[] = ["15m", "30m", "1h", "3h", "6h", "24h", "7d", "30d"];
 export const defaultSince = "6h";
+
+/**
+ * Returns the shortest preset with all data of the last six hours. If they have none, it reaches
+ * back to the latest data. `findData` returns the times between which a preset has data.
+ */
+export async function choosePreset(
+  findData: (since: string) => Promise<TimeRange | null>,
+  nowMs: number,
+): Promise<string> {
+  const reaching = (time: number) => (preset: string) =>
+    Number(toUnixSeconds("From", preset, nowMs)) <= time;
+  const recent = await findData(defaultSince);
+  if (recent !== null) {
+    const shorter = presets.slice(0, presets.indexOf(defaultSince));
+    return shorter.find(reaching(recent.since)) ?? defaultSince;
+  }
+  const earlier = await findData("30d");
+  return presets.find(reaching(earlier?.until ?? nowMs / 1000)) ?? "30d";
+}
 
 /** Reads the parameters `since` and `until` of a page with charts. Throws if they are invalid. */
 export function readRange(query: URLSearchParams, nowMs: number): TimeRange {

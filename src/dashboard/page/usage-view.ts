@@ -20,7 +20,7 @@ export function usageSection({ service, query, overview }: ServicePageProps): Co
       isQuiet: true,
       render: (advice) => advice?.map(renderAdvice),
     }),
-    h(HistoryCharts, { by: "service", name, query, hint: rangeHint(query) }),
+    h(HistoryCharts, { by: "service", name, query, hint: rangeHint }),
     rangeDetails({ stack: "", service: name }, query, overview),
   ];
 }

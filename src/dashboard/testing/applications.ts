@@ -24,6 +24,7 @@ export function aRevision(fields: Partial<RevisionJson> = {}): RevisionJson {
     CreatedAt: new Date(Date.now() - 7_300_000).toISOString(),
     User: "alice",
     Message: "4f2a9c1 Add the product search",
+    Commit: { ID: "4f2a9c1", Subject: "Add the product search" },
     Outcome: "deployed",
     Details: "",
     Edited: false,

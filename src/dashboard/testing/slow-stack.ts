@@ -32,7 +32,7 @@ export async function serveSlowStack(text: string): Promise<SlowStack> {
   const events: EventJson[] = [];
   for (const [Revision, Time, message] of [
     [1, slowAt - 14_400, "Open the shop"],
-    [2, slowAt, `Add the search ${text}`],
+    [2, slowAt, `4f2a9c1 Add the search ${text}`],
   ] as const) {
     clock.jump(Time * 1000 - clock.now());
     const options = { ...noOptions, message, atomic: { wantsBackup: false } };
@@ -44,6 +44,7 @@ export async function serveSlowStack(text: string): Promise<SlowStack> {
       Stack: "st",
       Service: "",
       Revision,
+      Outcome: "deployed",
       Text: `Revision ${Revision}: ${message}`,
     });
   }

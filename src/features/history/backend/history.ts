@@ -10,6 +10,7 @@ import type { View } from "../../../store/types.ts";
 import { restrictView } from "../../access/control/visibility.ts";
 import { deny, type UserSpec } from "../../access/model/user.ts";
 import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
+import { findOutcome } from "../control/events.ts";
 import { select } from "../control/selection.ts";
 import { limitEvents } from "../model/batch.ts";
 import type { EventJson, RangeJson } from "../model/json.ts";
@@ -131,6 +132,7 @@ export function createHistoryBackend({
           const { key: _key, serviceId, ...json } = event;
           events.push({
             ...json,
+            ...findOutcome(view(), event),
             ...(view().table("services").get(serviceId) && { ServiceID: serviceId }),
           });
           count++;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
 import { ReleaseFixture } from "../../stacks/backend/testing/release-fixture.ts";
-import { describeChange, listStoredEvents } from "./events.ts";
+import { describeChange, findOutcome, listStoredEvents } from "./events.ts";
 
 const file = (image: string, labels = "") =>
   `services: {web: {image: "${image}", deploy: {replicas: 2, labels: {${labels}}}}}`;
@@ -23,4 +23,16 @@ test("a deployment is one event, also when it is read from the rows again, and a
   expect(runToCompletion(listStoredEvents(store.view())).map(({ Text }) => Text)).toEqual(
     revisions,
   );
+});
+
+test("the event of a deployment has its outcome, unless a later stack has taken its number", async () => {
+  const stack = new ReleaseFixture();
+  await stack.deploy(file("app:1"));
+  await stack.deployAtomically(file("crash:2"));
+  const view = stack.cluster.store.view();
+  const events = runToCompletion(listStoredEvents(view));
+  const read = (shiftSeconds: number) =>
+    events.map((one) => findOutcome(view, { ...one, Time: one.Time + shiftSeconds }).Outcome);
+  expect(read(0)).toEqual(["deployed", "rolled back", "deployed"]);
+  expect(read(-60)).toEqual([undefined, undefined, undefined]);
 });

@@ -14,11 +14,13 @@ import { alertRules, fillName, type RuleName } from "../../alerts/model/rules.ts
 import { toLine } from "../../alerts/model/text.ts";
 import { findStoredDeployment } from "../../stacks/control/deployment/records.ts";
 import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
+import { getOutcome, type Subject, toDeploymentId } from "../../stacks/model/deployment.ts";
 import type { ServiceRevision, StackRevision } from "../../stacks/model/revision.ts";
 import type { RevisionSource } from "../../stacks/model/revision-source.ts";
 import { isActivePhase } from "../../stacks/model/rollout.ts";
 import { hostnameOf } from "../../volumes/control/lookup.ts";
 import type { HistoryEvent } from "../model/batch.ts";
+import type { EventJson } from "../model/json.ts";
 
 const textLengthMax = 200;
 /** A service that keeps failing gets one event in this time. The series has the number of failures. */
@@ -63,6 +65,18 @@ export function* listStoredEvents(view: View): Steps<HistoryEvent[]> {
   for (const row of view.table("serviceRevisions").all())
     yield void events.push(describeServiceRevision(row, view));
   return events.filter((event) => event !== null);
+}
+
+/** Returns how the deployment of an event stands now. */
+export function findOutcome(view: View, event: HistoryEvent): Pick<EventJson, "Outcome"> {
+  const { Kind, Stack, Service, serviceId, Revision, Time } = event;
+  if (Kind !== "deployment" || Revision === undefined) return {};
+  const subject: Subject =
+    Service === "" ? { kind: "stack", id: Stack } : { kind: "service", id: serviceId };
+  const deployment = view.table("deployments").get(toDeploymentId(subject, Revision));
+  // A stack that was removed and deployed again repeats its numbers.
+  const isLater = Service === "" && (deployment?.phases[0].startedAt ?? 0) / 1000 > Time + 1;
+  return deployment === undefined || isLater ? {} : { Outcome: getOutcome(deployment) };
 }
 
 function describeStackRevision(row: StackRevision): HistoryEvent {

@@ -99,6 +99,8 @@ export interface EventJson {
   readonly Text: string;
   /** The revision of the stack, or of `Service` if it is set. It may no longer be restorable. */
   readonly Revision?: number;
+  /** The outcome of that revision's deployment, as in the history of revisions, while it is stored. */
+  readonly Outcome?: string;
 }
 
 export interface EventListJson extends RangeJson {

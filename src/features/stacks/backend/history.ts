@@ -19,13 +19,15 @@ import { adviseOnVolumes } from "../control/kept-state/first-start.ts";
 import { adviseOnStack } from "../control/left-behind.ts";
 import { judgeVersion, listServiceRevisions } from "../control/service-revisions.ts";
 import { listStackRevisions, wasEdited } from "../control/stack-revisions.ts";
+import { parseCommit } from "../model/commit.ts";
 import {
   type Deployment,
   getOutcome,
   isAtomic,
   type RevisionOutcome,
+  toDeploymentId,
 } from "../model/deployment.ts";
-import type { ArchivedSpec, StackRevision } from "../model/revision.ts";
+import { type ArchivedSpec, revisionsMax, type StackRevision } from "../model/revision.ts";
 import { describeAuthor, type RevisionSource } from "../model/revision-source.ts";
 import { toRollout } from "../model/rollout.ts";
 import type { DeploymentRecordJson, RevisionJson, RolloutJson } from "../model/stack-plan.ts";
@@ -46,6 +48,7 @@ export function writeStackHistory(reader: Reader, stack: string): RevisionJson[]
     return {
       ...writeRevision(summary, number, phases[0].startedAt, getOutcome(deployment), []),
       ...own,
+      ...writeCommit(reader.view, stack, summary),
       Services,
       Details: join(own.Details, "only its summary is stored"),
       IsSummary: true,
@@ -85,6 +88,7 @@ export function writeStackRevision(
   return {
     ...writeRevision(revision, number, meta.createdAt, outcome, services ?? []),
     ...own,
+    ...writeCommit(view, stack, revision),
     Details,
     Edited: next === undefined && wasEdited(view, revision),
     ...(isUndone && { UndoneBy: next.number }),
@@ -140,6 +144,23 @@ function writeDeployment(
     ...(Rollout && { Rollout }),
     ...(isStored && { Deployment: record }),
   };
+}
+
+function writeCommit(
+  view: View,
+  stack: string,
+  revision: RevisionSource,
+): Pick<RevisionJson, "Commit"> {
+  let source: RevisionSource | undefined = revision;
+  // A rollback can restore another one.
+  for (let step = 0; step < revisionsMax && source?.rollbackTo != null; step++) {
+    const target: number = source.rollbackTo;
+    source =
+      listStackRevisions(view, stack).find(({ number }) => number === target) ??
+      view.table("deployments").get(toDeploymentId({ kind: "stack", id: stack }, target))?.summary;
+  }
+  const Commit = source?.rollbackTo === null && parseCommit(source.message);
+  return Commit ? { Commit } : {};
 }
 
 function writeRevision(

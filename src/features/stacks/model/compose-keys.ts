@@ -1,6 +1,4 @@
-/** Maps the fields of the Engine API's service spec to the keys of a Compose file. */
-
-import { findLabel, shoalLabels } from "../../../model/labels.ts";
+/** Maps the fields of the Engine API's service spec to the keys of a Compose file. It imports nothing, because the dashboard loads it. */
 
 /**
  * What the value of a field can contain.
@@ -14,6 +12,8 @@ export interface ComposeKey {
   /** Such as `environment.MODE` or `volumes[/data].source`. */
   readonly key: string;
   readonly kind: ValueKind;
+  /** Set for a label, whose definition can make its kind less strict. */
+  readonly label?: string;
   /** Set for a field of a list's item, such as `volumes[/data]` and `source`. */
   readonly item?: { readonly key: string; readonly field: string };
 }
@@ -101,8 +101,8 @@ const service: Table = {
   ...nest("TaskTemplate.", "", task),
   Name: ["name", "setting"],
   "Labels.com.docker.stack.image": ["image (as written)", "setting"],
-  [`Labels.${shoalLabels.dependsOn.key}`]: ["depends_on", "name"],
-  [`Labels.${shoalLabels.preStart.key}`]: ["pre_start", "text"],
+  "Labels.shoal.depends_on": ["depends_on", "name"],
+  "Labels.shoal.pre_start": ["pre_start", "text"],
   "Labels.": ["deploy.labels.", "text"],
   "Mode.Replicated.Replicas": ["deploy.replicas", "setting"],
   "Mode.ReplicatedJob.TotalCompletions": ["deploy.replicas (job)", "setting"],
@@ -172,9 +172,9 @@ export function findComposeKey(field: string): ComposeKey {
   const [, listName = "", name, rest = ""] = itemPattern.exec(field) ?? [];
   const list = Object.hasOwn(lists, listName) ? lists[listName] : undefined;
   if (list === undefined) return lookUp(service, field);
-  const { key, kind } = lookUp(list[1], rest);
-  const item = { key: `${list[0]}[${name}]`, field: key };
-  return { key: `${item.key}.${key}`, kind, item };
+  const found = lookUp(list[1], rest);
+  const item = { key: `${list[0]}[${name}]`, field: found.key };
+  return { ...found, key: `${item.key}.${found.key}`, item };
 }
 
 function lookUp(table: Table, field: string): ComposeKey {
@@ -183,16 +183,9 @@ function lookUp(table: Table, field: string): ComposeKey {
   for (const [prefix, [key, kind]] of Object.entries(table)) {
     if (!prefix.endsWith(".") || !field.startsWith(prefix)) continue;
     const name = field.slice(prefix.length);
-    return { key: key + name, kind: prefix.endsWith("Labels.") ? classifyLabel(name) : kind };
+    return { key: key + name, kind, ...(prefix.endsWith("Labels.") && { label: name }) };
   }
   return { key: field, kind: "text" };
-}
-
-/** Another program's label can hold a password, as that of a proxy's basic authentication does. */
-function classifyLabel(name: string): ValueKind {
-  if (name === "com.docker.stack.namespace") return "setting";
-  const definition = findLabel(name);
-  return definition === undefined || definition.isConfidential ? "text" : "name";
 }
 
 function nest(fieldPrefix: string, keyPrefix: string, table: Table): Table {

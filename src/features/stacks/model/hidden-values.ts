@@ -1,6 +1,7 @@
 /** Decides which values a plan hides, because plans end up in the logs of pipelines. */
 
-import { findComposeKey } from "./compose-keys.ts";
+import { findLabel } from "../../../model/labels.ts";
+import { findComposeKey, type ValueKind } from "./compose-keys.ts";
 import type { FieldChangeJson, PlanJson } from "./stack-plan.ts";
 
 const hiddenValue = "(hidden)";
@@ -13,7 +14,8 @@ export function hideValue(
   interpolated: readonly string[] = [],
 ): FieldChangeJson {
   const { Field, Old, New } = change;
-  const { kind } = findComposeKey(Field);
+  const key = findComposeKey(Field);
+  const kind = key.label === undefined ? key.kind : classifyLabel(key.label);
   const isInterpolated = (text: string | null) =>
     text !== null && interpolated.some((value) => contains(text, value));
   const isHidden = kind === "text" || (kind === "name" && [Old, New].some(isInterpolated));
@@ -29,6 +31,13 @@ export function hideValues(plan: PlanJson, interpolated: readonly string[] = [])
     Changes: service.Changes.map((change) => hideValue(change, interpolated)),
   }));
   return { ...plan, Services };
+}
+
+/** Another program's label can hold a password, as that of a proxy's basic authentication does. */
+function classifyLabel(name: string): ValueKind {
+  if (name === "com.docker.stack.namespace") return "setting";
+  const definition = findLabel(name);
+  return definition === undefined || definition.isConfidential ? "text" : "name";
 }
 
 function contains(text: string, value: string): boolean {

@@ -1,6 +1,7 @@
 /** The JSON responses of the API's routes for plans, deployments and revisions. */
 import type { DiagnosisJson } from "../../../model/diagnosis.ts";
 import type { IdentityJson } from "../../login/model/identity.ts";
+import type { CommitJson } from "./commit.ts";
 import type { FinalOutcome, Hold, PhaseName } from "./deployment.ts";
 import type { LossJson } from "./loss.ts";
 import type { RolloutPhase } from "./rollout.ts";
@@ -164,6 +165,8 @@ export interface RevisionJson {
   /** The person or the pipeline that had logged in as the user. */
   readonly Identity?: IdentityJson;
   readonly Message: string;
+  /** The Git commit of a stack's revision. A rollback has that of the revision that it restores. */
+  readonly Commit?: CommitJson;
   readonly Outcome: string;
   /** The cause of the outcome, and the services by their own, such as `rolled back: web; deployed: db`. It can be empty. */
   readonly Details: string;
