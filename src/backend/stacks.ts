@@ -1,5 +1,6 @@
 /** The backend contract for plans, deployments and revisions. */
 
+import type { PlannedBuild } from "../features/builds/model/source.ts";
 import type { ExpiryRequest } from "../features/expiry/model/lifetime.ts";
 import type { StackJson, StackRemovalJson } from "../features/expiry/model/stack-json.ts";
 import type { ReviewJson } from "../features/stacks/model/loss.ts";
@@ -34,6 +35,8 @@ export interface StackDefinition {
   readonly orderless?: ReadonlyMap<string, readonly ConfigKind[]>;
   readonly origin?: Origin | undefined;
   readonly localData?: readonly LocalData[] | undefined;
+  /** The builds that the client runs once a review has passed. */
+  readonly builds?: readonly PlannedBuild[];
   /** Looks up an image of a project with the caller's rights. If absent, no service gains a volume. */
   readonly findImageVolumes?: (
     image: string,

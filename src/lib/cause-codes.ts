@@ -18,6 +18,8 @@ export const causeCodes = {
   interrupted: "The user has interrupted the command.",
   "invalid-file": "A Compose file or a stack file has an error.",
   "migration-failed": "A release step or a job has failed.",
+  "missing-external-object":
+    "A network, secret or config that a file declares as external does not exist in the swarm.",
   "missing-grants": "The user lacks rights that an admin can grant.",
   "missing-variable": "A variable that a file requires has no value.",
   "output-unavailable": "The output of a task could not be read.",

@@ -1,7 +1,8 @@
 /** Recognizes the Traefik services that route requests to a service. */
 import { usesCanaryLabels } from "../../model/canary.ts";
+import { isRouted } from "../../model/http-routes.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";
-import type { ServiceSpec } from "../../model/service.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
 import { readTaskApiAccess } from "../../model/task-api.ts";
 import type { View } from "../../store/types.ts";
 
@@ -10,6 +11,7 @@ const portLabel = /^traefik\.(http|tcp)\.services\.[^.]+\.loadbalancer\.server\.
 
 /** The result is cached per view, because every service on a proxy's network needs it. */
 const proxiesByNetwork = new WeakMap<View, Map<string, readonly ServiceSpec[]>>();
+const hasTraefik = new WeakMap<View, boolean>();
 
 /** Returns the proxies on the networks of a service that has the label `traefik.enable=true`. */
 export function findProxies(view: View, { labels, task }: ServiceSpec): readonly ServiceSpec[] {
@@ -48,6 +50,31 @@ export function connectionPoolWarnings(view: View, spec: ServiceSpec): string[] 
   return [
     `the proxy ${proxy.name} reuses its connections, so canaries and readiness checks do not control its requests; start it with ${noPoolFlag}`,
   ];
+}
+
+/** A service with a route of Shoal's has moved away from Traefik, so its labels are no surprise. */
+export function unusedLabelWarnings(view: View, spec: ServiceSpec, before?: ServiceSpec): string[] {
+  const isNew = usesTraefik(spec) && (before === undefined || !usesTraefik(before));
+  if (!isNew || isRouted(spec.labels) || runsTraefik(view)) return [];
+  return [
+    `its traefik.* labels have no effect, because no service of the swarm runs Traefik; to serve it with Shoal's proxy, add ${shoalLabels.http.key}=HOST:PORT to deploy.labels`,
+  ];
+}
+
+function usesTraefik({ labels, task }: ServiceSpec): boolean {
+  const all = { ...task.container.labels, ...labels };
+  return (
+    all["traefik.enable"] !== "false" && Object.keys(all).some((key) => key.startsWith("traefik."))
+  );
+}
+
+function runsTraefik(view: View): boolean {
+  const isTraefik = ({ spec }: Service) =>
+    /traefik(?!\/whoami)/.test(spec.task.container.image) ||
+    listWords(spec).includes("--providers.");
+  const result = hasTraefik.get(view) ?? [...view.table("services").all()].some(isTraefik);
+  hasTraefik.set(view, result);
+  return result;
 }
 
 function isProxy(spec: ServiceSpec): boolean {

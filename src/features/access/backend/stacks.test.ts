@@ -64,7 +64,8 @@ test("a refusal names at most 20 rights", async () => {
   const Services = Array.from({ length: 25 }, (_, at) =>
     aServiceBody("shop", `s${at}`, 9_000 + at),
   );
-  expect((await send("deploy", { Services })).text.match(/--ports-add/g)).toHaveLength(20);
+  const { message } = JSON.parse((await send("deploy", { Services })).text);
+  expect(message.match(/--ports-add/g)).toHaveLength(20);
 });
 
 test.each<[string, (name: string) => object]>([

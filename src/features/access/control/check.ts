@@ -49,7 +49,7 @@ import {
 } from "./managers.ts";
 import { requireOwnName, restrictMounts } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
-import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
+import { fileRules, networkRules, requireShared, serviceRules, volumeRules } from "./spec-rules.ts";
 import { checkTaskUserNamespace } from "./user-namespace-rules.ts";
 import { restrictView } from "./visibility.ts";
 import { checkBackupAction } from "./volume-backups.ts";
@@ -300,10 +300,11 @@ export function prepareServiceSpec(
   const context = checkOwnership(user, view, "service", before?.spec ?? null, requested);
   const { task } = requested;
   const current = before?.spec.task;
-  const networks = task.networks.map((attachment) => {
+  const networks = task.networks.flatMap((attachment) => {
     const isAttached = current?.networks.some(({ target }) => target === attachment.target);
     if (isAttached === true || !isClusterNetwork(attachment)) return attachment;
-    return { ...attachment, target: findNetworkId(attachment.target, context) };
+    const target = findNetworkId(attachment.target, context);
+    return target === null ? [] : { ...attachment, target };
   });
   const registryAuth = task.container.registryAuth ?? inheritRegistryAuth(before, requested);
   const container = { ...task.container, registryAuth };
@@ -367,12 +368,14 @@ function withSortedMounts(spec: ServiceSpec): ServiceSpec {
   return { ...spec, task: { ...spec.task, container: { ...container, mounts } } };
 }
 
-function findNetworkId(reference: string, context: RuleContext): string {
+/** Returns null only while a refusal is being completed. */
+function findNetworkId(reference: string, context: RuleContext): string | null {
   try {
     return lookUp(restrictView(context.view, context.user), "networks", reference).id;
   } catch (error) {
     if (!(error instanceof ShoalError) || error.code !== "not-found") throw error;
-    throw notShared("network", reference, context);
+    requireShared("network", reference, context);
+    return null;
   }
 }
 

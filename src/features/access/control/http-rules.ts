@@ -1,4 +1,5 @@
 /** Decides which host names, secrets and jobs the HTTP labels of a user's service may name. */
+
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { findChangedPaths } from "../../../model/changed-paths.ts";
 import { listCandidateNames } from "../../../model/depends-on.ts";
@@ -9,7 +10,6 @@ import type { Action, View } from "../../../store/types.ts";
 import { isWildcard, parseHostName } from "../../http/model/label-parsers.ts";
 import {
   deny,
-  describeSharing,
   formatStacks,
   isShared,
   ownsStack,
@@ -17,6 +17,7 @@ import {
   stackLabel,
   type UserSpec,
 } from "../model/user.ts";
+import { requireShare } from "./missing-rights.ts";
 import { type RuleContext, requireGrant } from "./rule.ts";
 import { isVisible } from "./visibility.ts";
 
@@ -73,8 +74,8 @@ function checkReference(key: string, text: string, context: RuleContext): void {
     const reason = `it is not a job of the user's stacks (${formatStacks(user)})`;
     throw deny(user, "stack", `${attempt}: ${reason}`);
   }
-  const advice = describeSharing(user, "secret", reference.name);
-  throw deny(user, "share secret", `${attempt}: it is not in the user's stacks; ${advice}`);
+  const reason = "it is not in the user's stacks";
+  requireShare(user, { kind: "secret", name: reference.name, attempt, reason });
 }
 
 /**

@@ -8,17 +8,10 @@ import { nvidiaRuntime } from "../../../model/runtimes.ts";
 import { isJob } from "../../../model/service.ts";
 import type { Labels } from "../../../model/stored.ts";
 import { mayCopyVolume } from "../../volumes/control/initial-copies/source.ts";
-import {
-  deny,
-  describeSharing,
-  formatStacks,
-  getStack,
-  ownsLabels,
-  ownsStack,
-  stackLabel,
-} from "../model/user.ts";
+import { deny, formatStacks, getStack, ownsLabels, ownsStack, stackLabel } from "../model/user.ts";
 import { checkContainerOptions } from "./container-option-rules.ts";
 import { checkPasswordSecret, checkRedirects, checkRoutes, checkTlsChoice } from "./http-rules.ts";
+import { requireShare } from "./missing-rights.ts";
 import { isOwnVolumeName } from "./names.ts";
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
 import { checkUserNamespaceLabel } from "./user-namespace-rules.ts";
@@ -101,12 +94,12 @@ function checkCopySource(text: string, context: RuleContext): void {
   if (shoalLabels.volumeFrom.parser.parse(text) === undefined) return;
   const isOwnName = findVolume(view, text) === undefined && isOwnVolumeName(text, context);
   if (isOwnName || mayCopyVolume(user, view, text)) return;
-  const advice = describeSharing(user, "copy", text);
-  throw deny(
-    user,
-    "share copy",
-    `copy volume ${text} in ${name}: it is not in the user's stacks; ${advice}`,
-  );
+  requireShare(user, {
+    kind: "copy",
+    name: text,
+    attempt: `copy volume ${text} in ${name}`,
+    reason: "it is not in the user's stacks",
+  });
 }
 
 /** Anti-affinity works in both directions, so it would keep the named service off nodes. */

@@ -23,6 +23,7 @@ import {
   stackLabel,
   type UserSpec,
 } from "../model/user.ts";
+import { requireShare } from "./missing-rights.ts";
 import type { RuleContext } from "./rule.ts";
 
 /** Returns the stack of a new object. Throws unless both its label and its name are the user's. */
@@ -59,11 +60,10 @@ export function checkVolumeName(source: string, context: RuleContext): void {
   const own = stackExpires(context.view, stack)
     ? "give this stack, which expires, a volume of its own, without the keys name and external; "
     : "";
-  throw deny(
-    user,
-    "share volume",
-    `mount volume ${source} in ${name}: ${own}the name must begin with ${stack}_ and must not belong to another stack or to the admins, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
-  );
+  const attempt = `mount volume ${source} in ${name}`;
+  const reason = `${own}the name must begin with ${stack}_ and must not belong to another stack or to the admins`;
+  const { isTemplate } = parseVolumeName(source, context);
+  requireShare(user, { kind: "volume", name: isTemplate ? null : source, attempt, reason });
 }
 
 export function isOwnVolumeName(source: string, context: RuleContext): boolean {

@@ -1,5 +1,6 @@
 /** The allow lists for the specs that a user who is limited to some stacks may write. */
 
+import { type Message, say } from "../../../lib/advice.ts";
 import { parseCidr } from "../../../lib/ipv4.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { encryptedOption } from "../../../model/encryption.ts";
@@ -21,8 +22,8 @@ import type {
 import type { VolumeSpec } from "../../../model/volume.ts";
 import {
   AdditionNeeded,
+  adviseAdditions,
   deny,
-  describeSharing,
   formatPortRange,
   normalizeCapability,
   ownsLabels,
@@ -31,6 +32,7 @@ import {
 import { checkTmpfsOptions } from "./container-option-rules.ts";
 import { toCheckedSource } from "./inherited-volumes.ts";
 import { checkLabels } from "./label-rules.ts";
+import { requireShare } from "./missing-rights.ts";
 import { checkSharedAliases, checkVolumeName } from "./names.ts";
 import {
   checkFields,
@@ -268,7 +270,7 @@ function checkFiles(
     if (context.writtenFileIds?.has(id) === true) continue;
     const row = view.table(`${kind}s`).get(id);
     if (row === undefined || !isVisible(user, view, `${kind}s`, row)) {
-      throw notShared(kind, name, context);
+      requireShared(kind, name, context);
     }
   }
 }
@@ -283,27 +285,28 @@ function checkAttachment(attachment: NetworkAttachmentSpec, context: RuleContext
   }
   const network = view.table("networks").get(target);
   if (network === undefined || !isVisible(user, view, "networks", network)) {
-    throw notShared("network", target, context);
+    requireShared("network", target, context);
+    return;
   }
   if (!ownsLabels(user, network.spec.labels)) checkSharedAliases(network, aliases, context);
 }
 
-/** Returns the same error for a missing object and for another stack's, to reveal neither. */
-export function notShared(
+/** Throws the same error for a missing object and for another stack's, to reveal neither. */
+export function requireShared(
   kind: SharedKind,
   reference: string,
   { user, name, view, stack }: RuleContext,
-): Error {
-  const own = stackExpires(view, stack)
-    ? `give this stack, which expires, a ${kind} of its own, or `
-    : "";
-  // The Docker CLI refers to a network by its ID, and a share needs the name.
-  const sharedName = /^[a-z0-9]{25}$/.test(reference) ? "NAME" : reference;
-  return deny(
-    user,
-    `share ${kind}`,
-    `use ${kind} ${reference} in ${name}: it is not in the user's stacks; ${own}${describeSharing(user, kind, sharedName)}`,
-  );
+): void {
+  requireShare(user, {
+    kind,
+    // The Docker CLI refers to a network by its ID, and a share needs the name.
+    name: /^[a-z0-9]{25}$/.test(reference) ? null : reference,
+    attempt: `use ${kind} ${reference} in ${name}`,
+    reason: "it is not in the user's stacks",
+    alternative: stackExpires(view, stack)
+      ? `give this stack, which expires, a ${kind} of its own, or `
+      : "",
+  });
 }
 
 function checkPort(
@@ -314,16 +317,21 @@ function checkPort(
   const port = published === 0 ? `an automatically chosen port for ${target}` : `port ${published}`;
   const allowed = user.ports.map(formatPortRange).join(", ") || "none";
   const attempt = `publish ${port} in ${name}`;
-  const refuse = (advice: string) =>
-    deny(user, "ports", `${attempt}: the user's ports are ${allowed}; ${advice}`);
+  const refuse = (advice: Message) =>
+    deny(user, "ports", say`${attempt}: the user's ports are ${allowed}; ${advice}`);
   if (stackExpires(view, stack)) {
     throw refuse(
       'remove the port from this stack, which expires, for example with "ports: !reset []"',
     );
   }
-  const advice = `an admin can add ports with \`shoal user update ${user.name} --ports-add ${published || "PORT"}\``;
-  if (published === 0) throw refuse(`name one of them, as in PORT:${target}; ${advice}`);
-  throw new AdditionNeeded(refuse(advice), { port: published }, attempt);
+  if (published === 0) {
+    throw refuse(
+      `name one of them, as in PORT:${target}; an admin can add ports with \`shoal user update ${user.name} --ports-add PORT\``,
+    );
+  }
+  const addition = { port: published };
+  const advice = say`an admin can add ports with ${adviseAdditions(user, [addition])}`;
+  throw new AdditionNeeded(refuse(advice), addition, attempt);
 }
 
 export function checkUlimits(ulimits: ContainerSpec["ulimits"], context: RuleContext): void {

@@ -1,12 +1,14 @@
 /** Checks the labels that a user gives a volume. They replace the labels of a managed volume. */
+
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { findLabel, labelText, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
 import type { Mount } from "../../../model/task.ts";
 import { setsVolumeLabels } from "../../../model/volume-declarations.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
-import { deny, describeSharing, isShared, ownsLabels } from "../model/user.ts";
+import { deny, isShared, ownsLabels } from "../model/user.ts";
 import { checkLabels } from "./label-rules.ts";
+import { requireShare } from "./missing-rights.ts";
 import { isOwnVolumeName, parseVolumeName } from "./names.ts";
 import { type RuleContext, requireAdmin } from "./rule.ts";
 import { isVisible } from "./visibility.ts";
@@ -77,16 +79,18 @@ function requireSharedDestination(labels: Labels, attempt: string, context: Rule
   if (!destination) requireAdmin(context, `${attempt} without the label shoal.backup`);
   if (!isShared(user, "backup", destination)) {
     const mayBePreview = user.shares.some((one) => one.startsWith("copy:"));
-    const hint =
+    const alternative =
       mayBePreview && !stackExpires(view, stack)
         ? "deploy a preview with --expires, which drops its backups; for a permanent stack, "
         : "";
-    const advice = hint + describeSharing(user, "backup", destination);
-    throw deny(
-      user,
-      "share backup",
-      `${attempt} in ${name}: this requires the role admin, or access to the destination ${destination}; ${advice}`,
-    );
+    requireShare(user, {
+      kind: "backup",
+      name: destination,
+      attempt: `${attempt} in ${name}`,
+      reason: `this requires the role admin, or access to the destination ${destination}`,
+      alternative,
+    });
+    return;
   }
   // The nodes connect to whatever the secret names, so the user must not be able to write it.
   const [secret] = view.table("secrets").by("name", destination.toLowerCase());

@@ -1,7 +1,7 @@
 /** Users of the API: their roles, the stacks that they work on, and their client certificates. */
+import { type Advice, command, type Message, named, say, withCode } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
-import { shellQuote } from "../../../lib/shell-quote.ts";
 import type { AuthorityKeys, UserAuthority } from "../../../model/cluster.ts";
 import type { Labels, Stored } from "../../../model/stored.ts";
 import { parseHostName } from "../../http/model/label-parsers.ts";
@@ -99,45 +99,52 @@ export class AccessDenied extends ShoalError {
   /** The missing right, for the audit log. It contains no value from the request. */
   readonly missing: string;
 
-  constructor(code: "unauthorized" | "forbidden" | "not-found", missing: string, message: string) {
+  constructor(code: "unauthorized" | "forbidden" | "not-found", missing: string, message: Message) {
     super(code, message);
     this.missing = missing;
   }
 }
 
 /** Creates the error for a forbidden request. `attempt` continues "user NAME may not". */
-export function deny({ name }: UserSpec, missing: string, attempt: string): AccessDenied {
+export function deny({ name }: UserSpec, missing: string, attempt: Message): AccessDenied {
   return new AccessDenied(
     "forbidden",
     missing,
-    `permission denied: user ${name} may not ${attempt}`,
+    say`permission denied: user ${named("user", name)} may not ${attempt}`,
   );
 }
 
 /** A right that an admin can add to a user. */
-export type Addition = { readonly grant: Grant } | { readonly port: number };
+export type Addition =
+  | { readonly grant: Grant }
+  | { readonly port: number }
+  | { readonly kind: SharedKind; readonly name: string };
 
-/** A refusal that one more grant or port would prevent. */
+/** A refusal that one more grant, port or share would prevent. */
 export class AdditionNeeded extends AccessDenied {
   readonly addition: Addition;
   /** It continues "user NAME may not". */
   readonly attempt: string;
 
-  constructor({ missing, message }: AccessDenied, addition: Addition, attempt: string) {
-    super("forbidden", missing, message);
+  constructor({ missing, advice }: AccessDenied, addition: Addition, attempt: string) {
+    super("forbidden", missing, withCode("missing-grants", advice));
     this.addition = addition;
     this.attempt = attempt;
   }
 }
 
 /** Returns the command that gives a user these rights. */
-export function formatAdditions({ name }: UserSpec, additions: readonly Addition[]): string {
-  const options = additions.map((addition) =>
-    "grant" in addition
-      ? `--grant-add ${shellQuote(addition.grant)}`
-      : `--ports-add ${addition.port}`,
-  );
-  return `shoal user update ${name} ${options.join(" ")}`;
+export function adviseAdditions(
+  { name }: Pick<UserSpec, "name">,
+  additions: readonly Addition[],
+): Advice {
+  const rest = additions.flatMap((addition) => {
+    if ("grant" in addition) return ["--grant-add", addition.grant];
+    if ("port" in addition) return ["--ports-add", String(addition.port)];
+    return ["--share-add", `${addition.kind}:${addition.name}`];
+  });
+  const advice = command("user update", name, { rest });
+  return { ...advice, text: `\`${advice.text.slice(1, -1)}\`` };
 }
 
 /** Creates the error for a request that needs a grant, with the command that adds it. */
@@ -145,7 +152,7 @@ export function denyGrant(user: UserSpec, grant: Grant, attempt: string): Access
   const refusal = deny(
     user,
     `grant ${grant.split(":")[0]}`,
-    `${attempt}: this requires the grant ${grant}, which an admin can add with \`${formatAdditions(user, [{ grant }])}\``,
+    say`${attempt}: this requires the grant ${grant}, which an admin can add with ${adviseAdditions(user, [{ grant }])}`,
   );
   return new AdditionNeeded(refusal, { grant }, attempt);
 }
@@ -221,7 +228,7 @@ export function describeSharing(
   kind: SharedKind,
   name: string,
 ): string {
-  return `an admin can share it with \`shoal user update ${user.name} --share-add ${shellQuote(`${kind}:${name}`)}\``;
+  return `an admin can share it with ${adviseAdditions(user, [{ kind, name }]).text}`;
 }
 
 /** Lists the user's stacks for an error message. */

@@ -11,6 +11,7 @@ import { findGrantTime } from "../../access/control/visibility.ts";
 import { listPatterns, notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import { type BuildJson, isImageOf } from "../model/build-log.ts";
 import type { BuildJob, ImageDefinition } from "../model/messages.ts";
+import type { PlannedBuild } from "../model/source.ts";
 
 export function checkStack(user: UserSpec | null, stack: string): void {
   if (user === null || ownsStack(user, stack)) return;
@@ -32,12 +33,31 @@ export function checkSource(
 
 export function checkJob(view: View, user: UserSpec | null, stack: string, job: BuildJob): void {
   const { name, definition } = job;
-  checkSource(user, { name, kind: definition.kind });
-  if (user === null) return;
+  const { kind, network, ulimits } = definition;
+  checkSource(user, { name, kind });
+  if (user !== null) checkBuildSettings(view, user, stack, { name, network, ulimits });
+}
+
+/** Makes the checks of `checkJob` before the build is sent. */
+export function checkBuildRights(
+  view: View,
+  user: UserSpec,
+  stack: string,
+  build: PlannedBuild,
+): void {
+  checkSource(user, { name: build.name, kind: "build" });
+  checkBuildSettings(view, user, stack, build);
+}
+
+function checkBuildSettings(
+  view: View,
+  user: UserSpec,
+  stack: string,
+  { name, network, ulimits }: PlannedBuild,
+): void {
   const context = { user, view, stack, name: `the build of ${name}` };
-  if (definition.network === "host")
-    requireGrant(context, "host-network", "use the host's network");
-  checkUlimits(definition.ulimits, context);
+  if (network === "host") requireGrant(context, "host-network", "use the host's network");
+  checkUlimits(ulimits, context);
 }
 
 export function mayUseHostNetwork(user: UserSpec | null): boolean {

@@ -52,6 +52,9 @@ export interface BuildSource {
   }[];
 }
 
+/** The settings of a build that need rights. */
+export type PlannedBuild = Pick<BuildSource, "name" | "ulimits"> & { readonly network: string };
+
 /** An image that only contains files, for mounts. It runs no command and suits every platform. */
 export interface FilesSource {
   readonly kind: "files";

@@ -2,6 +2,7 @@
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { ApiContext } from "../../../api/context.ts";
+import { readUlimits } from "../../../api/convert/container-spec.ts";
 import { GoJsonReader } from "../../../api/convert/go-json-reader.ts";
 import { readNetworkSpec } from "../../../api/convert/network.ts";
 import { readFileSpec } from "../../../api/convert/secret.ts";
@@ -26,6 +27,7 @@ import type { NetworkSpec } from "../../../model/network.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import { checkLogPatterns } from "../../../patterns/log-patterns.ts";
 import { stackLabel } from "../../access/model/user.ts";
+import type { PlannedBuild } from "../../builds/model/source.ts";
 import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { originLengthMax } from "../model/origin.ts";
 import { revisionMessageLengthMax } from "../model/revision.ts";
@@ -259,6 +261,7 @@ async function readStackRequest(
     prune: fields.flag("Prune"),
     servicesWithDependsOn: fields.strings("ServicesWithDependsOn"),
     ...readOrigin(fields.object("Origin")),
+    builds: await readObjects(fields, "Builds", readBuild),
     findImageVolumes: createImageLookup(request),
   };
   const [isAtomic, wantsBackup] = [fields.flag("Atomic"), fields.flag("Backup")];
@@ -296,6 +299,17 @@ async function readObjects<T>(
     }
   }
   return objects;
+}
+
+function readBuild(body: unknown): PlannedBuild {
+  const fields = GoJsonReader.root(body, "stack deploy", "Build");
+  const build = {
+    name: fields.text("Name"),
+    network: fields.text("Network"),
+    ulimits: readUlimits(fields),
+  };
+  fields.rejectUnknownFields();
+  return build;
 }
 
 function readOverlayNetwork(body: unknown): NetworkSpec {

@@ -97,6 +97,7 @@ interface Selection extends ClientFacts {
   /** Set if the steps only change images. The revision also records the other services as they are. */
   readonly imageUpdate?: { readonly keptServices: readonly string[] };
   readonly warnings?: readonly string[];
+  readonly builds?: StepContext["builds"];
   /** What the response says about the data that a rollback leaves as it is. */
   readonly remarks?: Pick<DeploymentJson, "Snapshots" | "KeptEffects">;
 }
@@ -323,7 +324,7 @@ export class StackDeployer {
     }
     if (message !== "") requireLevel(view, featureLevels.delivery, "revisions");
     const lifetime = this.#planLifetime(view, stack, expires);
-    const context = { ...this.createContext(stack), lifetime };
+    const context = { ...this.createContext(stack), lifetime, builds: selection.builds };
     // Only quotas, and a user's right to the anonymous volume of a task, depend on the tasks.
     const needsTasks = context.user !== null || findQuotas(view, stack).length > 0;
     function* createScratch(): Steps<ScratchStore> {

@@ -59,6 +59,7 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       expires: stack.expires ?? null,
       origin: stack.origin,
       localData: stack.localData,
+      builds: stack.builds,
     });
   };
   const selectAbort = (name: string) => (view: View) => {

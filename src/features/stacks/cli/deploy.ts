@@ -4,10 +4,11 @@ import { type Cli, printLine, reportWarning } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import type { LossConfirmation } from "../../../cli/losses.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
-import { failure } from "../../../lib/errors.ts";
+import { errorAdvice, failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import { readOwnNames } from "../../../model/etc-entries.ts";
 import type { ServiceSpecJson } from "../../../specs/engine-types.ts";
+import type { PlannedBuild } from "../../builds/model/source.ts";
 import { describeExpiry } from "../../expiry/model/expiry-text.ts";
 import {
   type DeployOptions,
@@ -22,6 +23,7 @@ import type { ReviewJson } from "../model/loss.ts";
 import type { OriginJson } from "../model/origin.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
 import { withDependencyHashes } from "../project/pins.ts";
+import { describeExternalProblems } from "./external-objects.ts";
 import type { Report } from "./report/events.ts";
 import { isUnknownRoute, requestReview, sendReviewed } from "./review.ts";
 import { checkStackName } from "./stack-name.ts";
@@ -83,18 +85,46 @@ export async function planStack(
   }
 }
 
-/** Reviews a project whose images have yet to be built. Returns null if the daemon has no reviews. */
+export interface DraftOptions extends StackOptions {
+  readonly builds: readonly PlannedBuild[];
+  /** Absent for a plan. */
+  readonly revision?: Pick<RevisionOptions, "message" | "isAtomic" | "wantsBackup">;
+}
+
+/**
+ * Makes the manager's checks for a project whose images have yet to be built. Returns null if the
+ * daemon has no reviews.
+ */
 export async function reviewDraft(
   cli: Cli,
   stack: DesiredStack,
-  options: StackOptions,
+  { revision, ...options }: DraftOptions,
 ): Promise<ReviewJson | null> {
   const offline = { ...options, resolveImage: "never", withRegistryAuth: false } as const;
   const { body } = await prepare(cli, stack, offline);
-  return await requestReview(cli, {
-    path: stackPath(stack.name, "deploy"),
+  return await requestDraftReview(cli, stack.name, options, {
+    ...body,
+    Message: revision?.message,
+    Atomic: revision?.isAtomic,
+    Backup: revision?.wantsBackup,
+  });
+}
+
+function requestDraftReview(
+  cli: Cli,
+  name: string,
+  { origin, expires, builds = [] }: PrepareOptions,
+  body: object,
+): Promise<ReviewJson | null> {
+  const Builds = builds.map(({ name, network, ulimits }) => ({
+    Name: name,
+    Network: network,
+    Ulimits: ulimits.map(({ name, soft, hard }) => ({ Name: name, Soft: soft, Hard: hard })),
+  }));
+  return requestReview(cli, {
+    path: stackPath(name, "deploy"),
     query: { draft: "1" },
-    body: { ...body, Origin: options.origin },
+    body: { ...body, Origin: origin, Expires: expires, Builds },
   });
 }
 
@@ -183,8 +213,10 @@ export async function beginPeriod(
     });
 }
 
+type PrepareOptions = StackOptions & Partial<Pick<DraftOptions, "builds">>;
+
 /** Resolves the images, and builds the request for the manager. */
-async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
+async function prepare(cli: Cli, stack: DesiredStack, options: PrepareOptions) {
   // Credentials are read first, so that a broken credential helper fails before the first change.
   const services = options.withRegistryAuth ? stack.services : [];
   const images = new Set(services.flatMap((spec) => [getImage(spec), ...getStepImages(spec)]));
@@ -198,6 +230,14 @@ async function prepare(cli: Cli, stack: DesiredStack, options: StackOptions) {
       cli.engine().json(method, path, { ...request, headers: getHeaders(image) }),
     getStatus: (error) => (error instanceof DaemonError ? error.status : null),
     createError: (message, cause) => failure("invalid", message, cause),
+    async refuse(problems, steps) {
+      // A deployer cannot see an object that is not shared, and the manager names all missing rights.
+      const request = toStackRequest(stack, steps, options.prune);
+      await requestDraftReview(cli, stack.name, options, request).catch((error: unknown) => {
+        if (errorAdvice(error).code === "missing-grants") throw error;
+      });
+      throw failure("invalid", describeExternalProblems(stack.name, problems));
+    },
     progress: (message) => printLine(cli, message),
     warn: (message) => reportWarning(cli, "plan-warning", message, ""),
   };

@@ -5,7 +5,7 @@ import type { Cli } from "../../../cli/cli.ts";
 import { filterQuery } from "../../../cli/client.ts";
 import type { Flags } from "../../../cli/flag.ts";
 import type { LossConfirmation } from "../../../cli/losses.ts";
-import { failure } from "../../../lib/errors.ts";
+import { errorAdvice, failure } from "../../../lib/errors.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import { findSpecProblems } from "../backend/spec-problems.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
@@ -14,7 +14,14 @@ import type { OriginJson } from "../model/origin.ts";
 import { warnAboutDatabasePorts } from "../project/databases.ts";
 import { toObjectName } from "../project/names.ts";
 import type { ProjectNote } from "../project/note.ts";
-import { beginPeriod, planStack, reviewDraft, type StackOptions } from "./deploy.ts";
+import {
+  beginPeriod,
+  type DraftOptions,
+  planStack,
+  type RevisionOptions,
+  reviewDraft,
+  type StackOptions,
+} from "./deploy.ts";
 import { isProjectMode, parseStackOptions } from "./flags.ts";
 import { loadStack, type StackInput } from "./load.ts";
 import { loadProject, type ProjectInput } from "./load-project.ts";
@@ -40,14 +47,21 @@ export interface CommandInput extends StackInput {
   readonly warnings: readonly string[];
 }
 
-/** `confirmation` is null for a plan. */
+/** What the checks before the builds must know about the deployment. */
+export interface PendingDeployment
+  extends Pick<RevisionOptions, "ifUnchanged" | "message" | "isAtomic" | "wantsBackup"> {
+  readonly confirmation: LossConfirmation;
+}
+
+/** `deployment` is null for a plan. */
 export async function readInput(
   cli: Cli,
   argument: string | null,
   flags: Flags,
-  confirmation: LossConfirmation | null,
+  deployment: PendingDeployment | null,
   onName?: (stack: string) => void,
 ): Promise<CommandInput> {
+  const confirmation = deployment?.confirmation;
   const flagOptions = parseStackOptions(flags);
   if (!isProjectMode(flags)) {
     const input = await loadStack(cli, argument, flags);
@@ -74,26 +88,41 @@ export async function readInput(
     ...(options.prune ? [] : await warnAboutOrphans(cli, project.stack)),
   ];
   confirmation?.warn(warnings);
+  const pullsBaseImages = flags.text("resolve-image") === "always";
+  // Only a plan whose images all exist has a token, so no build can make it match.
+  const isPlanned = Boolean(deployment?.ifUnchanged) && !pullsBaseImages;
   const prepare = async () => {
     // Only the manager may refuse a value, and it should do so before a long build.
     if (findSpecProblems(project.stack, []).next().done !== true) {
       await planStack(cli, project.stack, { ...options, resolveImage: "never", showValues: false });
     }
     const hasSources = project.builds.length + project.fileSources.length > 0;
-    if (hasSources && confirmation) await precedeBuilds(cli, project, options, confirmation);
-    return await prepareImages(cli, project, {
-      runsBuilds: !flags.isEnabled("no-build"),
+    if (hasSources && deployment) await precedeBuilds(cli, project, options, deployment);
+    const images = prepareImages(cli, project, {
+      runsBuilds: !flags.isEnabled("no-build") && !isPlanned,
       withRegistryAuth: options.withRegistryAuth,
       isQuiet: flags.isEnabled("quiet"),
       followsPolicies: !flags.has("resolve-image"),
-      pullsBaseImages: flags.text("resolve-image") === "always",
+      pullsBaseImages,
+    });
+    return await images.catch(async (error: unknown) => {
+      // The review also names the rights that the services lack.
+      const lacksRights = deployment === null && errorAdvice(error).code === "missing-grants";
+      if (lacksRights) await reviewDraft(cli, toDraft(project), withBuilds(options, project));
+      throw error;
     });
   };
   const { stack, builds } = await prepare().catch((error: unknown) => {
     throw locate(error);
   });
   const needed = builds.flatMap(({ Service, Status }) => (Status === "needed" ? Service : []));
-  if (confirmation !== null && needed.length > 0) {
+  if (isPlanned && needed.length > 0) {
+    throw failure(
+      "conflict",
+      `the source of ${needed.join(", ")} has changed since the plan, or its image was removed; nothing was built or deployed; plan again, or deploy without --if-unchanged`,
+    );
+  }
+  if (deployment !== null && needed.length > 0) {
     throw failure(
       "failed-precondition",
       `the swarm has no image of the current source of ${needed.join(", ")}; nothing was deployed; repeat the command without --no-build`,
@@ -114,18 +143,25 @@ export async function readInput(
   };
 }
 
-/** Asks about the losses before the user has to wait for builds, and before the stack gets an end date. */
+/** Lets the manager refuse the deployment, and asks about its losses, before any build or end date. */
 async function precedeBuilds(
   cli: Cli,
   project: ProjectInput,
   options: StackOptions,
-  confirmation: LossConfirmation,
+  { confirmation, ...revision }: PendingDeployment,
 ): Promise<void> {
+  const review = await reviewDraft(cli, toDraft(project), {
+    ...withBuilds(options, project),
+    revision,
+  });
   if (!confirmation.mayRefuse() && options.expires === undefined) return;
-  const review = await reviewDraft(cli, toDraft(project), options);
   // The other warnings depend on which images change.
   await confirmation.confirm(review && { ...review, Warnings: [] });
   await beginPeriod(cli, project.stack.name, options, review);
+}
+
+function withBuilds(options: StackOptions, { builds }: ProjectInput): DraftOptions {
+  return { ...options, builds: builds.map(({ source }) => source) };
 }
 
 async function describeProject({ directory, paths, notes }: ProjectInput): Promise<OriginJson> {

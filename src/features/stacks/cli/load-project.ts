@@ -85,7 +85,7 @@ export async function loadProject(
       );
     }
     checkStackName(name);
-    describeSources(cli, name, found);
+    describeSources(cli, name, found, loaded.serviceEnvFiles);
     if (Object.keys(file.services).length === 0 && problems.all.length === 0) {
       throw failure(
         "invalid",
@@ -123,11 +123,23 @@ export async function loadProject(
   };
 }
 
-function describeSources(cli: Cli, name: string, found: FoundProject): void {
+function describeSources(
+  cli: Cli,
+  name: string,
+  found: FoundProject,
+  serviceEnvFiles: readonly string[],
+): void {
   const [files, envFiles] = [found.paths.map(formatPath), found.envFiles.map(formatPath)];
   const variables =
     envFiles.length === 0 ? "" : `, with the variables of ${envFiles.join(" and ")}`;
-  warn(cli, escapeLine(`Reading stack ${name} from ${files.join(" and ")}${variables}`));
+  // As in Compose, --env-file replaces .env only for interpolation.
+  const dotenv = join(found.directory, ".env");
+  const isDotenvKept =
+    envFiles.length > 0 && !found.envFiles.includes(dotenv) && serviceEnvFiles.includes(dotenv);
+  const kept = isDotenvKept
+    ? ` for interpolation only; the key env_file still gives services those of ${formatPath(dotenv)}`
+    : "";
+  warn(cli, escapeLine(`Reading stack ${name} from ${files.join(" and ")}${variables}${kept}`));
   if (found.unusedOverride === null) return;
   const override = formatPath(found.unusedOverride);
   warn(

@@ -146,3 +146,28 @@ test("an image and a number stay readable if they are interpolated", async () =>
     "~ deploy.replicas: 1 -> 2",
   ]);
 });
+
+test("new Traefik labels draw a warning, unless Traefik runs or Shoal routes the service", async () => {
+  const { swarm, plan } = await open();
+  const warning = "its traefik.* labels have no effect";
+  const file = (other = "", label = "") =>
+    `services: {web: {image: app:1, labels: [traefik.enable=true], deploy: {labels: [${label}]}}, ${other}}`;
+  expect(await plan(file())).toContain(warning);
+  expect(await plan(file("proxy: {image: traefik:3}"))).not.toContain(warning);
+  expect(await plan(file("", "shoal.http=shop.test:80"))).not.toContain(warning);
+  expect((await swarm.deploy(file())).err).toContain(warning);
+  expect((await swarm.deploy(file())).err).not.toContain(warning);
+});
+
+test("the line about --env-file says when env_file still reads .env", async () => {
+  const { swarm } = await open();
+  swarm.write({ ".env": "A=production", "staging.env": "A=staging" });
+  const deploy = async (setting: string) => {
+    const file = `services: {web: {image: app:1, ${setting}}}`;
+    return (await swarm.deploy(file, "--env-file", `${swarm.directory}/staging.env`)).err;
+  };
+  expect(await deploy("env_file: .env")).toMatch(
+    /staging\.env for interpolation only; the key env_file still gives services those of \S*\.env\n/,
+  );
+  expect(await deploy("env_file: staging.env")).toMatch(/variables of \S*staging\.env\n/);
+});

@@ -28,7 +28,9 @@ export function describeRefusal(
   // The CLI's own checks of external objects give one line for each.
   const messages = error.message.split("\n");
   const errors =
-    messages.length === 1 ? [error] : messages.map((text) => failure(error.code, text));
+    messages.length === 1
+      ? [error]
+      : messages.map((text) => failure(error.code, { ...error.advice, text }));
   problems.collect(() => {
     const others = new Set(findSpecProblems(stack, []));
     for (const refusal of errors) {

@@ -92,13 +92,14 @@ async function runDeployment(
   if (wantsBackup && flags.has("atomic") && !flags.isEnabled("atomic")) {
     throw failure("invalid", "--backup cannot be combined with --atomic=false");
   }
+  const isAtomic = wantsBackup || (flags.has("atomic") ? flags.isEnabled("atomic") : isProject);
   const confirmation = new LossConfirmation(cli, flags);
   const onName = (name: string) => report({ kind: "stack", name });
   const { stack, file, locate, options, project } = await readInput(
     cli,
     argument,
     flags,
-    confirmation,
+    { ifUnchanged, message, isAtomic, wantsBackup, confirmation },
     onName,
   );
   onName(stack.name);
@@ -107,7 +108,7 @@ async function runDeployment(
     message,
     file,
     defaultMessage: project && message === null ? await describeCommit(project.directory) : null,
-    isAtomic: wantsBackup || (flags.has("atomic") ? flags.isEnabled("atomic") : isProject),
+    isAtomic,
     wantsBackup,
   };
   const request = { ...options, ...revisionOptions };

@@ -44,8 +44,10 @@ import {
   checkService,
   prepareServiceSpec,
 } from "../../access/control/check.ts";
+import { requireShared } from "../../access/control/spec-rules.ts";
 import { isVisible, restrictView } from "../../access/control/visibility.ts";
-import { getStack, stackLabel, type UserSpec } from "../../access/model/user.ts";
+import { getStack, isShared, stackLabel, type UserSpec } from "../../access/model/user.ts";
+import type { PlannedBuild } from "../../builds/model/source.ts";
 import type { LifetimePlan } from "../../expiry/control/deployments.ts";
 import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { findFailedCopy } from "../../volumes/control/initial-copies/state.ts";
@@ -94,6 +96,8 @@ export interface StepContext {
   readonly now: InstantMs;
   /** Set for the rehearsal of a user's deployment. */
   readonly lifetime?: LifetimePlan | undefined;
+  /** The builds that precede the deployment, if it is reviewed before them. */
+  readonly builds?: readonly PlannedBuild[] | undefined;
   /** True if the leader undoes a failed deployment. */
   readonly isAutomatic?: true;
   /** Throws if a spec uses a network that exists only on this node. */
@@ -270,7 +274,7 @@ function decideService(
     const { group } = rollBackService(view, before.id, before.meta.version, now);
     return { id: before.id, action: "update", group };
   }
-  let spec = origin === "file" ? withFileIds(visibleRows(view, user), requested) : requested;
+  let spec = origin === "file" ? withFileIds(view, user, requested) : requested;
   // A rollback keeps the tasks that the update has not reached, so it continues from their spec.
   const stable = origin === "revision" && before !== null ? findRunningSpec(view, before) : null;
   const stored = origin === "update" ? undefined : (stable ?? before?.spec);
@@ -333,13 +337,19 @@ export function visibleRows(view: View, user: UserSpec | null): View {
   return user === null ? view : restrictView(view, user);
 }
 
-function withFileIds(view: View, spec: ServiceSpec): ServiceSpec {
+function withFileIds(view: View, user: UserSpec | null, spec: ServiceSpec): ServiceSpec {
   const { task } = spec;
+  const [visible, stack] = [visibleRows(view, user), getStack(spec.labels) ?? ""];
   const resolve = (noun: "secret" | "config") =>
-    task.container[`${noun}s`].map((reference) => {
-      const [row] = view.table(`${noun}s`).by("name", reference.name.toLowerCase());
-      if (row === undefined) throw failure("not-found", `${noun} not found: ${reference.name}`);
-      return { ...reference, id: row.id };
+    task.container[`${noun}s`].flatMap((reference) => {
+      const { name } = reference;
+      const [row] = visible.table(`${noun}s`).by("name", name.toLowerCase());
+      if (row !== undefined) return { ...reference, id: row.id };
+      if (user === null || name.startsWith(`${stack}_`) || isShared(user, noun, name)) {
+        throw failure("not-found", `${noun} not found: ${name}`);
+      }
+      requireShared(noun, name, { user, view, stack, name: spec.name });
+      return [];
     });
   const container = { ...task.container, secrets: resolve("secret"), configs: resolve("config") };
   return { ...spec, task: { ...task, container } };

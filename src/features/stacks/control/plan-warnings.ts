@@ -2,7 +2,7 @@
 
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { describeMissingSteps, findMissingSteps } from "../../../manager/common/missing-steps.ts";
-import { connectionPoolWarnings } from "../../../manager/common/proxies.ts";
+import { connectionPoolWarnings, unusedLabelWarnings } from "../../../manager/common/proxies.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { slotHasOneWriter } from "../../../manager/common/writers.ts";
 import { isBuiltFolder } from "../../../model/built-folders.ts";
@@ -173,7 +173,11 @@ export function findIgnoredNetworkChanges(existing: NetworkSpec, desired: Networ
 export function findTrafficWarnings(before: View, after: View, id: string): readonly string[] {
   const spec = after.table("services").get(id)?.spec;
   if (spec === undefined) return [];
-  return [...policyWarnings(spec, before, after), ...connectionPoolWarnings(after, spec)];
+  return [
+    ...policyWarnings(spec, before, after),
+    ...connectionPoolWarnings(after, spec),
+    ...unusedLabelWarnings(after, spec, before.table("services").get(id)?.spec),
+  ];
 }
 
 export function describeReleaseSteps(

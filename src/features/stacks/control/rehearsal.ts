@@ -16,11 +16,12 @@ import { createStore } from "../../../store/store.ts";
 import type { ActionGroup, Store, StoreSnapshot, TableName, View } from "../../../store/types.ts";
 import { encodeBody } from "../../../wire/codec.ts";
 import { checkActions } from "../../access/control/check.ts";
-import { nameMissingRights } from "../../access/control/missing-rights.ts";
+import { findMissingRights, type RightsCheck } from "../../access/control/missing-rights.ts";
 import { enforceQuotas } from "../../access/control/quotas.ts";
 import { redactText } from "../../access/control/redact.ts";
 import { withAccessRecords } from "../../access/control/service-records.ts";
-import { AccessDenied, type UserSpec } from "../../access/model/user.ts";
+import { AccessDenied, AdditionNeeded, type UserSpec } from "../../access/model/user.ts";
+import { checkBuildRights } from "../../builds/control/rights.ts";
 import { guardLifetimes } from "../../expiry/control/guard.ts";
 import { openGate } from "./atomic/gates.ts";
 import {
@@ -122,6 +123,7 @@ export function* rehearseSteps(
   rehearsed.push(
     ...(yield* rehearseTogether(scratch, [...pending, ...ordered.slice(jointStart)], context)),
   );
+  yield* requireRights(scratch, context);
   for (const { spec, before } of changes) {
     for (const hooks of hooksOf(scratch.view(), "admission")) {
       hooks.checkDeployedService?.(scratch.view(), spec, before);
@@ -129,6 +131,20 @@ export function* rehearseSteps(
     yield;
   }
   return rehearsed;
+}
+
+/** Throws one error for all rights that the builds and the other checks need. */
+function* requireRights(
+  scratch: ScratchStore,
+  { user, stack, builds = [] }: StepContext,
+  checks: readonly RightsCheck[] = [],
+): Steps<void> {
+  if (user === null) return;
+  const buildChecks = builds.map(
+    (build) => (one: UserSpec) => checkBuildRights(scratch.view(), one, stack ?? "", build),
+  );
+  const refusal = yield* findMissingRights(user, [...buildChecks, ...checks]);
+  if (refusal !== null) throw refusal;
 }
 
 /** Writes the services in one group, which belongs to the last of the returned steps. */
@@ -149,8 +165,8 @@ function* rehearseTogether(
           (one) => (user: UserSpec) =>
             decideWithout(scratch.view(), one, hidden, { ...context, user }),
         );
-        const refusal = yield* nameMissingRights(error, context.user, checks);
-        throw describeStepError(refusal, scratch.view(), step, context);
+        if (error instanceof AdditionNeeded) yield* requireRights(scratch, context, checks);
+        throw describeStepError(error, scratch.view(), step, context);
       }
       yield;
     }

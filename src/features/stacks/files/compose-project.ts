@@ -52,6 +52,12 @@ export interface ProjectOptions {
   readonly dialect?: Dialect;
 }
 
+export interface LoadedProject extends LoadedStack {
+  readonly name: string | null;
+  /** The absolute paths of the files that the key `env_file` has given to services. */
+  readonly serviceEnvFiles: readonly string[];
+}
+
 /** The additional rules for a project that has the meaning of `docker compose up`. */
 export interface Dialect {
   readonly schema: Schema;
@@ -93,10 +99,7 @@ export function usesComposeFeatures(document: unknown): boolean {
 }
 
 /** Loads a project; later files override earlier ones. Throws `invalid`. */
-export function readProject(
-  files: readonly ComposeFile[],
-  options: ProjectOptions,
-): LoadedStack & { readonly name: string | null } {
+export function readProject(files: readonly ComposeFile[], options: ProjectOptions): LoadedProject {
   return new ProjectLoader(options).load(files);
 }
 
@@ -105,6 +108,7 @@ class ProjectLoader {
   readonly #ignored = new Set<string>();
   readonly #warnings = new Set<string>();
   readonly #interpolated = new Set<string>();
+  readonly #serviceEnvFiles = new Set<string>();
   readonly #warn = (message: string): void => void this.#warnings.add(message);
   #includedCount = 0;
 
@@ -112,7 +116,7 @@ class ProjectLoader {
     this.#options = options;
   }
 
-  load(files: readonly ComposeFile[]): LoadedStack & { readonly name: string | null } {
+  load(files: readonly ComposeFile[]): LoadedProject {
     const { environment: variables, files: fileSystem, dialect } = this.#options;
     const name = this.#options.name ?? (this.#findName(files) || (dialect?.defaultName ?? null));
     const environment = variables && {
@@ -153,6 +157,7 @@ class ProjectLoader {
       ignored: [...this.#ignored].sort(),
       warnings: [...this.#warnings],
       interpolated: [...this.#interpolated],
+      serviceEnvFiles: [...this.#serviceEnvFiles],
     };
   }
 
@@ -344,6 +349,7 @@ class ProjectLoader {
     for (const { path, isRequired, isRaw, environment } of envFiles as readonly EnvFile[]) {
       if (!isRequired && !files.exists(path)) continue;
       const text = readReferenced(service.child("env_file"), () => files.readText(path));
+      this.#serviceEnvFiles.add(path);
       const scope = { ...variables, ...environment } as Environment;
       const own = isRaw ? parseRawEnv(text, scope) : parseDotenv(text, path, scope, this.#warn);
       variables = { ...variables, ...own };

@@ -103,7 +103,7 @@ networks: { edge: { external: true }, local: { external: true }, host: { externa
       "service shop_web: config not found: site",
       expect.stringContaining('network "edge" is declared as external, but could not be found'),
       expect.stringContaining('"local" instead of "swarm"'),
-    ],
+    ].map((message) => expect.objectContaining({ message })),
   });
 });
 

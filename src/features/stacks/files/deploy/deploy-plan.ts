@@ -69,9 +69,18 @@ export type DeployStep =
       readonly existing: ServiceJson | null;
     };
 
+/** An external object that the stack cannot use. */
+export interface ExternalProblem {
+  readonly kind: SecretOrConfig | "network";
+  readonly name: string;
+  /** True if the name belongs to a network of one node. */
+  readonly isLocal: boolean;
+  readonly message: string;
+}
+
 export interface DeployPlan {
   /** The reasons why the stack cannot be deployed. There are no steps if there is a problem. */
-  readonly problems: readonly string[];
+  readonly problems: readonly ExternalProblem[];
   readonly steps: readonly DeployStep[];
 }
 
@@ -85,7 +94,15 @@ export function planDeploy(
 ): DeployPlan {
   const problems = [...findMissingFiles(stack, state), ...findNetworkProblems(stack, state)];
   if (problems.length > 0) return { problems, steps: [] };
+  return { problems, steps: listDeploySteps(stack, state, options) };
+}
 
+/** A secret or config that does not exist has no ID in the steps. */
+export function listDeploySteps(
+  stack: DesiredStack,
+  state: ClusterState,
+  options: DeployOptions,
+): readonly DeployStep[] {
   const steps: DeployStep[] = [];
   for (const { ID: id, Spec } of options.prune ? state.services : []) {
     if (stack.services.some(({ Name }) => Name === Spec.Name)) continue;
@@ -103,7 +120,7 @@ export function planDeploy(
     const spec = completeSpec(desired, existing, state, selectOptions(stack, desired, options));
     steps.push({ kind: "write-service", name: desired.Name ?? "", spec, existing });
   }
-  return { problems, steps };
+  return steps;
 }
 
 /** Returns the body for the manager's routes that plan and deploy a whole stack. */
@@ -157,7 +174,7 @@ function selectOptions(
   return stack.keptImages?.includes(Name) ? { ...options, resolveImage: "changed" } : options;
 }
 
-function findMissingFiles(stack: DesiredStack, state: ClusterState): string[] {
+function findMissingFiles(stack: DesiredStack, state: ClusterState): ExternalProblem[] {
   return stack.services.flatMap(({ Name, TaskTemplate: { ContainerSpec: container } }) => {
     const references = [
       ...(container?.Secrets ?? []).map(({ SecretName }) => ["secret", SecretName] as const),
@@ -168,18 +185,25 @@ function findMissingFiles(stack: DesiredStack, state: ClusterState): string[] {
       .filter(
         ([kind, name]) => !stack.files.some((file) => file.kind === kind && file.name === name),
       )
-      .map(([kind, name]) => `service ${Name}: ${kind} not found: ${name}`);
+      .map(([kind, name]) => ({
+        kind,
+        name,
+        isLocal: false,
+        message: `service ${Name}: ${kind} not found: ${name}`,
+      }));
   });
 }
 
-function findNetworkProblems(stack: DesiredStack, state: ClusterState): string[] {
+function findNetworkProblems(stack: DesiredStack, state: ClusterState): ExternalProblem[] {
   return stack.externalNetworks.flatMap((name) => {
     const scope = state.networks.get(name)?.Scope;
     if (scope === "swarm") return [];
     const prefix = `network ${JSON.stringify(name)} is declared as external, but`;
-    return scope === undefined
-      ? `${prefix} could not be found. You need to create a swarm-scoped network before the stack is deployed`
-      : `${prefix} it is not in the right scope: ${JSON.stringify(scope)} instead of "swarm"`;
+    const message =
+      scope === undefined
+        ? `${prefix} could not be found. You need to create a swarm-scoped network before the stack is deployed`
+        : `${prefix} it is not in the right scope: ${JSON.stringify(scope)} instead of "swarm"`;
+    return { kind: "network", name, isLocal: scope !== undefined, message };
   });
 }
 

@@ -6,7 +6,9 @@ import {
   type DeployOptions,
   type DeployStep,
   type ExistingSecretOrConfig,
+  type ExternalProblem,
   getImage,
+  listDeploySteps,
   listImagesToResolve,
   type PinnedImage,
   planDeploy,
@@ -30,6 +32,8 @@ export interface DeployClient {
   getStatus(error: unknown): number | null;
   /** Creates the error that reports a failed deployment. */
   createError(message: string, cause?: unknown): Error;
+  /** Throws a better error for these problems than their messages give. `steps` ignores the problems. */
+  refuse?(problems: readonly ExternalProblem[], steps: readonly DeployStep[]): Promise<never>;
   progress(message: string): void;
   warn(message: string): void;
 }
@@ -58,7 +62,15 @@ export class Deployment {
       networks: await this.#readNetworks(),
     };
     // Problems are reported before the registry lookups, which can be slow.
-    this.#plan({ ...objects, images: new Map() });
+    const unresolved = { ...objects, images: new Map() };
+    const { problems } = planDeploy(this.#stack, unresolved, this.#options);
+    if (problems.length > 0) {
+      await this.#client.refuse?.(
+        problems,
+        listDeploySteps(this.#stack, unresolved, this.#options),
+      );
+      throw this.#createRefusal(problems);
+    }
     const images = listImagesToResolve(this.#stack, objects.services, this.#options);
     const state = { ...objects, images: await this.#resolveImages(images) };
     return { state, steps: this.#plan(state) };
@@ -78,8 +90,12 @@ export class Deployment {
 
   #plan(state: ClusterState): readonly DeployStep[] {
     const { problems, steps } = planDeploy(this.#stack, state, this.#options);
-    if (problems.length > 0) throw this.#client.createError(problems.join("\n"));
+    if (problems.length > 0) throw this.#createRefusal(problems);
     return steps;
+  }
+
+  #createRefusal(problems: readonly ExternalProblem[]): Error {
+    return this.#client.createError(problems.map(({ message }) => message).join("\n"));
   }
 
   async #executeStep(step: DeployStep): Promise<void> {
