@@ -12,6 +12,7 @@ import type { HealthState, ServiceHealth } from "../../../model/service-health.t
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
+import { describeLastDeployment } from "../../stacks/control/deployment/history.ts";
 import { adviseOnStack } from "../../stacks/control/left-behind.ts";
 import { serviceVolumes } from "../../volumes/control/lookup.ts";
 import { isClosed } from "../../volumes/model/managed-volume.ts";
@@ -104,11 +105,18 @@ function* examineService(
     });
     findings.add(key, [{ rule: "SwarmUpdateRolledBack", subject, specVersion, describe }]);
   }
+  const nameRevision = () => {
+    const last =
+      rules.includes("SwarmServiceCrashLoop") && describeLastDeployment(view, service, now);
+    if (!last) return "";
+    const owner = last.stack === null ? `service ${spec.name}` : `stack ${last.stack}`;
+    return `; its last deployment is revision ${last.revision} of ${owner} (${last.outcome})`;
+  };
   const describe = () => {
     const summary = health.summary.replace(/, next try in \d+ s/, "");
     return {
       summary: health.state === "failed" ? `Job ${spec.name} has failed` : null,
-      cause: health.error ? `${hide(health.error)} (${summary})` : summary,
+      cause: (health.error ? `${hide(health.error)} (${summary})` : summary) + nameRevision(),
       advice: health.advice,
     };
   };

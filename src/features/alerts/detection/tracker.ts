@@ -55,6 +55,9 @@ export class AlertTracker {
     const lasting = yield* this.#selectLasting(view, findings.troubles, timing, moment.elapsedMs);
     const downNames = new Set(findings.outages.map(({ service }) => service.Service));
     const present = new Set(findings.troubles.map(({ key }) => key));
+    const paused = new Set(
+      findings.troubles.flatMap(({ key, rule }) => (rule === "SwarmUpdatePaused" ? key : [])),
+    );
     const open = [...view.table("alerts").by("state", "open")];
     const absentSince = new Map<string, number>();
     const actions: Action[] = [];
@@ -72,7 +75,8 @@ export class AlertTracker {
           ? continueAlert(alert, lasting.get(key), moment.now)
           : calmAlert(alert, view, absentMs, timing, moment.now)) ??
         (isUndecided && !present.has(key) ? dropRecovered(alert, downNames) : null) ??
-        (lasting.has(key) ? null : withdrawAdvice(alert, view));
+        (lasting.has(key) ? null : withdrawAdvice(alert, view)) ??
+        (lasting.has(key) || paused.has(key) ? null : withdrawPause(alert, view));
       const isSilenced = !alert.wasSilenced && findSilenceEnd(view, alert, moment.now) !== null;
       if (changes !== null || isSilenced) {
         const silence = isSilenced && { wasSilenced: true };
@@ -142,6 +146,15 @@ function withdrawAdvice({ subject, specVersion, advice }: Alert, view: View): Ch
   return advice === next ? null : { advice: next };
 }
 
+/** The alert stays open while the update continues, because only its end shows whether it works. */
+function withdrawPause({ rule, subject, summary }: Alert, view: View): Changes | null {
+  if (rule !== "SwarmUpdatePaused" || subject.kind !== "service") return null;
+  const state = view.table("services").get(subject.id)?.updateStatus?.state;
+  if (state === "paused" || state === "rollback_paused") return null;
+  const next = `The update of service ${subject.name} had a failure, and is no longer paused`;
+  return summary === next ? null : { summary: next };
+}
+
 function readTrouble(trouble: Trouble) {
   const { rule, subject, origin = null, specVersion = 0, down = [], lineage } = trouble;
   const { severity } = alertRules[rule];
@@ -173,7 +186,10 @@ function continueAlert(alert: Alert, trouble: Trouble | undefined, now: InstantM
   const { kind } = trouble.subject;
   const hasShrunk = kind !== "service" && (trouble.down?.length ?? 0) < known.length;
   const isDue = Math.abs(now - alert.meta.updatedAt) >= (hasShrunk ? quietMs : refreshMs);
-  if (!isWorse && resumed === null && !isDue && !isOutdated(alert, trouble)) return null;
+  const isRetitled =
+    alert.rule === "SwarmUpdatePaused" && describeTrouble(trouble).summary !== alert.summary;
+  if (!isWorse && resumed === null && !isDue && !isRetitled && !isOutdated(alert, trouble))
+    return null;
   const next = readTrouble(trouble);
   const isChanged = (Object.keys(next) as (keyof typeof next)[]).some(
     (field) => JSON.stringify(next[field]) !== JSON.stringify(alert[field]),

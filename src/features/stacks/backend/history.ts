@@ -7,6 +7,11 @@ import type { View } from "../../../store/types.ts";
 import { redactText } from "../../access/control/redact.ts";
 import { hasRole, type UserSpec } from "../../access/model/user.ts";
 import { writeIdentity } from "../../login/model/identity.ts";
+import {
+  describeLateFailure,
+  describeUndoing,
+  isUndoneBy,
+} from "../control/deployment/aftermath.ts";
 import { describeMembers, readServiceOutcome } from "../control/deployment/history.ts";
 import { hasRecovered } from "../control/deployment/lifecycle.ts";
 import {
@@ -70,18 +75,19 @@ export function writeStackRevision(
   const deployment = readDeployment(view, revision, now);
   const outcome = getOutcome(deployment);
   const own = writeDeployment(reader, deployment, !!findStoredDeployment(view, revision));
-  const isUndone = next && (next.rollbackTo === null ? next.isAbort : next.rollbackTo !== number);
+  const isUndone = next !== undefined && isUndoneBy(revision, next);
   const isRecovered =
     outcome === "failed" &&
     (next ? next.previousOutcome === "deployed" : hasRecovered(view, revision, now));
   const Details = join(
     own.Details,
     isRecovered && "its services have recovered",
-    isUndone && outcome !== "rolled back" && `undone by revision ${next.number}`,
+    isUndone && describeUndoing(view, outcome, next, now),
     outcome === "superseded" &&
       !isUndone &&
       next &&
       `replaced by revision ${next.number} by ${describeAuthor(next)}`,
+    describeLateFailure(view, deployment),
   );
   const Advice = next === undefined && adviseOnStack(view, stack, now);
   const VolumeAdvice = adviseOnVolumes(view, revision, next === undefined);
@@ -184,6 +190,6 @@ function writeRevision(
   };
 }
 
-function join(...parts: readonly (string | false | undefined)[]): string {
+function join(...parts: readonly (string | false | null | undefined)[]): string {
   return parts.filter(Boolean).join("; ");
 }

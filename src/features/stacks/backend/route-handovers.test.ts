@@ -107,6 +107,10 @@ test("a deployment that replaces the renaming one completes it", async () => {
 test("a rollback across the rename also waits until the restored service is ready", async () => {
   const { swarm, served, listNames } = await start();
   await swarm.deployAtomically(file(service("api")), true);
+  const { Services } = await swarm.backend.stacks.planRollback("st", null, planOptions);
+  expect(Services.find(({ Name }) => Name === "st_api")?.Warnings).toMatchObject([
+    { Message: expect.stringContaining("is removed only when the rollback has succeeded") },
+  ]);
   const { Steps } = await swarm.backend.stacks.rollBack("st", null, noOptions);
   expect(Steps.at(-1)).toMatchObject({ Name: "st_api", Action: "remove", IsDeferred: true });
   await swarm.settle();
@@ -289,6 +293,8 @@ test("a rollback removes the renamed service first if it has the same published 
   const { swarm, listNames } = await start(file(published("backend")));
   await swarm.backend.stacks.deploy(defineStack(file(published("api")), true), noOptions);
   await swarm.settle();
+  const plan = await swarm.backend.stacks.planRollback("st", null, planOptions);
+  expect(JSON.stringify(plan)).not.toContain("is removed only");
   await swarm.backend.stacks.rollBack("st", null, noOptions);
   expect(listNames()).toEqual(["st_backend"]);
 });

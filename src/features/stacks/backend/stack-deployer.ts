@@ -157,8 +157,14 @@ export class StackDeployer {
     let review: Review = async () => [];
     function* planSteps(view: View): Steps<PlanJson> {
       const { steps, expires, warnings, rollbackTo = null } = select(view);
+      const createScratch = () => ScratchStore.copy(view, context.now, true);
+      const routeReturn =
+        stack !== null && rollbackTo !== null && recordsDeployments(view)
+          ? yield* rehearseRouteReturn(view, stack, steps, createScratch, context)
+          : null;
       const plan = yield* computePlan(view, steps, {
         ...context,
+        lateRemovals: routeReturn?.lateRemovals,
         definition,
         isAtomic,
         warnings,

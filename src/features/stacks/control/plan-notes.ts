@@ -14,6 +14,13 @@ import type { WrittenService } from "./prediction.ts";
 const startsFirst =
   "each new task starts before the old one stops, if a node has room for it, because the service has a route and writes no volume; to prevent that, set deploy.update_config.order to stop-first";
 
+export const lateRemovalNote: PlanWarningJson = {
+  Kind: "other",
+  Message:
+    "it is removed only when the rollback has succeeded, and serves its route until the restored service is ready",
+  IsRoutine: true,
+};
+
 /** Returns the function that lists the notes about the written row of a service. */
 export function prepareRouteNotes(
   view: View,

@@ -35,6 +35,14 @@ export function findMovedTag(before: Service, after: Service): readonly PlanWarn
   return [{ Kind: "image-moved", Message }];
 }
 
+/** Reports the pause of a user that the change ends. */
+export function findLiftedPause(before: Service, after: Service): readonly PlanWarningJson[] {
+  if (before.isUpdatePaused !== true || after.isUpdatePaused === true) return [];
+  const Message =
+    "a user has paused its update; this change ends that pause, so its tasks are replaced";
+  return [{ Kind: "other", Message }];
+}
+
 /** Reports a number of replicas that no deployment has set, and that this one would undo. */
 export function findUndoneScaling(
   view: View,

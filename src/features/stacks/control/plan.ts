@@ -22,7 +22,7 @@ import {
   visibleRows,
 } from "./deployment-steps.ts";
 import { withoutImpliedChange } from "./implied-labels.ts";
-import { prepareRouteNotes } from "./plan-notes.ts";
+import { lateRemovalNote, prepareRouteNotes } from "./plan-notes.ts";
 import { listWrittenServices, predictTasks, type WrittenService } from "./prediction.ts";
 import { type RehearsedStep, rehearseSteps, ScratchStore } from "./rehearsal.ts";
 import { archiveSpec } from "./service-revisions.ts";
@@ -37,6 +37,8 @@ export interface PlanContext extends StepContext {
   readonly isAtomic?: boolean | undefined;
   /** The warnings that came with the choice of the steps. */
   readonly warnings?: readonly string[] | undefined;
+  /** The IDs of the services that a rollback removes only at its end. */
+  readonly lateRemovals?: readonly string[] | undefined;
   /** Receives the rows that the steps have written. */
   readonly onWritten?: (written: View) => void;
 }
@@ -68,7 +70,8 @@ export function* computePlan(
   const listNotes = prepareRouteNotes(view, changed, context.isAtomic === true);
   for (const one of changed) {
     const described = describeService(one, deployment, warnings, context);
-    const notes = one.after === null ? [] : listNotes(one.after);
+    const isLate = context.lateRemovals?.includes(one.before?.id ?? "");
+    const notes = isLate ? [lateRemovalNote] : one.after === null ? [] : listNotes(one.after);
     const service = { ...described, Warnings: [...described.Warnings, ...notes] };
     services.push(definition ? withoutImpliedChange(service, view, definition) : service);
     yield;

@@ -30,6 +30,7 @@ import { findUnusedVolumes } from "./losses/unused-volumes.ts";
 import {
   describeReleaseSteps,
   findIgnoredNetworkChanges,
+  findLiftedPause,
   findMovedTag,
   findTrafficWarnings,
   findUndoneScaling,
@@ -196,6 +197,7 @@ function warnAboutService(
   return [
     ...warnings,
     ...findMovedTag(before, after),
+    ...findLiftedPause(before, after),
     ...(stack === null ? [] : findUndoneScaling(view, before, after)),
     ...describeNextRun(view, before, after),
   ];

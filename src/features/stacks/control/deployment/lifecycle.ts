@@ -33,6 +33,7 @@ import { describePreviousRevision } from "../earlier-releases/outcomes.ts";
 import type { RehearsedStep } from "../rehearsal.ts";
 import { archiveSpec, findRevisionId, measureJson } from "../service-revisions.ts";
 import { listStackRevisions, wasEdited } from "../stack-revisions.ts";
+import { isUndoneBy } from "./aftermath.ts";
 import { isRollingOut } from "./judge.ts";
 import { findNextRevision, judgeMembers, toJudgeContext } from "./members.ts";
 import {
@@ -116,8 +117,9 @@ export function beginStackRevision(
     failure: null,
     result: null,
   };
-  const isUndone = isRollback && source.rollbackTo !== latest?.number;
-  const { group = [], standing = null } = latest ? endPrevious(view, latest, isUndone, now) : {};
+  const { group = [], standing = null } = latest
+    ? endPrevious(view, latest, isUndoneBy(latest, source), now)
+    : {};
   const inherited = (revisions.find((one) => one.number === source.rollbackTo) ?? latest)?.origin;
   // A client without Git knows only its files.
   const origin = (source.origin ?? inherited) && { files: [], ...inherited, ...source.origin };
