@@ -51,7 +51,7 @@ function sectionsOf(text) {
 
 function commandsIn(text) {
   return sectionsOf(text)
-    .filter(({ title }) => /^(Management )?Commands$/.test(title))
+    .filter(({ title }) => /Commands$/.test(title))
     .flatMap(({ lines }) => lines)
     .flatMap((line) => /^ {2}(\S+) +/.exec(line)?.[1] ?? []);
 }

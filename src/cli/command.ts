@@ -6,6 +6,7 @@
 import { Command, CommanderError, Option } from "commander";
 import { errorMessage } from "../lib/errors.ts";
 import type { Cli } from "./cli.ts";
+import { commandExamples, formatExamples } from "./examples.ts";
 import {
   type FlagSpec,
   Flags,
@@ -315,6 +316,8 @@ function commandHelp(spec: CommandSpec, fullName: string): string {
   const aliases = spec.helpAliases ?? (spec.aliases ?? []).map((alias) => `${parent} ${alias}`);
   if (aliases.length > 0)
     parts.push(`Aliases:\n  ${[fullName, ...aliases.filter((a) => a !== fullName)].join(", ")}`);
+  const examples = commandExamples.get(fullName);
+  if (examples !== undefined) parts.push(`Examples:\n${formatExamples(examples)}`);
   if (spec.below !== undefined) parts.push(`Commands:\n${commandLines(spec.below)}`);
   if ((spec.flags ?? []).length > 0) parts.push(`Options:\n${flagHelp(spec.flags ?? [])}`);
   return `${parts.join("\n\n")}\n`;

@@ -16,9 +16,9 @@ import {
 } from "./command.ts";
 import { completionCommand } from "./commands/completion.ts";
 import { type FlagSpec, Flags } from "./flag.ts";
-import { flagHelp } from "./help.ts";
 import { type HostOptions, hasHostFlag, resolveEndpoint, selectedContext } from "./host.ts";
 import { quorumHint } from "./quorum.ts";
+import { formatRootHelp } from "./root-help.ts";
 import { commandHint, errorHint } from "./suggestions.ts";
 
 /** Commands are loaded on demand, so that none of them slows down the start of the others. */
@@ -32,7 +32,7 @@ interface LazyGroup extends Omit<GroupSpec, "commands"> {
 }
 const machineGroup: LazyGroup = {
   name: "machine",
-  summary: "Manage machines",
+  summary: "Manage machines for tests",
   // These are docker-machine's global flags.
   flags: [
     { name: "debug", short: "D", kind: "bool", help: "Enable debug mode" },
@@ -62,7 +62,7 @@ const raftGroup: LazyGroup = {
 };
 const contextGroup: LazyGroup = {
   name: "context",
-  summary: "Manage contexts",
+  summary: "Manage the saved connections to swarms",
   load: async () => (await import("./commands/context.ts")).contextCommands,
 };
 const secretGroup: LazyGroup = {
@@ -72,7 +72,7 @@ const secretGroup: LazyGroup = {
 };
 const stackGroup: LazyGroup = {
   name: "stack",
-  summary: "Manage Swarm stacks",
+  summary: "Plan, deploy and roll back Compose projects and stack files",
   load: async () => (await import("../features/stacks/cli/stack.ts")).stackCommands,
 };
 const volumeGroup: LazyGroup = {
@@ -139,18 +139,18 @@ const groups: readonly LazyGroup[] = [
   secretGroup,
   {
     name: "service",
-    summary: "Manage Swarm services",
+    summary: "Explain, scale, update and enter services",
     load: async () => (await import("./commands/service.ts")).serviceCommands,
   },
   stackGroup,
   {
     name: "swarm",
-    summary: "Manage Swarm",
+    summary: "Create, upgrade and back up the swarm",
     load: async () => (await import("./commands/swarm.ts")).swarmCommands,
   },
   {
     name: "system",
-    summary: "Manage Shoal",
+    summary: "Show and free the disk space of nodes",
     load: async () => (await import("./commands/disk-space.ts")).systemSubcommands,
   },
   {
@@ -429,22 +429,5 @@ function hostOptions(values: Readonly<Record<string, unknown>>): HostOptions {
 }
 
 function rootHelp(commands: readonly CommandSpec[]): string {
-  const section = (
-    title: string,
-    specs: readonly { readonly name: string; readonly summary: string }[],
-  ): string => {
-    const lines = [...specs]
-      .sort((a, b) => a.name.localeCompare(b.name))
-      .map(({ name, summary }) => `  ${name.padEnd(11)} ${summary}`);
-    return `${title}:\n${lines.join("\n")}`;
-  };
-  return `${[
-    "Usage:  shoal [OPTIONS] COMMAND",
-    "Run and manage services on a swarm with Docker-compatible commands",
-    section("Management Commands", groups),
-    section("Commands", commands),
-    "Migration:\n  import docker  Take over the services, containers and volumes of Docker",
-    `Global Options:\n${flagHelp(globalFlags)}`,
-    "Run 'shoal COMMAND --help' for more information on a command.",
-  ].join("\n\n")}\n`;
+  return formatRootHelp([...groups, ...commands], globalFlags);
 }
