@@ -47,7 +47,7 @@ export const fullTierFiles: Readonly<Record<string, readonly string[]>> = {
   Prometheus: ["/api/prometheus.test.ts"],
   "a registry": ["/registry-client/debian.test.ts", "/transfer/push.test.ts"],
   "a mail server": ["/notifier/adapters/sender.test.ts"],
-  "zsh and fish": ["/cli/swarm-top.test.ts"],
+  "zsh and fish": ["/cli/completion.test.ts"],
   "20 seconds or more": [
     "/orchestrator/converge.test.ts",
     "/docker-import/silence.test.ts",

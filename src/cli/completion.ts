@@ -1,13 +1,12 @@
 /** Generates shell completion scripts from the command specs. */
+import { shellQuote } from "../lib/shell-quote.ts";
 import { type CommandSpec, type GroupSpec, listSubcommands, type Shell } from "./command.ts";
-import { type FlagSpec, listCurrent } from "./flag.ts";
+import { findFlagKind, type NamedCommand, namesScript } from "./completion-names.ts";
+import { type FlagSpec, listCurrent, listSpellings } from "./flag.ts";
 
 /** A command, with the subcommands and flags that can follow it. */
-interface CompletionEntry {
-  /** The full command name, such as `shoal service ls`. */
-  readonly path: string;
+interface CompletionEntry extends NamedCommand {
   readonly commands: readonly { readonly name: string; readonly summary: string }[];
-  readonly flags: readonly FlagSpec[];
 }
 
 const helpFlag: FlagSpec = { name: "help", kind: "bool", help: "Print usage" };
@@ -19,7 +18,7 @@ export function completionScript(
   flags: readonly FlagSpec[],
 ): string {
   const entries = collectEntries(
-    { path: program, commands, flags: [...flags, helpFlag] },
+    { path: program, usage: "", commands, flags: [...flags, helpFlag] },
     commands,
   );
   switch (shell) {
@@ -43,10 +42,11 @@ function collectEntries(
     ...commands.flatMap((spec) => {
       const subcommands = listCurrent(listSubcommands(spec));
       const flags = [...listCurrent(spec.flags ?? []), helpFlag];
+      const usage = "usage" in spec ? spec.usage : "";
       const names = [spec.name, ...("aliases" in spec ? (spec.aliases ?? []) : [])];
       return names.flatMap((name) =>
         collectEntries(
-          { path: `${entry.path} ${name}`, commands: subcommands, flags },
+          { path: `${entry.path} ${name}`, usage, commands: subcommands, flags },
           subcommands,
         ),
       );
@@ -54,24 +54,28 @@ function collectEntries(
   ];
 }
 
-const flagSpellings = ({ name, short }: FlagSpec): readonly string[] =>
-  short === undefined ? [`--${name}`] : [`-${short}`, `--${name}`];
-
 function bashScript(program: string, entries: readonly CompletionEntry[]): string {
   const table = (name: string, words: (entry: CompletionEntry) => readonly string[]) =>
     `declare -gA _${program}_${name}=(\n${entries
       .map((entry) => `  ["${entry.path}"]="${words(entry).join(" ")}"\n`)
       .join("")})\n`;
   return `# bash completion for ${program}.
-${table("commands", ({ commands }) => commands.map(({ name }) => name))}${table("flags", ({ flags }) => flags.flatMap(flagSpellings))}
+${table("commands", ({ commands }) => commands.map(({ name }) => name))}${table("flags", ({ flags }) => flags.flatMap(listSpellings))}_${program}_names=${shellQuote(namesScript(program, entries))}
+
 _${program}() {
+  local -a before
   local path=${program} word current=\${COMP_WORDS[COMP_CWORD]}
   for word in "\${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
     [ -z "\${_${program}_flags["$path $word"]+known}" ] || path="$path $word"
   done
   case $current in
   -*) word=\${_${program}_flags[$path]} ;;
-  *) word=\${_${program}_commands[$path]} ;;
+  *)
+    # COMP_WORDS splits an address at its colon.
+    word=\${COMP_LINE:0:COMP_POINT}
+    read -ra before <<<"\${word% *}"
+    word="\${_${program}_commands[$path]} $(sh -c "$_${program}_names" sh "\${before[@]}")"
+    ;;
   esac
   COMPREPLY=($(compgen -W "$word" -- "$current"))
 }
@@ -90,21 +94,26 @@ function zshScript(program: string, entries: readonly CompletionEntry[]): string
 # zsh completion for ${program}.
 ${table("commands", ({ commands }) => commands.map((command) => item(command.name, command.summary)))}${table(
   "flags",
-  ({ flags }) => flags.flatMap((flag) => flagSpellings(flag).map((name) => item(name, flag.help))),
-)}
+  ({ flags }) => flags.flatMap((flag) => listSpellings(flag).map((name) => item(name, flag.help))),
+)}typeset -g _${program}_names=${quoted(namesScript(program, entries))}
+
 _${program}() {
   local place=${program} word
-  local -a items
+  local -a items names
   for word in "\${(@)words[2,CURRENT-1]}"; do
     (( \${+_${program}_flags[$place $word]} )) && place="$place $word"
   done
   if [[ \${words[CURRENT]} == -* ]]; then
     items=("\${(@f)_${program}_flags[$place]}")
     _describe -o option items
-  elif [[ -n \${_${program}_commands[$place]} ]]; then
+    return
+  fi
+  names=($(sh -c "$_${program}_names" sh "\${(@Q)words[1,CURRENT-1]}"))
+  (( $#names )) && compadd -- $names
+  if [[ -n \${_${program}_commands[$place]} ]]; then
     items=("\${(@f)_${program}_commands[$place]}")
     _describe command items
-  else
+  elif (( ! $#names )); then
     _files
   fi
 }
@@ -124,7 +133,8 @@ function fishScript(program: string, entries: readonly CompletionEntry[]): strin
       ...commands.map(({ name, summary }) => `${prefix} -f -a ${name} -d ${quoted(summary)}`),
       ...flags.map((flag) => {
         const short = flag.short === undefined ? "" : ` -s ${flag.short}`;
-        const value = flag.kind === "bool" ? "" : " -r";
+        const names = ` -x -a '(__${program}_names)'`;
+        const value = flag.kind === "bool" ? "" : findFlagKind(flag) ? names : " -r";
         return `${prefix}${short} -l ${flag.name}${value} -d ${quoted(flag.help)}`;
       }),
     ];
@@ -139,6 +149,15 @@ function __${program}_place
     end
     echo $place
 end
+function __${program}_names
+    sh -c ${quoted(namesScript(program, entries))} sh (commandline -opc)
+end
+function __${program}_has_names
+    string match -q -- '-*' (commandline -ct); and return 1
+    set -g __${program}_found (__${program}_names)
+    set -q __${program}_found[1]
+end
+complete -c ${program} -n __${program}_has_names -f -a '$__${program}_found'
 ${lines.join("\n")}
 `;
 }

@@ -160,3 +160,7 @@ function normalizeValue(kind: FlagKind, text: string): string {
       return kind satisfies never;
   }
 }
+
+export function listSpellings({ name, short }: FlagSpec): readonly string[] {
+  return short === undefined ? [`--${name}`] : [`-${short}`, `--${name}`];
+}

@@ -2,11 +2,10 @@
  * Checks that `shoal top` shows the most important rows first at any terminal size. The tests
  * render a fixed swarm state at several sizes, and then run the command.
  */
-import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { renderSwarmTop, type SwarmState } from "./output/swarm-top.ts";
-import { FixtureEngine, runCli } from "./testing/fixture-engine.ts";
+import { FixtureEngine } from "./testing/fixture-engine.ts";
 import { swarmRoutes } from "./testing/swarm-fixture.ts";
 
 const now = Date.parse("2026-12-20T12:00:00Z");
@@ -111,28 +110,3 @@ test("prints once without a terminal, and works with an engine that does not rep
     await engine.close();
   }
 });
-
-/** Scripts that print each shell's completions for `shoal ser` and `shoal service ls --fi`. */
-const shells = {
-  bash: `complete_it() { COMP_WORDS=(shoal "$@"); COMP_CWORD=$#; _shoal; echo "\${COMPREPLY[@]}"; }
-complete_it ser; complete_it service ls --fi`,
-  zsh: `_describe() { print -l -- \${\${(P)\${@[-1]}}%%:*} | grep -e "^$current" }
-complete_it() { words=(shoal "$@"); CURRENT=$#words; current=$words[-1]; _shoal; }
-complete_it ser; complete_it service ls --fi`,
-  fish: `complete -C "shoal ser" | cut -f1; complete -C "shoal service ls --fi" | cut -f1`,
-};
-for (const [shell, script] of Object.entries(shells)) {
-  const hasShell = spawnSync(shell, ["-c", "true"]).status === 0;
-  test.skipIf(!hasShell)(
-    `${shell} completes commands and flags${hasShell ? "" : ` (SKIPPED: no ${shell})`}`,
-    async () => {
-      const { out } = await runCli(["completion", shell], {});
-      // The script for fish is too long for an argument, and fish reads a pipe but no socket.
-      const { stdout, stderr } = spawnSync("sh", ["-c", `cat | ${shell}`], {
-        input: `${out}\n${script}\n`,
-      });
-      expect(stderr.toString()).toBe("");
-      expect(stdout.toString()).toBe("service\n--filter\n");
-    },
-  );
-}

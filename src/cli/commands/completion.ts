@@ -1,4 +1,4 @@
-/** `shoal completion` prints a shell completion script for commands and flags. */
+/** `shoal completion` prints a shell completion script for commands, flags and the names of objects. */
 import { failure } from "../../lib/errors.ts";
 import type { CommandSpec } from "../command.ts";
 import { type Shell, shells } from "../command.ts";
