@@ -8,6 +8,8 @@ import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 export interface LabelParser<T> {
   /** Completes the sentence "expected ...". */
   readonly expected: string;
+  /** All valid values, if they are a few words. */
+  readonly choices?: readonly string[];
   /** Returns undefined for an invalid value. */
   parse(text: string): T | undefined;
   /** Returns a clause that names the part of an invalid value, and the rule that it breaks. */
@@ -25,6 +27,7 @@ export const text: LabelParser<string> = { expected: "text", parse: (value) => v
 export function oneOf<const W extends string>(...words: readonly W[]): LabelParser<W> {
   return {
     expected: `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`,
+    choices: words,
     parse: (value) => words.find((word) => word === value),
   };
 }
@@ -38,6 +41,7 @@ const switchWords: ReadonlyMap<string, boolean> = new Map([
 function onOrOff<const T extends string | boolean>(on: T, off: T): LabelParser<T> {
   return {
     expected: `${on} or ${off}`,
+    choices: [...switchWords.keys()],
     parse: (value) => (switchWords.has(value) ? (switchWords.get(value) ? on : off) : undefined),
     valueLevel: (value) =>
       switchWords.has(value) && value !== `${on}` && value !== `${off}`

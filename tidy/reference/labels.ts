@@ -24,6 +24,9 @@ export function renderLabels(): string {
     ...allLabels
       .filter(({ isInternal }) => isInternal === true)
       .map(({ key, effect }) => `${code(key)}: ${effect}`),
+    "## In an editor",
+    "[labels.schema.json](labels.schema.json) is a JSON Schema of these labels. An editor with yaml-language-server uses it to complete and explain them, and marks a misspelled or misplaced label and an invalid choice. It describes no other key, and `shoal stack plan` checks all values. Copy it into your project, and begin the Compose file with this line:",
+    "```yaml\n# yaml-language-server: $schema=./labels.schema.json\n```",
     "## Names",
     "A label is named `shoal.TOPIC`, or `shoal.TOPIC.OPTION` if the option, such as a timeout, could also belong to another topic. Its words are in their usual order, as in `max-delay`.",
     "The earlier names below keep working, and a change to the current name replaces no task. Both names with different values are refused. So is the current name while a manager runs a release that does not know it. That manager itself only warns of an unknown label, so switch names after the upgrade.",
@@ -55,7 +58,7 @@ function renderLabelTable(
   );
 }
 
-function describeEffect({ effect, change, flag, targets }: LabelDefinition): string {
+export function describeEffect({ effect, change, flag, targets }: LabelDefinition): string {
   const sentences = [
     changeSentences[change],
     effect,

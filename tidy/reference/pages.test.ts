@@ -1,16 +1,28 @@
 /** Checks that the generated pages of the reference are current. `npm run reference` rewrites them. */
+import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
 import { allLabels } from "../../src/model/labels.ts";
 import { listCommands, renderCommands } from "./commands.ts";
+import { renderLabelSchema } from "./label-schema.ts";
 import { renderLabels } from "./labels.ts";
 import { findLimits, renderLimits } from "./limits.ts";
+import { renderLlms } from "./llms.ts";
 
 test.each([
   ["commands.md", renderCommands],
   ["labels.md", renderLabels],
+  ["labels.schema.json", renderLabelSchema],
   ["limits.md", renderLimits],
 ])('docs/reference/%s is what "npm run reference" writes', async (page, render) => {
   await expect(await render()).toMatchFileSnapshot(`../../docs/reference/${page}`);
+});
+
+test('llms.txt is what "npm run reference" writes, and its links lead to files', async () => {
+  const text = renderLlms();
+  await expect(text).toMatchFileSnapshot("../../llms.txt");
+  const paths = [...text.matchAll(/^- \[.*?\]\(([^)#]+)/gm)].map(([, path = ""]) => path);
+  expect(paths).toContain("docs/reference/labels.md");
+  expect(paths.filter((path) => !existsSync(path))).toEqual([]);
 });
 
 test("the flag that a label names exists", async () => {
