@@ -87,7 +87,7 @@ scenario(
     expect(scene.entries()).toMatchObject([
       {
         Cause: expect.stringMatching(/exit \(1\)/),
-        Advice: expect.stringContaining("docker service logs web"),
+        Advice: expect.stringContaining("shoal service logs web"),
       },
     ]);
     await scene.run("shoal service update -d --no-resolve-image --env-rm FLAW web");
@@ -121,7 +121,7 @@ scenario("a dead node with 50 services gives one message, and one to each stack"
   expect(await scene.run("shoal alert explain s0")).toContain(`Node ${node} is down`);
   await scene.followAdvice(/shoal service explain \S+(?=")/);
   // Without the node's alert, each service is reported for itself.
-  await scene.followAdvice(/docker node rm \S+(?=")/);
+  await scene.followAdvice(/shoal node rm \S+(?=")/);
   await scene.wait(6);
   expect(scene.messages()[1]).toContain(`resolved: Node ${node} was removed`);
   const down = scene
@@ -200,7 +200,7 @@ scenario("a lost manager is critical, and its advice works", async (scene) => {
   expect(scene.entries()).toMatchObject([
     { Rule: "SwarmManagerLost", Severity: "critical", Cause },
   ]);
-  await scene.followAdvice(/docker node demote \S+(?=")/);
+  await scene.followAdvice(/shoal node demote \S+(?=")/);
 });
 
 for (const survivor of [0, 2]) {

@@ -29,7 +29,6 @@ const classifiers: Readonly<Record<string, string>> = {
   // These read our own text, but only to display something.
   "cli/commands/swarm-user-namespaces.ts": "the warnings of a daemon, to repeat some of them",
   "features/stacks/files/error-location.ts": "an error, to add the line of the stack file",
-  "dashboard/page/advice-parts.ts": "advice, to format its commands",
   "features/stacks/model/commit.ts": "the message of a revision, which stores its Git commit",
 };
 

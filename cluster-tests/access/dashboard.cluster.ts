@@ -142,7 +142,7 @@ async function showsVerdicts(): Promise<void> {
   await browser.untilShown("Task history");
   await page.expectText(
     ".verdict",
-    /exit \(3\)\s+Last lines of task pay.1:\s+<img[^\n]+\s+Next step: Read the output of the tasks in the logs/,
+    /exit \(3\)\s+Last lines of task pay.1:\s+<img[^\n]+\s+Next step: Read the output of the tasks with shoal service logs pay. Open the logs/,
   );
   await page.checkLayout("crash-loop");
   await browser.click("Events");

@@ -61,9 +61,9 @@ beforeAll(async () => {
 
 test("each refusal names the grant that ends it, and an archive needs no grant for managers", async () => {
   const command = build("-t shop_web:1", "FROM busybox", "RUN echo one > /version");
-  expect(await refusal(command)).toContain("`shoal user update ci --grant-add build`");
+  expect(await refusal(command)).toContain("shoal user update ci --grant-add build");
   await admin("$SHOAL user update ci --grant-add build");
-  expect(await refusal(command)).toContain("`shoal user update ci --grant-add managers`");
+  expect(await refusal(command)).toContain("shoal user update ci --grant-add managers");
   await user(`docker import ${path("busybox.tar")} shop_base:1
     docker save -o ${path("base.tar")} shop_base:1
     docker image rm shop_base:1

@@ -372,10 +372,10 @@ test(
       const before = await others();
       const own = await ends("small", "32m");
       expect(own).toContain("killed because it ran out of memory at its own limit of 32 MiB");
-      expect(own).toContain('"docker service update --limit-memory SIZE small"');
+      expect(own).toContain('"shoal service update --limit-memory SIZE small"');
       const node = await ends("large", "4g");
       expect(node).toContain("killed because the node ran out of memory");
-      expect(node).toContain('"docker service update --reserve-memory SIZE large"');
+      expect(node).toContain('"shoal service update --reserve-memory SIZE large"');
       expect(await swarm.docker(manager, "service", "logs", "--raw", "large")).toBe("200");
       expect([await others(), before.length]).toEqual([before, 12]);
       await swarm.docker(manager, "service", "update", "-d", "--limit-memory", "64m", "small");

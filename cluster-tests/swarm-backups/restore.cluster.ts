@@ -127,9 +127,7 @@ describe.runIf(hasRestic)("a swarm with scheduled backups", { timeout: 180_000 }
     expect(out, err).toMatch(/^volume shop_db +\w{8} .* new\d$/m);
     expect(out).toMatch(/^service shop_db +ok/m);
     expect(out).toMatch(/^service shop_migrate +ok +1 of 1 tasks completed/m);
-    expect(out).toMatch(
-      /^service shop_cache +failed .*"docker service update --force shop_cache"/m,
-    );
+    expect(out).toMatch(/^service shop_cache +failed .*"shoal service update --force shop_cache"/m);
     expect(code).toBe(1);
     const holder =
       /^(\w+) gets the labels of lost nodes: disk=ssd/m.exec(out)?.[1] === "new1" ? first : second;

@@ -63,7 +63,7 @@ test("restores services, secrets, networks, labels and the unlock key, and the o
   await spare.loadBusybox();
   const output = await shoal(spare, "restore", "--advertise-addr", spare.address, file);
   expect(output).toMatch(/^db +lost +.*shoal volume ls/m);
-  expect(output).toMatch(/^plain +lost +.*"docker service update --force plain"/m);
+  expect(output).toMatch(/^plain +lost +.*"shoal service update --force plain"/m);
   const counts = await spare.docker("service", "ls", "--format", "{{.Name}} {{.Replicas}}");
   expect(counts.split("\n")).toEqual(expect.arrayContaining(["db 0/1", "plain 0/1"]));
   expect(await shoal(spare, "unlock-key", "-q")).toBe(unlockKey);

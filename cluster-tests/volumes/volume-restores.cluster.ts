@@ -277,7 +277,7 @@ describe.runIf(isLong)("with --long", () => {
       const outcome = await shoal.run("volume", "backup", "shop_db");
       return outcome.code === 0 ? null : outcome;
     });
-    expect(err).toContain('create it with "docker secret create rotated FILE"');
+    expect(err).toContain('create it with "shoal secret create rotated FILE"');
     await shoal.createSecret("rotated", { ...repository, RESTIC_PASSWORD: "changed" });
     await shell(`RESTIC_PASSWORD=changed restic --no-cache key remove ${oldKey}`);
     await shoal.volume("restore", "shop_db", "--verify");

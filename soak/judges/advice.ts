@@ -1,4 +1,5 @@
-/** Reads the commands that Shoal's output advises, and the loss of data that it announces with them. */
+/** Reads the commands that Shoal advises, and the loss of data that it announces with them. */
+import type { ActionJson, DiagnosisJson } from "../../src/model/diagnosis.ts";
 
 export interface Offer {
   readonly line: string;
@@ -8,6 +9,24 @@ export interface Offer {
 
 /** The rows just before a stated time may be missing, because a report takes time to arrive. */
 const reportMs = 1_000;
+
+/** A verdict or an alert. */
+export interface Explained {
+  readonly Diagnosis?: DiagnosisJson;
+}
+
+/** Returns the actions of a verdict or an alert. Only that of an earlier build is read as text. */
+export function listOffers(explained: Explained): readonly Offer[] {
+  const { Diagnosis } = explained;
+  return Diagnosis?.Actions.map(toOffer) ?? readOffers(JSON.stringify(explained));
+}
+
+function toOffer({ Command, Loses }: ActionJson): Offer {
+  const line = Command.join(" ");
+  if (Loses?.Extent === "all") return { line, lossAfter: Number.NEGATIVE_INFINITY };
+  // The text gives the time in whole seconds.
+  return { line, lossAfter: readLoss(Loses?.After?.replace(/\.\d+/, "") ?? "") };
+}
 
 /** Returns each quoted command once, with the largest loss that one of its clauses announces. */
 export function readOffers(output: string): readonly Offer[] {

@@ -6,7 +6,7 @@ import type { SimRandom } from "../../sim/random.ts";
 import { commandName, generalize, isReading, type Operator } from "../operator.ts";
 import { BrokenPromise, recoveryMs } from "../promises.ts";
 import { isJob, portOf, releaseOf, replicasOf, type Service, type SwarmState } from "../state.ts";
-import { hasPlaceholder, type Offer, readOffers } from "./advice.ts";
+import { type Explained, hasPlaceholder, listOffers, type Offer, readOffers } from "./advice.ts";
 import { checkWriters } from "./rows.ts";
 import { checkData } from "./settle.ts";
 
@@ -20,6 +20,7 @@ const attemptsMax = 3;
 const observationMs = 8_000;
 /** These commands undo or delete what a recovery has achieved. */
 const undoPattern = /volume (abort|cancel|rm|adopt --copy)/;
+const explanationPattern = /^shoal (alert|service) explain/;
 /** The advice of these commands applies only to a node that is gone. */
 const lostNodePattern = /^\S+ node (?:rm|demote|fence|update --availability drain)\b.* (\S+)$/;
 
@@ -48,14 +49,15 @@ export class ObedientOperator {
     const { site } = operator;
     const since = site.now();
     for (;;) {
-      const outputs = [
-        await this.#read("shoal alert explain"),
-        ...site.inbox.entries.slice(this.#inboxStart).map(({ Advice }) => Advice),
+      const offers = [
+        ...(await this.#readOffers("shoal alert explain")),
+        ...site.inbox.entries.slice(this.#inboxStart).flatMap(listOffers),
       ];
-      const offer = readOffers(outputs.join("\n")).find(({ line }) => / swarm /.test(line));
+      const offer = offers.find(({ line }) => / swarm /.test(line));
       if (offer !== undefined && (await this.#run(offer))) return;
       if (site.now() - since >= recoveryMs) {
-        throw new BrokenPromise("disasters", "no advice brings a leader back", outputs.join("\n"));
+        const details = await this.#read("shoal alert explain");
+        throw new BrokenPromise("disasters", "no advice brings a leader back", details);
       }
       await site.sleep(5_000);
     }
@@ -143,15 +145,18 @@ export class ObedientOperator {
   async #choose(failing: readonly Service[]): Promise<Offer | null> {
     const explanations = failing.map(({ Spec }) => `shoal service explain ${Spec.Name}`);
     const lines = new Set(["shoal alert explain", ...explanations]);
-    let text = this.#followUps;
+    const advised = [...readOffers(this.#followUps)];
     for (const line of lines) {
-      text += `\n${await this.#read(line)}`;
-      for (const { line: next } of readOffers(text)) {
-        // The logs of a lost node cannot be read, and contain no advice.
-        if (isReading(next) && !hasPlaceholder(next) && !/ logs /.test(next)) lines.add(next);
+      advised.push(...(await this.#readOffers(line)));
+      for (const { line: next } of advised) {
+        if (explanationPattern.test(next) && !hasPlaceholder(next)) lines.add(next);
       }
     }
-    const offers = readOffers(text).filter(({ line }) => this.#applies(line));
+    // A command that is advised twice counts with its largest loss.
+    const byLine = advised.toSorted((a, b) => Math.sign(b.lossAfter - a.lossAfter) || 0);
+    const offers = [...new Map(byLine.map((one) => [one.line, one])).values()].filter(({ line }) =>
+      this.#applies(line),
+    );
     // Few operators give up all data while the advice offers something else.
     const others = offers.filter(({ lossAfter }) => lossAfter > Number.NEGATIVE_INFINITY);
     const choices = others.length > 0 && this.#random.chance(900) ? others : offers;
@@ -168,19 +173,26 @@ export class ObedientOperator {
     return / fence /.test(line) ? fate === "destroyed" : fate !== undefined;
   }
 
+  /** Runs a command that explains, as a program would. */
+  async #readOffers(line: string): Promise<readonly Offer[]> {
+    if (this.#operator.site.isEarlierBuild) return readOffers(await this.#read(line));
+    const format = line.startsWith("shoal alert ") ? "json" : "health";
+    const { code, out } = await this.#operator.run("root", `${line} --format ${format}`);
+    const explained: readonly Explained[] = code === 0 ? [JSON.parse(out) ?? []].flat() : [];
+    return explained.flatMap(listOffers);
+  }
+
   async #read(line: string): Promise<string> {
     const { out, err } = await this.#operator.run("root", line);
     return out + err;
   }
 
-  /** Runs an advised command, and again with the flag that it asks for. Returns true on success. */
+  /** Runs an advised command, and confirms it if that is needed. Returns true on success. */
   async #run({ line, lossAfter }: Offer): Promise<boolean> {
     const operator = this.#operator;
     const run = (command: string) => operator.run("root", command, { timeoutMs: commandMsMax });
-    const first = line.replace(/^docker service (update|rollback|scale)/, "$& -d");
-    let outcome = await run(first);
-    const flag = /again with (--[a-z-]+)/.exec(outcome.out + outcome.err)?.[1];
-    if (outcome.code !== 0 && flag !== undefined) outcome = await run(`${first} ${flag}`);
+    let outcome = await run(line.replace(/^\S+ service (update|rollback|scale)/, "$& -d"));
+    if (outcome.code !== 0 && line === "shoal swarm recover") outcome = await run(`${line} --yes`);
     const isDone = outcome.code === 0;
     this.#attempts.set(line, isDone ? attemptsMax : (this.#attempts.get(line) ?? 0) + 1);
     this.#followUps = outcome.out + outcome.err;

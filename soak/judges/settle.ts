@@ -19,7 +19,7 @@ import {
   type SwarmState,
   stackOf,
 } from "../state.ts";
-import { hasPlaceholder, readOffers } from "./advice.ts";
+import { type Explained, hasPlaceholder, listOffers } from "./advice.ts";
 import { findOpenRollout } from "./atomic.ts";
 import { checkEntryNodes } from "./entry-nodes.ts";
 import { checkOut, checkProject, newVersion } from "./project-session.ts";
@@ -34,7 +34,7 @@ const silenceDetectionMs = 5_000;
 /** The time for replacing a lost task on a healthy swarm, including the longest restart delay. */
 const healingMsMax = 60_000;
 
-interface Verdict {
+interface Verdict extends Explained {
   readonly ID: string;
   readonly State: string;
   readonly Summary: string;
@@ -362,7 +362,7 @@ async function followAdvice(
   remedy: string,
   book: StackBook | undefined,
 ): Promise<void> {
-  const line = remedy.replace(/^docker service (update|rollback|scale)/, "$& -d");
+  const line = remedy.replace(/^\S+ service (update|rollback|scale)/, "$& -d");
   const { code, err } = await operator.run("root", line);
   const choice = /"(shoal volume restore \S+ --at \w+)"/.exec(err)?.[1];
   if (code !== 0 && choice !== undefined) await operator.run("root", choice);
@@ -376,10 +376,11 @@ async function liftQuota(operator: Operator, book: StackBook): Promise<void> {
   if (removal.code === 0) book.tasksMax = null;
 }
 
-/** Returns the quoted commands of a verdict that have no placeholder. */
-function findCommands({ State, Summary, Advice, Error: cause }: Verdict): readonly string[] {
-  // The message of some holds already names the commands, so the advice does not repeat them.
-  return readOffers(`${Advice || (State === "held" ? Summary : "")} ${cause}`)
+/** Returns the commands of a verdict that have no placeholder. */
+function findCommands(verdict: Verdict): readonly string[] {
+  // A healthy service's summary may say how to stop a step that is still running.
+  if (verdict.State === "healthy" && verdict.Advice === "") return [];
+  return listOffers(verdict)
     .map(({ line }) => line)
     .filter((line) => !hasPlaceholder(line));
 }

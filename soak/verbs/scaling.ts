@@ -43,7 +43,7 @@ const autoscale: Verb = {
       confirm(/in the range 2-4/.test(explanation), "service explain lacks the range", explanation);
       const { code, err } = await operator.run("root", `shoal service scale -d ${name}=1`);
       confirm(code !== 0, "shoal service scale succeeded on an autoscaled service");
-      const [advice] = /docker service update [^"]+/.exec(err) ?? [];
+      const [advice] = /(?:shoal|docker) service update [^"]+/.exec(err) ?? [];
       if (advice === undefined) return;
       await run(advice.replace("update", "update -d"));
       await expectCount(1, 1);

@@ -15,11 +15,11 @@ import { authorize } from "../features/access/api/access.ts";
 import { UserContainers } from "../features/access/api/user-containers.ts";
 import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
-import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { setTakeovers } from "./api-request.ts";
 import type { Intercept } from "./api-server.ts";
 import { type AuditedRequest, AuditRecord } from "./audit-record.ts";
+import { toErrorBody } from "./error-body.ts";
 import { hasFormBody, moveFormToQuery } from "./form-body.ts";
 import { setScope } from "./request-scope.ts";
 import { getReference, getTakeover, type RouteTable } from "./route-table.ts";
@@ -237,7 +237,7 @@ export class RequestEntry {
     const isExpected = error instanceof ShoalError;
     if (!isExpected) this.#options.log.error({ error }, "an API request failed unexpectedly");
     if (response.headersSent) return void response.destroy();
-    const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;
+    const body = `${JSON.stringify(toErrorBody(error))}\n`;
     response.writeHead(isExpected ? httpStatusForCode(error.code) : 500, {
       "content-type": "application/json",
       "content-length": Buffer.byteLength(body),

@@ -5,12 +5,12 @@
 
 import { once } from "node:events";
 import type { FastifyReply, FastifyRequest } from "fastify";
-import { hasData } from "../lib/advice.ts";
 import { AssertionError } from "../lib/assert.ts";
 import { type ErrorCode, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
-import { toDiagnosisJson } from "../model/diagnosis.ts";
+import { toErrorBody } from "./error-body.ts";
+import { findUser } from "./request-scope.ts";
 
 /**
  * The content type must have no charset parameter. Otherwise the Docker CLI prints errors as raw
@@ -49,10 +49,8 @@ export function sendEmpty(reply: FastifyReply, status: number): FastifyReply {
  */
 export function sendFailure(reply: FastifyReply, error: unknown, log: Log): FastifyReply {
   if (error instanceof ShoalError) {
-    const { advice, code } = error;
-    const diagnosis = hasData(advice) && { diagnosis: toDiagnosisJson(advice, code) };
-    const body = { message: clientMessage(error), code, ...diagnosis };
-    return sendJson(reply, body, httpStatusForCode(code));
+    const body = toErrorBody(error, findUser(reply.request));
+    return sendJson(reply, body, httpStatusForCode(error.code));
   }
   const status = error instanceof AssertionError ? 500 : getErrorStatus(error);
   // A client disconnect aborts the request body or cancels the pending work. Neither is a bug.

@@ -1,10 +1,12 @@
 /** The state that the entry establishes for a request, and that route handlers read. */
+
 import type { IncomingMessage } from "node:http";
 import type { FastifyRequest } from "fastify";
 import type { RegistryToken } from "../backend/access.ts";
 import type { Backend } from "../backend/backend.ts";
 import type { ExecRequest } from "../backend/containers.ts";
 import type { Caller, Principal } from "../backend/requests.ts";
+import type { UserSpec } from "../features/access/model/user.ts";
 import { present } from "../lib/assert.ts";
 import type { AuditRecord } from "./audit-record.ts";
 
@@ -34,6 +36,11 @@ export function getScope({ raw }: Pick<FastifyRequest, "raw">): RequestScope {
 /** Returns the backend that filters reads and checks writes for the request's caller. */
 export function getBackend(request: Pick<FastifyRequest, "raw">): Backend {
   return getScope(request).backend;
+}
+
+/** Returns undefined if the caller is not a user, or the request was refused at the entry. */
+export function findUser({ raw }: Pick<FastifyRequest, "raw">): UserSpec | undefined {
+  return scopes.get(raw)?.principal?.user.spec;
 }
 
 /** Records the error of a route handler for the audit log. */

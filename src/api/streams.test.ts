@@ -97,7 +97,7 @@ describe("streams", () => {
   test("a rejected upgrade request receives a regular error response", async () => {
     const unknown = await sendUpgradeRequest("/exec/nope/start", "{}", []);
     expect(unknown).toMatch(/^HTTP\/1\.1 404 \r\nContent-Type: application\/json\r\n/);
-    expect(unknown).toContain('{"message":"No such exec instance: nope"}');
+    expect(unknown).toContain('{"message":"No such exec instance: nope","code":"not-found"}');
     const id = await execId(exec);
     expect(await sendUpgradeRequest(`/exec/${id}/start`, "{", [])).toMatch(
       /^HTTP\/1\.1 400 .*invalid JSON/s,
@@ -105,7 +105,10 @@ describe("streams", () => {
     expect(await sendUpgradeRequest(`/v1.99/exec/${id}/start`, "{}", [])).toContain("is too new");
     expect(
       await served.call("POST", "/containers/69bb/exec", { DetachKeys: "ctrl-" }),
-    ).toMatchObject({ status: 400, text: '{"message":"Invalid detach keys (ctrl-) provided","code":"invalid"}\n' });
+    ).toMatchObject({
+      status: 400,
+      text: '{"message":"Invalid detach keys (ctrl-) provided","code":"invalid"}\n',
+    });
   });
 
   test("options that a client library sends in the body are accepted and not treated as stdin", async () => {

@@ -143,6 +143,6 @@ test.for([
     createServer(() => vi.advanceTimersByTime(nodeAnswerMsMax)),
   );
   expect(await ask(port, method, `/shoal/v1/nodes/far/${path}`)).toBe(
-    `503 {"message":"node far: no answer within 30 seconds; ${advice}"}\n`,
+    `503 {"message":"node far: no answer within 30 seconds; ${advice}","code":"unavailable"}\n`,
   );
 });

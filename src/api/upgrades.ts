@@ -9,8 +9,8 @@ import { type Duplex, PassThrough, type Readable, type Writable } from "node:str
 import type { Backend } from "../backend/backend.ts";
 import type { OffloadCopy } from "../backend/containers.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
-import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
+import { toErrorBody } from "./error-body.ts";
 import { delayOutput, losesEarlyOutput, padResponseHead } from "./held-output.ts";
 import { parseQuery, type Query, readJsonBody } from "./request.ts";
 import { serverHeaders } from "./server-headers.ts";
@@ -120,7 +120,7 @@ export async function serveUpgrade(
     if (!isExpected) log.error({ error, url }, "an API request failed unexpectedly");
     // After a rejected handshake, leave the socket open so that the error response is flushed.
     if (hasResponded) return void (socket.writableEnded || socket.destroy());
-    const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;
+    const body = `${JSON.stringify(toErrorBody(error))}\n`;
     const length = Buffer.byteLength(body);
     respond(
       `${isExpected ? httpStatusForCode(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\n${finalHeaders}`,

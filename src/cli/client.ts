@@ -7,6 +7,7 @@ import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from
 import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
 import type { Socket } from "node:net";
 import type { Duplex, Readable } from "node:stream";
+import { command, say } from "../lib/advice.ts";
 import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import { shoalVersion } from "../lib/version.ts";
 import { type DiagnosisJson, readAdvice } from "../model/diagnosis.ts";
@@ -160,7 +161,7 @@ export class EngineClient {
         if (!deadline.signal.aborted) throw error;
         throw failure(
           "unavailable",
-          `The daemon at ${this.endpoint.host} did not respond within ${firstResponseMsMax / 1000} seconds. Log in to its host as root, and run "shoal doctor".`,
+          say`The daemon at ${this.endpoint.host} did not respond within ${firstResponseMsMax / 1000} seconds. Log in to its host as root, and run ${command("doctor")}.`,
         );
       })
       .finally(() => clearTimeout(timer));

@@ -1,5 +1,6 @@
 /** Flags that are shared by many commands. Their help texts follow the Docker CLI. */
-import type { FlagSpec } from "./flag.ts";
+import { failure } from "../lib/errors.ts";
+import type { FlagSpec, Flags } from "./flag.ts";
 
 const templateDocsHint =
   "Refer to https://docs.docker.com/go/formatting/ for more information about formatting output with templates";
@@ -21,6 +22,19 @@ export const inspectFormatFlag: FlagSpec = {
   kind: "string",
   help: `Format output using a custom template: 'json' or 'TEMPLATE'. ${templateDocsHint}`,
 };
+export const jsonFormatFlag: FlagSpec = {
+  name: "format",
+  kind: "string",
+  help: "Format output as 'json'",
+};
+
+/** Reads `jsonFormatFlag`. */
+export function wantsJson(flags: Flags): boolean {
+  const format = flags.text("format") ?? "text";
+  if (format === "json" || format === "text") return format === "json";
+  throw failure("invalid", `invalid format ${JSON.stringify(format)}: expected json or text`);
+}
+
 export const noTruncFlag: FlagSpec = {
   name: "no-trunc",
   kind: "bool",

@@ -6,7 +6,7 @@ import {
   type ReviewJson,
   withService,
 } from "../features/stacks/model/loss.ts";
-import { type Advice, getText, joinAdvice, type Message, named } from "../lib/advice.ts";
+import { type Advice, getText, joinAdvice, type Message, named, someData } from "../lib/advice.ts";
 import type { CauseCode } from "../lib/cause-codes.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
 import { type Cli, isPipeline, reportWarning, warn } from "./cli.ts";
@@ -42,7 +42,7 @@ export class UnconfirmedLosses extends ShoalError {
     );
     const noun = words.findIndex((word) => word === "stack" || word === "node");
     const verb = words.slice(noun, noun + 2).join(" ");
-    const action = { verb, target: null, words, placeholders: [], loses: { after: null } };
+    const action = { verb, target: null, words, placeholders: [], loses: someData };
     const advice: Advice = { text, code: "unconfirmed-loss", objects, actions: [action] };
     super("failed-precondition", advice);
     this.losses = losses;

@@ -19,6 +19,7 @@ import { StackPlanner } from "../features/stacks/backend/stack-planner.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { findProgramPaths } from "../io/programs/program-paths.ts";
+import { command, say } from "../lib/advice.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -155,6 +156,6 @@ export class NodeDashboard implements DashboardBackend {
 function throwNoDashboard(): never {
   throw failure(
     "unavailable",
-    "this node has no dashboard: start shoald with --dashboard ADDRESS:PORT, or run `shoal swarm update --http-dashboard NAME` and `shoal dashboard` on a manager",
+    say`this node has no dashboard: start shoald with --dashboard ADDRESS:PORT, or run ${command("swarm update", null, { flags: ["--http-dashboard", { placeholder: "NAME" }] })} and ${command("dashboard")} on a manager`,
   );
 }

@@ -6,6 +6,7 @@
 import type { SignInStore } from "../dashboard/sign-in.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
+import { command, say } from "../lib/advice.ts";
 import { failure } from "../lib/errors.ts";
 import { findCluster, requireCluster } from "../manager/common/lookup.ts";
 import { commit } from "../manager/control/commit.ts";
@@ -72,7 +73,7 @@ export async function signOutAll(swarm: SwarmNode, store: SignInStore): Promise<
       if (!isBelowLevel(node, featureLevels.stagedFailover)) continue;
       throw failure(
         "failed-precondition",
-        `cannot end all dashboard sign-ins: manager ${node.description?.hostname} runs an earlier release. Upgrade it, or run \`docker swarm join-token --rotate manager\` and restart its daemon`,
+        say`cannot end all dashboard sign-ins: manager ${node.description?.hostname ?? node.id} runs an earlier release. Upgrade it, or run ${command("swarm join-token", "manager", { flags: ["--rotate"] })} and restart its daemon`,
       );
     }
     return withAllSignedOut(signIns);

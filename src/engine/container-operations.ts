@@ -15,6 +15,7 @@ import type {
   StopRequest,
   TerminalSize,
 } from "../backend/containers.ts";
+import { say } from "../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import { signalName, signalNumber } from "../lib/signals.ts";
 import type { Container } from "../model/container.ts";
@@ -394,7 +395,7 @@ export class ContainerOperations implements ContainerControl {
 function rethrowWithPrefix(prefix: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof ShoalError)) throw error;
-    throw failure(error.code, `${prefix}: ${error.message}`, error);
+    throw failure(error.code, say`${prefix}: ${error.advice}`, error);
   };
 }
 

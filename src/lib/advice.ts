@@ -21,11 +21,23 @@ export type ObjectKind =
 export interface NamedObject {
   readonly kind: ObjectKind;
   readonly name: string;
+  /** True if it may belong to another stack than the reader's, who must not learn its name then. */
+  readonly isMention?: true;
 }
 
-/** The data that an action gives up: what was written after a time, or everything if that is null. */
+/** The data that an action gives up. */
 export interface DataLoss {
+  /** With `unknown`, two copies differ, and nobody knows which writes only one of them has. */
+  readonly extent: "all" | "later-writes" | "unknown";
+  /** The time after which the writes are lost, for the extent `later-writes`. */
   readonly after: number | null;
+}
+
+export const allData: DataLoss = { extent: "all", after: null };
+export const someData: DataLoss = { extent: "unknown", after: null };
+
+export function writesAfter(time: number): DataLoss {
+  return { extent: "later-writes", after: time };
 }
 
 export interface Action {
@@ -37,13 +49,19 @@ export interface Action {
   /** The words for which the user must supply a value, such as `SIZE`. */
   readonly placeholders: readonly string[];
   readonly loses: DataLoss | null;
+  /** True if the reader's role does not allow the command. */
+  readonly isForbidden?: boolean;
 }
 
-export interface Advice {
-  readonly text: string;
+/** What a message tells a program. Rows store it beside the text. */
+export interface Meaning {
   readonly code: CauseCode | null;
   readonly objects: readonly NamedObject[];
   readonly actions: readonly Action[];
+}
+
+export interface Advice extends Meaning {
+  readonly text: string;
 }
 
 /** Text that names no object and advises no command needs no data. */
@@ -72,7 +90,7 @@ export function joinAdvice(parts: readonly Message[], separator: string): Advice
     code: all.find(({ code }) => code !== null)?.code ?? null,
     objects: distinct(
       all.flatMap(({ objects }) => objects),
-      ({ kind, name }) => `${kind} ${name}`,
+      ({ kind, name, isMention }) => `${kind} ${name} ${isMention}`,
     ),
     actions: distinct(
       all.flatMap(({ actions }) => actions),
@@ -137,7 +155,7 @@ export function command(
     loses: loses ?? null,
   };
   const objects = object === null ? [] : [object];
-  return { text: `"${formatCommand(action)}"`, code: null, objects, actions: [action] };
+  return { text: quoteCommand(action), code: null, objects, actions: [action] };
 }
 
 /** Returns the line that a user types. */
@@ -145,13 +163,31 @@ export function formatCommand({ words }: Pick<Action, "words">): string {
   return ["shoal", ...words.map(shellQuote)].join(" ");
 }
 
+/** Returns the command as it stands in the text. */
+export function quoteCommand(action: Pick<Action, "words">): string {
+  return `"${formatCommand(action)}"`;
+}
+
 /** Returns true if the advice tells a program more than a plain text does. */
-export function hasData({ code, objects, actions }: Advice): boolean {
+export function hasData({ code, objects, actions }: Meaning): boolean {
   return code !== null || objects.length > 0 || actions.length > 0;
 }
 
 export function getText(message: Message): string {
   return typeof message === "string" ? message : message.text;
+}
+
+/** Changes the words of a message, and keeps its meaning. */
+export function mapText(message: Message, change: (text: string) => string): Advice {
+  return { ...toAdvice(message), text: change(getText(message)) };
+}
+
+export function toMeaning(parts: readonly (Message | null | undefined)[]): Meaning {
+  const { code, objects, actions } = joinAdvice(
+    parts.filter((part) => part != null),
+    "",
+  );
+  return { code, objects, actions };
 }
 
 export function toAdvice(message: Message): Advice {

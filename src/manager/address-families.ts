@@ -1,6 +1,7 @@
 /** Checks that the address families of a node fit its swarm. */
 
 import { isMeshRequested } from "../features/mesh/model/settings.ts";
+import { command, say } from "../lib/advice.ts";
 import { failure } from "../lib/errors.ts";
 import { type AddressFamily, getFamily } from "../lib/host-port.ts";
 import type { ClusterSpec } from "../model/cluster.ts";
@@ -18,7 +19,7 @@ export function requireFirstDataPath(spec: ClusterSpec, dataPathAddress: string)
   if (supportsDataPath(spec, dataPathAddress)) return;
   throw failure(
     "invalid",
-    `cannot create a swarm with the IPv6 data path address ${dataPathAddress}: ${vxlanText}. Run \`shoal swarm init --mesh\`, or specify an IPv4 address with --data-path-addr`,
+    say`cannot create a swarm with the IPv6 data path address ${dataPathAddress}: ${vxlanText}. Run ${command("swarm init", null, { flags: ["--mesh"] })}, or specify an IPv4 address with --data-path-addr`,
   );
 }
 
@@ -31,7 +32,7 @@ export function requireJoinAddresses(
   if (!supportsDataPath(findCluster(view)?.spec, dataPathAddress)) {
     throw failure(
       "failed-precondition",
-      `this node cannot join with the IPv6 data path address ${dataPathAddress}: ${vxlanText}. Run \`shoal swarm update --mesh on\` on a manager, or specify an IPv4 address with --data-path-addr`,
+      say`this node cannot join with the IPv6 data path address ${dataPathAddress}: ${vxlanText}. Run ${command("swarm update", null, { flags: ["--mesh", "on"] })} on a manager, or specify an IPv4 address with --data-path-addr`,
     );
   }
   if (getFamily(clusterAddress) === "IPv6") {

@@ -4,6 +4,7 @@
  * leader, in a backend and in a rehearsal.
  */
 
+import type { Message } from "../lib/advice.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Steps } from "../lib/steps.ts";
@@ -12,7 +13,7 @@ import type { Network, NetworkSpec } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
 import type { Service, ServiceSpec } from "../model/service.ts";
-import type { ServiceHealth } from "../model/service-health.ts";
+import type { HealthState } from "../model/service-health.ts";
 import type { Task } from "../model/task.ts";
 import type { TaskError } from "../model/task-reason.ts";
 import type { RaftStatus } from "../raft/types.ts";
@@ -134,13 +135,18 @@ export interface VerdictHooks {
   /** Makes the verdict on a service more specific. */
   refineVerdict?(verdict: Verdict, context: VerdictContext): Verdict;
   /** Returns a sentence that tells how a service can leave a blocked node, or null. */
-  adviseOnBlockedNode?(nodeId: string, context: VerdictContext): string | null;
+  adviseOnBlockedNode?(nodeId: string, context: VerdictContext): Message | null;
   /** Returns clauses for `shoal service explain`. Those that its first clause contains are left out. */
   explainTask?(task: Task, view: View): readonly string[];
 }
 
-export type Verdict = Pick<ServiceHealth, "state" | "summary"> &
-  Partial<Pick<ServiceHealth, "error" | "advice">>;
+/** The fields of `ServiceHealth` that say what is wrong, with their meaning. */
+export interface Verdict {
+  readonly state: HealthState;
+  readonly summary: Message;
+  readonly error?: Message | null;
+  readonly advice?: Message | null;
+}
 
 export interface VerdictContext {
   readonly service: Service;

@@ -216,7 +216,7 @@ test("a node that cannot be rebooted holds up no other, and is reported after tw
   expect(findMaintenanceFailures(view())).toMatchObject([
     {
       cause: expect.stringContaining("service shop runs only on this node"),
-      advice: expect.stringContaining("shoal node reboot --force m2"),
+      advice: { actions: [{ words: ["node", "reboot", "--force", "m2"] }] },
     },
   ]);
   reboot("m2", true);

@@ -83,7 +83,7 @@ export function massOutageWarnings(view: View): readonly string[] {
     `WARNING: ${silent.length} of ${view.table("nodes").size} nodes fell silent together (${names.join(", ")}). ` +
       "None of their tasks is abandoned permanently: their containers resume when the nodes return, " +
       "and tasks wait for the nodes that have their volumes. Check the network. " +
-      'If a node is lost, run "docker node rm --force NODE".',
+      'If a node is lost, run "shoal node rm --force NODE".',
   ];
 }
 

@@ -117,7 +117,7 @@ export function describeUnapplied(view: View, spec: ServiceSpec): string[] {
       `${setting} applies to service ${spec.name} from its next deployment; its tasks need no restart, because they have one already`,
     ];
   }
-  const advice = `${setting} does not cover service ${spec.name} yet; deploy it again, or run "docker service update --force ${spec.name}"`;
+  const advice = `${setting} does not cover service ${spec.name} yet; deploy it again, or run "shoal service update --force ${spec.name}"`;
   const [restriction] = listRestrictedSettings(spec);
   return [restriction === undefined ? advice : `${advice}, but first note that ${restriction}`];
 }

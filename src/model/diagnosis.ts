@@ -1,5 +1,7 @@
 /** The form in which the API and `--format json` give the meaning of a message. */
-import type { Action, Advice, NamedObject, ObjectKind } from "../lib/advice.ts";
+import { findActionRole } from "../features/access/model/action-roles.ts";
+import type { Role } from "../features/access/model/user.ts";
+import type { Action, Advice, DataLoss, Meaning, NamedObject, ObjectKind } from "../lib/advice.ts";
 import { type CauseCode, causeCodes } from "../lib/cause-codes.ts";
 
 export interface ObjectJson {
@@ -12,31 +14,30 @@ export interface ActionJson {
   readonly Target: ObjectJson | null;
   /** The program and its arguments. */
   readonly Command: readonly string[];
-  /** The words of `Command` that must be replaced with a value. */
+  /** The words of `Command` whose capitals must be replaced with a value. */
   readonly Placeholders: readonly string[];
-  /** The data that the command gives up. `After` is null if that is all of it. */
-  readonly Loses: { readonly After: string | null } | null;
+  /** The data that the command gives up. */
+  readonly Loses: { readonly Extent: DataLoss["extent"]; readonly After: string | null } | null;
+  /** The lowest role that may run the command. */
+  readonly Role: Role;
+  /** False if the reader has a lower role. */
+  readonly Allowed: boolean;
 }
 
 export interface DiagnosisJson {
-  /** A cause code, or a more general one, such as an error's code or a service's state. */
+  /** A cause code, or a more general one: an error's code, a service's state or an alert's rule. */
   readonly Code: string;
   readonly Objects: readonly ObjectJson[];
   readonly Actions: readonly ActionJson[];
 }
 
 /** `generalCode` applies if the advice has no code of its own. */
-export function toDiagnosisJson(advice: Advice, generalCode: string): DiagnosisJson {
+export function toDiagnosisJson(meaning: Meaning, generalCode: string): DiagnosisJson {
+  const objects = meaning.objects.map(toObjectJson);
   return {
-    Code: advice.code ?? generalCode,
-    Objects: advice.objects.map(toObjectJson),
-    Actions: advice.actions.map(({ verb, target, words, placeholders, loses }) => ({
-      Verb: verb,
-      Target: target && toObjectJson(target),
-      Command: ["shoal", ...words],
-      Placeholders: placeholders,
-      Loses: loses && { After: loses.after === null ? null : new Date(loses.after).toISOString() },
-    })),
+    Code: meaning.code ?? generalCode,
+    Objects: [...new Map(objects.map((one) => [`${one.Kind} ${one.Name}`, one])).values()],
+    Actions: meaning.actions.map(toActionJson),
   };
 }
 
@@ -54,16 +55,36 @@ function toObjectJson({ kind, name }: NamedObject): ObjectJson {
   return { Kind: kind, Name: name };
 }
 
+function toActionJson(action: Action): ActionJson {
+  const { verb, target, words, placeholders, loses, isForbidden } = action;
+  return {
+    Verb: verb,
+    Target: target && toObjectJson(target),
+    Command: ["shoal", ...words],
+    Placeholders: placeholders,
+    Loses: loses && {
+      Extent: loses.extent,
+      After: loses.after === null ? null : new Date(loses.after).toISOString(),
+    },
+    Role: findActionRole(action),
+    Allowed: isForbidden !== true,
+  };
+}
+
 function readObject({ Kind, Name }: ObjectJson): NamedObject {
   return { kind: Kind, name: Name };
 }
 
-function readAction({ Verb, Target, Command, Placeholders, Loses }: ActionJson): Action {
+function readAction({ Verb, Target, Command, Placeholders, Loses, Allowed }: ActionJson): Action {
   return {
     verb: Verb,
     target: Target && readObject(Target),
     words: Command.slice(1),
     placeholders: Placeholders,
-    loses: Loses && { after: Loses.After === null ? null : Date.parse(Loses.After) },
+    loses: Loses && {
+      extent: Loses.Extent,
+      after: Loses.After === null ? null : Date.parse(Loses.After),
+    },
+    ...(Allowed === false && { isForbidden: true }),
   };
 }

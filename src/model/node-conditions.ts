@@ -2,6 +2,7 @@
  * The conditions of a node that is alive but cannot work well. A node reports them in its
  * description. See docs/reference/node-conditions.md.
  */
+import { command, getText, type Message, mapText, say } from "../lib/advice.ts";
 import type { ConditionEffect, Node, NodeCondition } from "./node.ts";
 import type { Task } from "./task.ts";
 import { cannotStartTasks, involvesBlockedNode } from "./task-reason.ts";
@@ -25,10 +26,10 @@ export const conditionKinds = [
 ] as const;
 export type ConditionKind = (typeof conditionKinds)[number];
 
-const remedies: Readonly<Record<ConditionKind, string>> = {
-  "disk-filling": 'Run "shoal node df" on a manager to see what uses the disk.',
-  "disk-low": 'Run "shoal node df" on a manager to see what uses the disk.',
-  "disk-full": 'Run "shoal node df" on a manager to see what uses the disk.',
+const remedies: Readonly<Record<ConditionKind, Message>> = {
+  "disk-filling": say`Run ${command("node df")} on a manager to see what uses the disk.`,
+  "disk-low": say`Run ${command("node df")} on a manager to see what uses the disk.`,
+  "disk-full": say`Run ${command("node df")} on a manager to see what uses the disk.`,
   inodes: "Remove files from the file system of the data root.",
   "read-only-disk": "Read the node's kernel log, and repair or replace the disk.",
   "slow-disk": "Check the disk's health and the processes that write to it.",
@@ -36,7 +37,7 @@ const remedies: Readonly<Record<ConditionKind, string>> = {
   "process-ids": "Stop what creates the processes, and limit services with --limit-pids.",
   "clock-offset": "Synchronize the node's clock with NTP.",
   "dead-mount": "The tasks that use it wait. Restore its server or device, or unmount it.",
-  mesh: 'Run "shoal network doctor" on a manager.',
+  mesh: say`Run ${command("network doctor")} on a manager.`,
 };
 const effectTexts: Readonly<Record<ConditionEffect, string>> = {
   warn: "",
@@ -86,18 +87,19 @@ export function describeCondition({ kind, message, cause }: NodeCondition): stri
 }
 
 /** Returns an empty string for a condition of a later release. */
-export function findRemedy({ kind }: NodeCondition): string {
+export function findRemedy({ kind }: NodeCondition): Message {
   return Object.hasOwn(remedies, kind) ? remedies[kind as ConditionKind] : "";
 }
 
 /** Returns the condition's effect and its remedy. */
-export function adviseOnNodeCondition(condition: NodeCondition): string {
-  return `${effectTexts[condition.effect]} ${findRemedy(condition)}`.trim();
+export function adviseOnNodeCondition(condition: NodeCondition): Message {
+  const advice = say`${effectTexts[condition.effect]} ${findRemedy(condition)}`;
+  return mapText(advice, (text) => text.trim());
 }
 
 /** Returns the `docker info` warning for a condition. `subject` is "This node" or "Node NAME". */
 export function conditionWarning(subject: string, condition: NodeCondition): string {
-  const advice = adviseOnNodeCondition(condition);
+  const advice = getText(adviseOnNodeCondition(condition));
   return `WARNING: ${subject} has the condition ${describeCondition(condition)}.\n         ${advice}`;
 }
 

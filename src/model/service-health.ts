@@ -1,4 +1,5 @@
 /** The verdict on a service, which `service explain`, `shoal top`, the dashboard and the metrics share. */
+import type { Meaning } from "../lib/advice.ts";
 import type { InstantMs } from "../lib/clock.ts";
 
 export type HealthSeverity = "ok" | "notice" | "problem";
@@ -62,6 +63,8 @@ export interface ServiceHealth {
   readonly state: HealthState;
   /** One phrase, such as "failed 8 times in 2 minutes". It contains no text from a node. */
   readonly summary: string;
+  /** The summary without its countdown, if it has one. */
+  readonly lastingSummary?: string;
   /** The last error of a task or the reason why one waits, or null. */
   readonly error: string | null;
   /** True if the service waits because the scheduler finds no suitable node for a task. */
@@ -70,6 +73,8 @@ export interface ServiceHealth {
   readonly areAllLooping?: boolean;
   /** The next step for an operator, or null if none is needed. */
   readonly advice: string | null;
+  /** What the three texts tell a program. */
+  readonly meaning: Meaning;
   /** Set while the managers' disks restrict the swarm's state, in which case the verdict may be outdated. */
   readonly warning?: string;
   /** The last deployment that has changed the service. Only the verdict on a single service has it. */

@@ -12,7 +12,7 @@ import type { UpdateReason } from "./update-reason.ts";
 export function parseTaskReason(error: string): TaskReason | undefined {
   if (error.startsWith("not ready: ")) return { kind: "not-ready" };
   // The rest of this error is the output of a user's program.
-  if (error.startsWith("task: unhealthy container")) return undefined;
+  if (error.startsWith("task: unhealthy container")) return { kind: "unhealthy" };
   const isNodeBlocked = error.includes("cannot start tasks");
   if (error.startsWith("no suitable node")) return { kind: "no-suitable-node", isNodeBlocked };
   if (/^volume \S+ is on .*?, which cannot run the task: /.test(error)) {

@@ -2,6 +2,7 @@
  * The reasons for a task's error on which decisions depend, and their texts. Earlier releases and
  * API clients have only the text, so see status-text.ts before you reword one.
  */
+import { type Action, type Message, toAdvice } from "../lib/advice.ts";
 import { ShoalError } from "../lib/errors.ts";
 import { type WithChecksum, withChecksum } from "./reason.ts";
 
@@ -11,6 +12,7 @@ export const taskReasonKinds: readonly TaskReason["kind"][] = [
   "node-blocked",
   "not-ready",
   "wrong-port",
+  "unhealthy",
   "ended-with-node",
   "task-out-of-memory",
   "node-out-of-memory",
@@ -18,9 +20,13 @@ export const taskReasonKinds: readonly TaskReason["kind"][] = [
   "disk-hold",
   "second-writer",
   "replaces-writer",
+  "other",
 ];
 
-export type TaskReason =
+/** `actions` are the commands that the error advises. Only the managers write them. */
+export type TaskReason = TaskCause & { readonly actions?: readonly Action[] };
+
+type TaskCause =
   /** The scheduler rejects every node. `isNodeBlocked` is true if it rejects one for a condition. */
   | { readonly kind: "no-suitable-node"; readonly isNodeBlocked: boolean }
   /** The scheduler rejects the node that has the task's managed volume. */
@@ -31,6 +37,8 @@ export type TaskReason =
   | { readonly kind: "not-ready" }
   /** The starting task listens on other ports than those of its routes, or at another address. */
   | ({ readonly kind: "wrong-port" } & StartHealth)
+  /** The task was stopped because it failed its health check. */
+  | { readonly kind: "unhealthy" }
   /** The container was gone after a power failure or a reboot. */
   | { readonly kind: "ended-with-node" }
   /** The kernel killed the task at its own memory limit. */
@@ -43,7 +51,9 @@ export type TaskReason =
   /** The task would write to a database or to its predecessor's data beside a writer that nothing stops. */
   | { readonly kind: "second-writer" }
   /** The only other writer of the task's database is the task that it replaces. */
-  | { readonly kind: "replaces-writer" };
+  | { readonly kind: "replaces-writer" }
+  /** No decision depends on the cause, but the error advises a command. */
+  | { readonly kind: "other" };
 
 /** What the health check of a container, which can be that of its image, says about its start. */
 export interface StartHealth {
@@ -61,7 +71,10 @@ export interface TaskError {
 
 type Explained = Pick<TaskError, "reason">;
 
-export function taskError(error: string, reason?: TaskReason): TaskError {
+export function taskError(message: Message, cause?: TaskReason): TaskError {
+  const { text: error, actions } = toAdvice(message);
+  const reason =
+    actions.length === 0 ? cause : { ...(cause ?? { kind: "other" as const }), actions };
   return reason === undefined ? { error } : { error, reason: withChecksum(reason, error) };
 }
 
@@ -104,7 +117,7 @@ export function cannotStartTasks(subject: string): string {
 }
 
 /** `text` contains the result of `cannotStartTasks`. */
-export function nodeBlockedError(text: string): TaskError {
+export function nodeBlockedError(text: Message): TaskError {
   return taskError(text, { kind: "node-blocked" });
 }
 

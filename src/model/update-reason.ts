@@ -2,6 +2,7 @@
  * The reasons for an update's message on which decisions depend, and their texts. Earlier releases
  * and API clients have only the text, so see status-text.ts before you reword one.
  */
+import { command, getText, type Message, say } from "../lib/advice.ts";
 import { type WithChecksum, withChecksum } from "./reason.ts";
 
 export const updateReasonKinds: readonly UpdateReason["kind"][] = [
@@ -56,6 +57,13 @@ export function findHoldReason({ reason }: UpdateMessage): HoldReason | null {
   return reason?.kind === "held" || reason?.kind === "paused-by-user" ? reason : null;
 }
 
+/** Returns the commands that end a hold. */
+export function listHoldCommands({ kind }: Pick<HoldReason, "kind">, service: string): Message {
+  return kind === "paused-by-user"
+    ? command("service resume", service)
+    : say`${command("service promote", service)} or ${command("service abort", service)}`;
+}
+
 export function heldAtCanaries(service: string, canaries: string): UpdateMessage {
   return hold("held", `update held at ${canaries}`, holdCommands(service));
 }
@@ -70,7 +78,8 @@ export function heldForRequests(service: string, cause: string): UpdateMessage {
 }
 
 export function pausedByUser(service: string): UpdateMessage {
-  return hold("paused-by-user", "update held by a user", `"shoal service resume ${service}"`);
+  const kind = "paused-by-user";
+  return hold(kind, "update held by a user", getText(listHoldCommands({ kind }, service)));
 }
 
 export const waitsForDeployment = "waits for the deployment of stack";
@@ -101,7 +110,7 @@ function hold(kind: HoldReason["kind"], summary: string, commands: string | null
 }
 
 function holdCommands(service: string): string {
-  return `"shoal service promote ${service}" or "shoal service abort ${service}"`;
+  return getText(listHoldCommands({ kind: "held" }, service));
 }
 
 function rollback(

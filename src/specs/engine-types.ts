@@ -1,4 +1,5 @@
 /** The parts of the Engine API's JSON that the CLI uses. The daemon may omit any optional field. */
+import type { DiagnosisJson } from "../model/diagnosis.ts";
 
 export interface Version {
   readonly Index: number;
@@ -389,6 +390,8 @@ export interface ServiceHealthJson {
   readonly Summary: string;
   readonly Error: string;
   readonly Advice: string;
+  /** An earlier release does not send it. */
+  readonly Diagnosis?: DiagnosisJson;
   readonly Warning?: string;
   readonly Deployment?: {
     readonly Stack: string;

@@ -187,7 +187,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       // Only `get` asks the core for the results of the checks.
       const error = describeUnhealthy(await engine.get(id));
       await engine.stop(id, null);
-      return { ...(await engine.wait(id, signal)), error };
+      return { ...(await engine.wait(id, signal)), error, isUnhealthy: true };
     },
     async watchReadiness(taskId, probe, onChange, signal) {
       const { pid } = await engine.get(taskContainerId(taskId));

@@ -20,6 +20,8 @@ export interface TaskExit {
   readonly finishedAt: InstantMs;
   /** The reason why the task failed to start or was terminated, or an empty string. */
   readonly error: string;
+  /** True if it was terminated because of its health check. */
+  readonly isUnhealthy?: boolean;
   /** True if the monitor stopped the container because its lease was not renewed. */
   readonly leaseExpired?: true;
 }

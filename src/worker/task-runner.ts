@@ -378,7 +378,9 @@ export class TaskRunner {
     }
     const oomKill = exit.oomKilled ? classifyOomKill(this.#task, exit.atMemoryLimit) : null;
     const cause = exit.known ? oomKill : ({ kind: "ended-with-node" } as const);
-    const ending = exit.error === "" ? exitError(exit.exitCode, cause) : taskError(exit.error);
+    const reason = exit.isUnhealthy ? ({ kind: "unhealthy" } as const) : undefined;
+    const ending =
+      exit.error === "" ? exitError(exit.exitCode, cause) : taskError(exit.error, reason);
     const failed = hasFilledDisk ? filledDiskError(ending.error) : ending;
     const { error } = failed;
     const names = { task: this.#task.id, taskName: taskName(this.#task) };

@@ -1,4 +1,5 @@
 /** Converts the verdict on a service to JSON. */
+import { toDiagnosisJson } from "../../model/diagnosis.ts";
 import { healthStates, type ServiceHealth } from "../../model/service-health.ts";
 import { formatTime } from "./time.ts";
 
@@ -10,6 +11,7 @@ export function writeServiceHealth(health: ServiceHealth): object {
     Summary: health.summary,
     Error: health.error ?? "",
     Advice: health.advice ?? "",
+    Diagnosis: toDiagnosisJson(health.meaning, health.state),
     ...(health.warning !== undefined && { Warning: health.warning }),
     ...(deployment && {
       Deployment: {

@@ -2,6 +2,7 @@
 
 import type { RegistryBackend } from "../../backend/registry.ts";
 import { stackLabel } from "../../features/access/model/user.ts";
+import { command, say } from "../../lib/advice.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
@@ -28,7 +29,7 @@ export function registryLoginRoutes(routes: RouteTable): void {
       if (!principal || !issued) {
         throw failure(
           "failed-precondition",
-          "cannot create a token for the built-in registry: a token stands for a user's certificate, and this connection has none; use a context from `shoal user context NAME`",
+          say`cannot create a token for the built-in registry: a token stands for a user's certificate, and this connection has none; use a context from ${command("user context", null, { rest: [{ placeholder: "NAME" }] })}`,
         );
       }
       const Username = principal.user.spec.name;

@@ -1,6 +1,7 @@
 /** Routes for this node's volumes. */
 
 import type { RemoteVolume } from "../../backend/managed-volumes.ts";
+import { command, say } from "../../lib/advice.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
@@ -123,7 +124,7 @@ function withLocation(error: unknown, name: string, remote: RemoteVolume | null)
   const location = nodes === "" ? "it is a managed volume without a node" : `it is on ${nodes}`;
   return failure(
     "not-found",
-    `${error.message} on this node; ${location}, so run "shoal volume rm ${name}"`,
+    say`${error.message} on this node; ${location}, so run ${command("volume rm", name)}`,
   );
 }
 

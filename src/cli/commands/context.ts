@@ -1,5 +1,7 @@
 /** The `shoal context` commands, for a computer without the Docker CLI. Both share the contexts. */
+
 import { existsSync } from "node:fs";
+import { command, say } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
@@ -170,14 +172,14 @@ function addContext(cli: Cli, context: NewContext): void {
   if (findContext(cli.env, name) !== null) {
     throw failure(
       "conflict",
-      `context "${name}" already exists. To replace it, first run "shoal context rm --force ${name}".`,
+      say`context "${name}" already exists. To replace it, first run ${command("context rm", name, { flags: ["--force"] })}.`,
     );
   }
   const tlsDirectory = contextDirectory(cli.env, "tls", name);
   if (existsSync(tlsDirectory)) {
     throw failure(
       "conflict",
-      `cannot create context "${name}": ${tlsDirectory} has TLS files for this name, possibly from an interrupted import. Choose another name, or to delete them, run "shoal context rm --force ${name}".`,
+      say`cannot create context "${name}": ${tlsDirectory} has TLS files for this name, possibly from an interrupted import. Choose another name, or to delete them, run ${command("context rm", name, { flags: ["--force"] })}.`,
     );
   }
   writeContext(cli.env, context);

@@ -1,6 +1,7 @@
 /** `shoal node drain` takes a node out of service and waits until its tasks and volumes have left. */
 
 import type { ManagedVolumeJson } from "../../features/volumes/model/volume-types.ts";
+import { command, say } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
@@ -75,7 +76,7 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
       const names = volumes.map(({ Name }) => escapeLine(Name)).join(", ");
       throw failure(
         "unavailable",
-        `node drain: ${name} still has the volumes ${names} after ${timeoutMs / 1000} s; the node remains in drain mode, and "shoal volume ls" shows what they wait for`,
+        say`node drain: ${name} still has the volumes ${names} after ${timeoutMs / 1000} s; the node remains in drain mode, and ${command("volume ls")} shows what they wait for`,
       );
     }
     if (cli.now() >= deadline) {

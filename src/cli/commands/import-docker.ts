@@ -1,9 +1,11 @@
 /** `shoal import docker` takes over the services and containers of a running Docker installation. */
+
 import { access as checkAccess, utimes } from "node:fs/promises";
 import { resolve } from "node:path";
 import { text as readText } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { withLock } from "../../io/host/lock.ts";
+import { command, say } from "../../lib/advice.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { importClusterPort, importDataPathPort } from "../../model/defaults.ts";
@@ -346,7 +348,7 @@ function readGroupNames({ args, flags }: CommandContext): readonly string[] | nu
   if (flags.isEnabled("all") === (args.length === 0)) return args.length === 0 ? null : args;
   throw failure(
     "invalid",
-    'specify either groups or --all; "shoal import docker check" lists the groups',
+    say`specify either groups or --all; ${command("import docker check")} lists the groups`,
   );
 }
 

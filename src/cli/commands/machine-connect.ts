@@ -3,6 +3,7 @@
  * machine.
  */
 
+import { command, say } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import { shellQuote } from "../../lib/shell-quote.ts";
 import { envText, shellName, unsetText } from "../../tools/machine/env.ts";
@@ -56,7 +57,7 @@ const env: CommandSpec = {
     if ((await driver.state(record)) !== "Running") {
       throw failure(
         "failed-precondition",
-        `Error checking TLS connection: Host is not running: start it with "shoal machine start ${name}"`,
+        say`Error checking TLS connection: Host is not running: start it with ${command("machine start", name)}`,
       );
     }
     requireProvisioned(record);

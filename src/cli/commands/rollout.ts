@@ -1,5 +1,6 @@
 /** `shoal service pause`, `resume`, `promote` and `abort` control an update in progress. */
 
+import { command, say } from "../../lib/advice.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { defaultStopGraceNs } from "../../model/defaults.ts";
@@ -15,7 +16,7 @@ const pollIntervalMs = 200;
 /** How long an aborted task may take to stop after its grace period. */
 const stopMarginMs = 30_000;
 
-function command(name: string, summary: string, waits: boolean): CommandSpec {
+function createRolloutCommand(name: string, summary: string, waits: boolean): CommandSpec {
   const help = "Exit immediately instead of waiting for the update to end";
   return {
     name,
@@ -35,14 +36,18 @@ function command(name: string, summary: string, waits: boolean): CommandSpec {
 }
 
 export const rolloutCommands: readonly CommandSpec[] = [
-  command(
+  createRolloutCommand(
     "abort",
     "Stop an awaited job, or the release steps or canaries of an update and restore its previous spec",
     true,
   ),
-  command("pause", "Stop an update from replacing more tasks", false),
-  command("promote", "Accept the canaries of an update and replace the other tasks", true),
-  command("resume", "Continue a paused update", false),
+  createRolloutCommand("pause", "Stop an update from replacing more tasks", false),
+  createRolloutCommand(
+    "promote",
+    "Accept the canaries of an update and replace the other tasks",
+    true,
+  ),
+  createRolloutCommand("resume", "Continue a paused update", false),
 ];
 
 /** Prints the update's messages. Throws unless it ends in the state `expected`. */
@@ -81,7 +86,7 @@ async function waitForJobToStop(cli: Cli, { ID, Spec, JobStatus }: ServiceJson):
     if (cli.now() >= deadline || (await pauseOrAbort(pollIntervalMs, cli.signal))) {
       throw failure(
         "unavailable",
-        `the run is aborted, but task ${task.ID} has not stopped yet; see "docker service ps ${Spec.Name}"`,
+        say`the run is aborted, but task ${task.ID} has not stopped yet; see ${command("service ps", Spec.Name)}`,
       );
     }
   }

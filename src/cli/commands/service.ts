@@ -387,7 +387,7 @@ const explain: CommandSpec = {
     {
       name: "format",
       kind: "string",
-      help: "Format output as 'json', or with a Go template applied to each task",
+      help: "Print the state and the next step as JSON ('health'), or the tasks as JSON ('json') or with a Go template",
     },
     ...rangeFlags,
   ],
@@ -413,6 +413,7 @@ const explain: CommandSpec = {
     }>("GET", path);
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson(Tasks));
+    else if (format === "health") printLine(cli, goJson(Health));
     else if (format !== null) {
       const template = parseTemplate(format.replaceAll("\\t", "\t").replaceAll("\\n", "\n"));
       for (const task of Tasks) printLines(cli, template(task));

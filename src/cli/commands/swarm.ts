@@ -35,6 +35,7 @@ import {
   backupSettingFlags,
   withBackupSettings,
 } from "../../features/swarm-backups/cli/settings-flags.ts";
+import { command, say } from "../../lib/advice.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { classifyApiError } from "../../model/api-text.ts";
@@ -155,7 +156,7 @@ const init: CommandSpec = {
     if (hasMesh && flags.isEnabled("force-new-cluster")) {
       throw failure(
         "invalid",
-        '--force-new-cluster keeps the swarm\'s settings; omit --mesh, and run "shoal swarm update --mesh on" afterwards',
+        say`--force-new-cluster keeps the swarm's settings; omit --mesh, and run ${command("swarm update", null, { flags: ["--mesh", "on"] })} afterwards`,
       );
     }
     const spec: ClusterSpecJson = {

@@ -81,7 +81,7 @@ export function awaitedVolumesText({ AwaitedVolumes: volumes = [] }: RecoveryJso
       Node,
       Service === null
         ? 'if no node has it, run a command that "shoal volume ls" offers'
-        : `copy its data to this host if you have it, and then run "docker service update --force ${Service}"`,
+        : `copy its data to this host if you have it, and then run "shoal service update --force ${Service}"`,
     ]),
   );
   return `\nThe managers have not confirmed where these volumes are, so their new tasks wait:\n${table}`;

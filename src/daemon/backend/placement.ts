@@ -7,6 +7,7 @@ import type { PlacementBackend, RebalanceView } from "../../backend/services.ts"
 import { readTime } from "../../features/expiry/control/deployments.ts";
 import { guardLifetimes } from "../../features/expiry/control/guard.ts";
 import { checkWrite } from "../../features/stacks/control/rehearsal.ts";
+import { command, say } from "../../lib/advice.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -86,7 +87,7 @@ function resolveServices(view: View, references: readonly string[]): readonly Se
   if (name === undefined) return services;
   throw failure(
     "invalid",
-    `cannot rebalance service ${name}: rebalancing starts the new task first, which shoal.exclusive does not allow; run "docker service update --force ${name}" instead`,
+    say`cannot rebalance service ${name}: rebalancing starts the new task first, which shoal.exclusive does not allow; run ${command("service update", name, { flags: ["--force"] })} instead`,
   );
 }
 

@@ -1,37 +1,45 @@
-/** Finds the commands in the manager's advice, so that the page can offer them as buttons. */
+/** Decides where the commands of the manager's advice stand in its text, and which the page can run. */
+import { type Action, type Advice, type Meaning, quoteCommand } from "../../lib/advice.ts";
 
-const actionCommands = {
-  logs: ["docker service logs"],
-  explain: ["shoal service explain", "shoal service explain --verbose"],
-  rollback: ["docker service rollback"],
-  restart: ["docker service update --force", "docker service update -d --force"],
-  resume: ["shoal service resume"],
-  promote: ["shoal service promote"],
-  abort: ["shoal service abort"],
-} as const;
-
-export type AdvisedAction = keyof typeof actionCommands;
+export type AdvisedAction =
+  "logs" | "explain" | "rollback" | "restart" | "resume" | "promote" | "abort";
 
 export interface AdvicePart {
   /** The text before the command. */
   readonly text: string;
-  /** The words that introduce the command, such as "Run ". A button makes them unnecessary. */
-  readonly verb: string;
-  /** Empty in the last part. */
-  readonly command: string;
-  /** Null unless the page can do what the command does. */
-  readonly action: AdvisedAction | null;
+  /** Null in the last part. */
+  readonly action: Action | null;
 }
 
-export function splitAdvice(advice: string, serviceName: string): readonly AdvicePart[] {
-  const pieces = advice.split(/(\b[Rr]un |\bwith )?"((?:docker|shoal) [^"]+)"/);
+export function splitAdvice({ text, actions }: Advice): readonly AdvicePart[] {
+  const quoted = actions
+    .map((action) => ({ action, start: text.indexOf(quoteCommand(action)) }))
+    .sort((a, b) => a.start - b.start);
   const parts: AdvicePart[] = [];
-  for (let index = 0; index < pieces.length; index += 3) {
-    const [text = "", verb = "", command = ""] = pieces.slice(index, index + 3);
-    const found = Object.entries(actionCommands).find(([, commands]) =>
-      commands.some((start) => command === `${start} ${serviceName}`),
-    );
-    parts.push({ text, verb, command, action: (found?.[0] as AdvisedAction | undefined) ?? null });
+  let offset = 0;
+  for (const { action, start } of quoted) {
+    if (start < offset) continue;
+    parts.push({ text: text.slice(offset, start), action });
+    offset = start + quoteCommand(action).length;
   }
-  return parts;
+  return [...parts, { text: text.slice(offset), action: null }];
+}
+
+/** Returns what the page can do to this service in place of the advised commands. */
+export function listPageActions(
+  { actions }: Meaning,
+  serviceName: string,
+): readonly AdvisedAction[] {
+  return [...new Set(actions.flatMap((action) => toPageAction(action, serviceName) ?? []))];
+}
+
+function toPageAction(action: Action, serviceName: string): AdvisedAction | null {
+  const { verb, target, words, isForbidden } = action;
+  if (isForbidden || target?.kind !== "service" || target.name !== serviceName) return null;
+  if (verb === "service logs") return "logs";
+  if (verb === "service explain") return "explain";
+  const flags = words.slice(2, -1).filter((word) => word !== "-d");
+  if (verb === "service update") return flags.join() === "--force" ? "restart" : null;
+  const operations = ["rollback", "resume", "promote", "abort"] as const;
+  return operations.find((name) => verb === `service ${name}` && flags.length === 0) ?? null;
 }

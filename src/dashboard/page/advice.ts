@@ -1,6 +1,8 @@
 /** Renders the manager's advice, with a button or a link for each command that the page can run. */
+
 import { type ComponentChild, h } from "preact";
-import { type AdvisedAction, splitAdvice } from "./advice-parts.ts";
+import { type Advice, formatCommand } from "../../lib/advice.ts";
+import { type AdvisedAction, listPageActions, splitAdvice } from "./advice-parts.ts";
 import type { Propose } from "./dialog.ts";
 import { hasRole } from "./identity.ts";
 import type { ServiceRow } from "./overview.ts";
@@ -12,16 +14,18 @@ import {
 } from "./service-proposals.ts";
 
 export function adviceText(
-  advice: string,
+  advice: Advice,
   service: ServiceRow | undefined,
   propose: Propose,
 ): ComponentChild {
-  return splitAdvice(advice, service?.name ?? "").map(({ text, verb, command, action }) => {
-    const control = service && action && actionControl(action, service, propose);
-    if (!control) return [text, verb, command !== "" && h("code", null, command)];
-    const preposition = action === "logs" ? "in " : verb;
-    return [text, verb === "with " && preposition, control];
-  });
+  const sentences = splitAdvice(advice).map(({ text, action }) => [
+    text,
+    action && h("code", null, formatCommand(action)),
+  ]);
+  const controls = (service ? listPageActions(advice, service.name) : []).map(
+    (action) => service && [" ", actionControl(action, service, propose)],
+  );
+  return [sentences, controls];
 }
 
 /** Returns null if the user or the service's state does not allow the action. */
@@ -35,7 +39,7 @@ export function actionControl(
   if (!hasRole("operator")) return null;
   switch (action) {
     case "logs":
-      return h("a", { href: `${link}/logs` }, "the logs");
+      return h("a", { href: `${link}/logs` }, "Open the logs");
     case "restart":
       return h("button", { onClick: () => propose(proposeRestart(service)) }, "Restart");
     case "rollback":

@@ -1,7 +1,9 @@
 /** The page with the open and recent alerts, the silences and the receivers. */
+
 import { type ComponentChild, h } from "preact";
 import { formatDown } from "../../features/alerts/model/down.ts";
 import type { AlertJson, AlertList, ReceiverJson } from "../../features/alerts/model/status.ts";
+import { readAdvice } from "../../model/diagnosis.ts";
 import { adviceText } from "./advice.ts";
 import { silenceForm, silencesSection } from "./alert-silences.ts";
 import {
@@ -87,7 +89,10 @@ function alertCard(alert: AlertJson, overview: Overview, propose: Propose): Comp
       ),
     Advice !== "" &&
       State === "firing" &&
-      line("Next step", adviceText(Advice, overview.services[Subject.ID], propose)),
+      line(
+        "Next step",
+        adviceText(readAdvice(Advice, alert.Diagnosis), overview.services[Subject.ID], propose),
+      ),
     h("div", { class: "facts" }, [
       h("span", { title: StartedAt }, `${Rule}, started ${formatAge(StartedAt)} ago`),
       alertLogsLink(alert),

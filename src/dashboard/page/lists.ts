@@ -14,7 +14,7 @@ import { SearchableTable } from "./table.ts";
 import { sectionTabs } from "./tabs.ts";
 
 export const noServicesText =
-  "There are no services yet. Create one with `docker service create --name NAME IMAGE`.";
+  "There are no services yet. Create one with `shoal service create --name NAME IMAGE`.";
 
 export function servicesView(overview: Overview): ComponentChild {
   const openForm = (path: string) => () => location.assign(path);
@@ -168,6 +168,6 @@ export function networksView(overview: Overview): ComponentChild {
     });
   const headers = ["Name", "Subnet", "Kind", "Services"];
   const emptyText =
-    "There are no swarm networks yet. Create one with `docker network create --driver overlay NAME`.";
+    "There are no swarm networks yet. Create one with `shoal network create --driver overlay NAME`.";
   return h(SearchableTable, { key: "networks", headers, rows, emptyText });
 }

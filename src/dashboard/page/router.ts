@@ -53,7 +53,7 @@ export function route(
   if (view === "services" && id !== "") {
     const service = Object.hasOwn(overview.services, id) ? overview.services[id] : undefined;
     if (service === undefined)
-      return notice("This service does not exist. List the services with `docker service ls`.");
+      return notice("This service does not exist. List the services with `shoal service ls`.");
     const tasks = cluster.byService.get(id) ?? noTasks;
     const props = { ...common, key: `${id}/${taskId}`, service, tasks, taskId };
     return { title: service.name, content: h(ServiceView, props) };
@@ -61,7 +61,7 @@ export function route(
   if (view === "nodes" && !["", "disks", "paths"].includes(id)) {
     const node = Object.hasOwn(overview.nodes, id) ? overview.nodes[id] : undefined;
     if (node === undefined)
-      return notice("This node does not exist. List the nodes with `docker node ls`.");
+      return notice("This node does not exist. List the nodes with `shoal node ls`.");
     const tasks = cluster.byNode.get(id) ?? noTasks;
     return { title: node.name, content: h(NodeView, { ...common, node, tasks }) };
   }

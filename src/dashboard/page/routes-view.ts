@@ -27,7 +27,7 @@ export function routesView(overview: Overview): ComponentChild {
     cells: renderCells(route),
   }));
   const emptyText =
-    "There are no routes yet. Add one with `docker service update --label-add shoal.http=HOST:PORT SERVICE`.";
+    "There are no routes yet. Add one with `shoal service update --label-add shoal.http=HOST:PORT SERVICE`.";
   return h(SearchableTable, { key: "routes", headers, rows, emptyText });
 }
 

@@ -1,6 +1,6 @@
 /** The forms and buttons that change a service or control its update. */
 import { type ComponentChild, h } from "preact";
-import { splitAdvice } from "./advice-parts.ts";
+import { listPageActions } from "./advice-parts.ts";
 import { taskPhase } from "./format.ts";
 import { hasRole } from "./identity.ts";
 import type { ServicePageProps } from "./service-page.ts";
@@ -88,10 +88,11 @@ export function rolloutControls({
   const active = tasks.filter((task) => taskPhase(task) !== "stopping");
   const updated = active.filter((task) => task.specVersion === specVersion).length;
   // The verdict above already has buttons for the operations that it advises.
-  const advised = splitAdvice(overview.health[service.id]?.advice ?? "", service.name);
-  const operations = rolloutOperations.filter(
-    (name) => !advised.some(({ action }) => action === name),
-  );
+  const health = overview.health[service.id];
+  const advised: readonly string[] = health?.advice
+    ? listPageActions(health.meaning, service.name)
+    : [];
+  const operations = rolloutOperations.filter((name) => !advised.includes(name));
   return h("div", { class: "controls rollout" }, [
     h("span", null, `Tasks with the new version: ${updated} of ${active.length}`),
     hasRole("operator") &&

@@ -11,8 +11,8 @@ const emptyTexts = {
   "Managed volumes":
     "There are no managed volumes. Give a volume the label `shoal.volume`, and run `shoal stack deploy`.",
   "Other service volumes":
-    "No service mounts another volume. Add one with `docker service update --mount-add`.",
-  Secrets: "There are no secrets. Create one with `docker secret create NAME FILE`.",
+    "No service mounts another volume. Add one with `shoal service update --mount-add`.",
+  Secrets: "There are no secrets. Create one with `shoal secret create NAME FILE`.",
   Configs: "There are no configs. Create one with `docker config create NAME FILE`.",
 } as const;
 

@@ -1,7 +1,7 @@
 /** Renders the verdict on one service, with its cause and the next step. */
 import { type ComponentChild, h } from "preact";
 import { actionControl, adviceText } from "./advice.ts";
-import { splitAdvice } from "./advice-parts.ts";
+import { listPageActions } from "./advice-parts.ts";
 import type { Propose } from "./dialog.ts";
 import { listTasks, requireSuccess } from "./engine.ts";
 import { formatAge, formatTaskName } from "./format.ts";
@@ -28,11 +28,9 @@ export function verdictPanel(
 ): ComponentChild {
   const health = overview.health[service.id];
   if (health === undefined) return null;
-  const { state, severity, summary, error, advice } = health;
+  const { state, severity, summary, error, advice, meaning } = health;
   const hasFailed = failureStates.includes(state);
-  const isRollbackAdvised = splitAdvice(advice ?? "", service.name).some(
-    ({ action }) => action === "rollback",
-  );
+  const isRollbackAdvised = listPageActions(meaning, service.name).includes("rollback");
   // After a rollback, the previous spec is the one that the service has just left.
   const mayRollBack = hasFailed && state !== "update-failed" && service.isUpdated;
   const rollback = mayRollBack && !isRollbackAdvised && actionControl("rollback", service, propose);
@@ -42,7 +40,10 @@ export function verdictPanel(
     placementReasons(health),
     hasFailed && showsOutput && hasRole("operator") && lastOutput(service, health),
     advice !== null &&
-      h("p", null, [h("b", null, "Next step: "), adviceText(advice, service, propose)]),
+      h("p", null, [
+        h("b", null, "Next step: "),
+        adviceText({ ...meaning, text: advice }, service, propose),
+      ]),
     rollback &&
       h("p", null, [rollback, ` if the update ${formatAge(service.updatedAt)} ago is the cause.`]),
   ]);

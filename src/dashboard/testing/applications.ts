@@ -1,7 +1,9 @@
 /** Rows and clusters for the tests of the first page. */
+
 import { type FakeState, ids } from "../../api/testing/fake-state.ts";
 import type { RouteStatus } from "../../features/http/model/status.ts";
 import type { RevisionJson } from "../../features/stacks/model/stack-plan.ts";
+import { toMeaning } from "../../lib/advice.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
 import { aService, aServiceSpec, aStatus, aTask } from "../../model/testing/rows.ts";
 import { largeClusterState } from "./serve.ts";
@@ -11,6 +13,7 @@ export const healthy: ServiceHealth = {
   summary: "1 of 1 tasks running",
   error: null,
   advice: null,
+  meaning: toMeaning([]),
   running: 1,
   wanted: 1,
   recentFailures: 0,

@@ -3,6 +3,7 @@
  * releases them after it exits.
  */
 
+import { say } from "../../lib/advice.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -193,5 +194,5 @@ export class ContainerRuns {
 /** Rethrows a networking error with the prefix that Docker uses when it prevents a start. */
 function rethrowAsNetworkingError(error: unknown): never {
   if (!(error instanceof ShoalError) || error instanceof NativeError) throw error;
-  throw failure(error.code, `failed to set up container networking: ${error.message}`, error);
+  throw failure(error.code, say`failed to set up container networking: ${error.advice}`, error);
 }

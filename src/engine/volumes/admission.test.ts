@@ -113,7 +113,7 @@ describe("beside a database server", () => {
       task("shop_pg.1.b", { imageId: "postgis" }),
       "of service shop_db",
     ],
-    ["a second replica", task("shop_db.2.b"), '"docker service scale shop_db=1"'],
+    ["a second replica", task("shop_db.2.b"), '"shoal service scale shop_db=1"'],
     ["another stack's server", task("stage_db.1.b"), "of service shop_db"],
     ["another stack's tool", task("stage_db.1.b", { command: "tar c ." }), "of service shop_db"],
     ["a service without a stack", task("db.1.b"), "of service shop_db"],

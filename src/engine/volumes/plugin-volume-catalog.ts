@@ -2,6 +2,7 @@
  * Tracks which volumes belong to plugins. A volume that this node has created or mounted has a
  * record, which reserves its name even while the plugin is down.
  */
+import { say } from "../../lib/advice.ts";
 import { type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { VolumeSpec } from "../../model/volume.ts";
@@ -238,6 +239,6 @@ export async function withContext<T>(context: string, work: () => Promise<T>): P
     return await work();
   } catch (error) {
     if (!(error instanceof ShoalError)) throw error;
-    throw failure(error.code, `${context}: ${error.message}`, error);
+    throw failure(error.code, say`${context}: ${error.advice}`, error);
   }
 }

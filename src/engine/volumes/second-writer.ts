@@ -127,7 +127,7 @@ export function findDatabaseConflict(
     holder.host !== undefined
       ? `waiting for container ${holder.name} on this node to stop`
       : areReplicas
-        ? `waiting for task ${getSlot(holder)} to stop; run "docker service scale ${service}=1"`
+        ? `waiting for task ${getSlot(holder)} to stop; run "shoal service scale ${service}=1"`
         : `waiting for the task ${ofService(service)} to stop; remove one of the services, or ${advice}`;
   return new WaitError(taskError(`${rule}; ${text}`, { kind: "second-writer" }));
 }

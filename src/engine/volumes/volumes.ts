@@ -2,8 +2,10 @@
  * Manages the volumes of one node. A volume is created on demand, stays mounted while a container
  * uses it, and is kept until it is removed.
  */
+
 import { randomBytes } from "node:crypto";
 import { getStack } from "../../features/access/model/user.ts";
+import { command, say } from "../../lib/advice.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -524,6 +526,6 @@ function refuseIfSealed(volume: Volume | undefined): void {
   if (volume?.isSealed !== true) return;
   throw failure(
     "conflict",
-    `volume ${volume.name} cannot be used here, because it is being moved or has been replaced; "shoal volume ls" shows its node`,
+    say`volume ${volume.name} cannot be used here, because it is being moved or has been replaced; ${command("volume ls")} shows its node`,
   );
 }

@@ -3,6 +3,7 @@
 import type { BuildConfinement, BuildLine, BuildRequest } from "../../backend/builds.ts";
 import type { CreateRequest } from "../../backend/containers.ts";
 import { abortable } from "../../lib/abortable.ts";
+import { command, say } from "../../lib/advice.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -182,7 +183,7 @@ class BuildWatch implements StepGuard {
     if (spaceForBuilds(await room.readDisk()) >= 0) return;
     throw failure(
       "invalid",
-      'the build ran out of disk space: it was stopped at the reserve that the node keeps for running containers; see "shoal node df"',
+      say`the build ran out of disk space: it was stopped at the reserve that the node keeps for running containers; see ${command("node df")}`,
     );
   }
 

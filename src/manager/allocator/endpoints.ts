@@ -35,7 +35,7 @@ export const noIngressNetworkMessage =
   "service needs ingress network, but no ingress network is present";
 
 export const noHttpNetworkMessage =
-  "the network of the HTTP proxy does not exist yet; if the address pools are exhausted, create it with `docker network create --driver overlay --internal --label shoal.policy=http --subnet SUBNET shoal-http`";
+  "the network of the HTTP proxy does not exist yet; if the address pools are exhausted, create it with `shoal network create --driver overlay --internal --label shoal.policy=http --subnet SUBNET shoal-http`";
 
 /**
  * Allocates the endpoint that the service's spec requires. Existing allocations that are still

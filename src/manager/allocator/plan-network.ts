@@ -2,6 +2,7 @@
  * Allocates the VNI, subnet and gateway of a new network, so that they do not conflict with
  * anything else in the cluster.
  */
+import { say } from "../../lib/advice.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, overlaps, parseCidr } from "../../lib/ipv4.ts";
 import { firstFreeSubnet6, formatCidr6, overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
@@ -43,7 +44,7 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkAllocation | 
   if (removed !== null) {
     return failure(
       "conflict",
-      `network ${spec.name}: its subnet or VNI is still in use ${byObject("network", removed.spec.name)}, which is being removed; try again when the tasks of that network have stopped`,
+      say`network ${spec.name}: its subnet or VNI is still in use ${byObject("network", removed.spec.name)}, which is being removed; try again when the tasks of that network have stopped`,
     );
   }
   const vni = chooseVni(view, spec);
@@ -115,7 +116,7 @@ function checkVni(
   if (networkName === undefined) return vni;
   return failure(
     "conflict",
-    `network ${spec.name}: VNI ${vni} is in use ${byObject("network", networkName)}; choose another one or leave out ${vniOption}`,
+    say`network ${spec.name}: VNI ${vni} is in use ${byObject("network", networkName)}; choose another one or leave out ${vniOption}`,
   );
 }
 

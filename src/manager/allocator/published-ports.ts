@@ -1,4 +1,5 @@
 /** Allocates a service's published ports, using either the requested numbers or free ones. */
+import { getText, type Message, named, say, withCode } from "../../lib/advice.ts";
 import { isPortAllocated } from "../../model/endpoint.ts";
 import { byServiceWithId } from "../../model/mentions.ts";
 import { type PublishedPort, portKey } from "../../model/port.ts";
@@ -35,7 +36,7 @@ export class PublishedPorts {
     const explicit = requested.filter((port) => port.mode === "ingress" && port.published > 0);
     for (const port of explicit) {
       const reason = this.#conflictReason(port, service.id);
-      if (reason !== null) return { kind: "waits", reason };
+      if (reason !== null) return { kind: "waits", reason: getText(reason) };
     }
     const usedByService = new Set(requested.filter(({ published }) => published > 0).map(portKey));
     const isFree = (port: PublishedPort): boolean =>
@@ -64,7 +65,7 @@ export class PublishedPorts {
     if (unallocated !== undefined) {
       const range = `${dynamicPortMin} to ${dynamicPortMax}`;
       const reason = `no free ${unallocated.protocol} port is left from ${range} for target port ${unallocated.target}; specify the published port explicitly`;
-      return { kind: "waits", reason };
+      return { kind: "waits", reason: getText(reason) };
     }
     for (const port of ports) if (port.mode === "ingress") this.#allocatedPorts.add(portKey(port));
     return { kind: "given", ports };
@@ -87,7 +88,7 @@ export class PublishedPorts {
     };
   }
 
-  #conflictReason(port: PublishedPort, serviceId: string): string | null {
+  #conflictReason(port: PublishedPort, serviceId: string): Message | null {
     const key = portKey(port);
     for (const other of this.#view.table("services").by("published", key)) {
       if (other.id !== serviceId) return portInUseMessage(port.published, other, "ingress");
@@ -127,7 +128,10 @@ export function portInUseMessage(
   published: number,
   { id, spec }: Pick<Service, "id" | "spec">,
   mode: PublishedPort["mode"],
-): string {
+): Message {
   const portKind = mode === "ingress" ? "an ingress port" : "a host-published port";
-  return `port '${published}' is already in use ${byServiceWithId(spec.name, id)} as ${portKind}`;
+  return withCode(
+    "port-in-use",
+    say`port '${named("port", String(published))}' is already in use ${byServiceWithId(spec.name, id)} as ${portKind}`,
+  );
 }

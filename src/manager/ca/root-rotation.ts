@@ -202,7 +202,7 @@ export function rotationWarnings(view: View, now: InstantMs): readonly string[] 
     ...(missedRotation.length === 0
       ? []
       : [
-          `WARNING: ${formatNodeNames(missedRotation)} missed a rotation of the swarm's root certificate, and will catch up after reconnecting; use \`docker node rm\` to remove nodes that will not return`,
+          `WARNING: ${formatNodeNames(missedRotation)} missed a rotation of the swarm's root certificate, and will catch up after reconnecting; use \`shoal node rm\` to remove nodes that will not return`,
         ]),
   ];
 }

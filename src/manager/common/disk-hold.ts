@@ -1,4 +1,5 @@
 /** Tells whether a service is held because one of its tasks has filled a node's disk, and says so. */
+import { command, type Message, say } from "../../lib/advice.ts";
 import { replacingValues } from "../../model/label-effects.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import type { DiskHold, Service, ServiceSpec } from "../../model/service.ts";
@@ -37,6 +38,6 @@ export function describeDiskHold({ taskId, nodeName }: DiskHold): string {
   return `the service is held, because its task ${taskId} filled the disk of node ${nodeName}`;
 }
 
-export function adviseOnDiskHold(name: string): string {
-  return `Limit what a task writes with "docker service update --label-add ${shoalLabels.storageSize.key}=SIZE ${name}", or correct the cause and run "docker service update --force ${name}".`;
+export function adviseOnDiskHold(name: string): Message {
+  return say`Limit what a task writes with ${command("service update", name, { flags: ["--label-add", { placeholder: `${shoalLabels.storageSize.key}=SIZE` }] })}, or correct the cause and run ${command("service update", name, { flags: ["--force"] })}.`;
 }

@@ -1,4 +1,5 @@
 /** Decides which tasks wait because the swarm was restored without their ordinary volumes. */
+import { allData, command, type Message, say } from "../../lib/advice.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
@@ -60,12 +61,13 @@ export function expandVolumeNames(
 }
 
 /** Returns why a task waits for `lost`, and how to end the wait. */
-export function describeLostData(lost: LostData, service: Service, view: View): string {
+export function describeLostData(lost: LostData, service: Service, view: View): Message {
   const { nodeId, nodeName, volumes } = lost;
   const node = view.table("nodes").get(nodeId);
   const host = node === undefined ? "the task's node" : (node.description?.hostname ?? nodeName);
-  return (
-    `the swarm was restored without ${describeVolumes(volumes, 0)} of the lost host ${nodeName}; ` +
-    `copy the data to ${host} if you have it, and then run "docker service update --force ${service.spec.name}", which otherwise starts without the data`
-  );
+  const start = command("service update", service.spec.name, {
+    flags: ["--force"],
+    loses: allData,
+  });
+  return say`the swarm was restored without ${describeVolumes(volumes, 0)} of the lost host ${nodeName}; copy the data to ${host} if you have it, and then run ${start}, which otherwise starts without the data`;
 }

@@ -3,9 +3,11 @@
  * see which data a step changes. It assumes all managed volumes of the step's stack, and those that
  * the service and its dependencies mount.
  */
+
 import { getStack } from "../../features/access/model/user.ts";
 import { appliedStepsMax } from "../../features/volumes/model/applied-steps.ts";
 import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
+import { command, type Message, say } from "../../lib/advice.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { ofService } from "../../model/mentions.ts";
 import type { PassedSteps } from "../../model/release.ts";
@@ -86,15 +88,16 @@ export function describeMissingSteps(
 export function adviseOnMissingSteps(
   { service: { spec } }: MissingSteps,
   reader: Service,
-  quote = '"',
-): string {
+): Message {
   const stack = getStack(spec.labels);
   const isOwn = stack === getStack(reader.spec.labels);
-  const command =
+  const remedy =
     stack === undefined
-      ? `${quote}docker service update ${isOwn ? spec.name : "SERVICE"}${quote}`
-      : `${quote}shoal stack deploy${quote} for ${isOwn ? `stack ${stack}` : "that stack"}`;
-  return `${command}, which runs ${isJob(spec) ? "the job" : "the steps"} again even if nothing has changed`;
+      ? isOwn
+        ? command("service update", spec.name)
+        : command("service update", null, { rest: [{ placeholder: "SERVICE" }] })
+      : say`${command("stack deploy")} for ${isOwn ? `stack ${stack}` : "that stack"}`;
+  return say`${remedy}, which runs ${isJob(spec) ? "the job" : "the steps"} again even if nothing has changed`;
 }
 
 function lacksRequiredSteps(volume: ManagedVolume, service: Service, view: View): boolean {

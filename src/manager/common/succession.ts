@@ -5,6 +5,7 @@
  */
 
 import { getStack } from "../../features/access/model/user.ts";
+import { command, type Message, say } from "../../lib/advice.ts";
 import { ofService } from "../../model/mentions.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -16,7 +17,7 @@ import { templateTask } from "./task-volumes.ts";
 import { findTaskVolumes } from "./writers.ts";
 
 /** Returns the reason why the task must not be placed yet, or null. */
-export function successionWaitReason(task: Task, view: View): string | null {
+export function successionWaitReason(task: Task, view: View): Message | null {
   if (task.spec.container.mounts.length === 0) return null;
   const stack = getStack(task.serviceLabels);
   if (stack === undefined) return null;
@@ -31,8 +32,8 @@ export function successionWaitReason(task: Task, view: View): string | null {
       if (hasShared(task, other, data, view) || allowsManyWriters(task, data, view)) continue;
       const advice = isStopping
         ? ""
-        : `; if its update does not proceed, see "shoal service explain ${other.serviceName}"`;
-      return `waiting for the task ${ofService(other.serviceName)} to release ${describeData(data)}${advice}`;
+        : say`; if its update does not proceed, see ${command("service explain", other.serviceName)}`;
+      return say`waiting for the task ${ofService(other.serviceName)} to release ${describeData(data)}${advice}`;
     }
   }
   return null;

@@ -71,7 +71,7 @@ describe.for(setups)("with $title", ({ mount, labels }) => {
     fixture.updateService("db", db(replicas(2)));
     await run(2_000);
     expect(writers()).toEqual([first]);
-    expect(reasons()).toEqual([expect.stringContaining('run "docker service scale db=1"')]);
+    expect(reasons()).toEqual([expect.stringContaining('run "shoal service scale db=1"')]);
     fixture.updateService("db", forced(db(replicas(2))));
     await run(20_000);
     expect(fixture.service("db").updateStatus?.state).toBe("completed");

@@ -5,6 +5,7 @@
  */
 
 import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
+import { command, type Message, say } from "../../lib/advice.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import type { TemplateTask } from "../../model/expand.ts";
 import { ofService } from "../../model/mentions.ts";
@@ -68,7 +69,7 @@ export function firstSlot({ name, labels }: ServiceSpec): TemplateTask {
 }
 
 /** Returns the reason why the task must not be placed yet, or null. */
-export function writerWaitReason(task: Task, view: View): string | null {
+export function writerWaitReason(task: Task, view: View): Message | null {
   for (const volume of findSoleWriterVolumes(task, view)) {
     const rule = `volume ${volume.name} allows one writer`;
     // A task that held the volume while it waits could block the job that it depends on.
@@ -77,12 +78,12 @@ export function writerWaitReason(task: Task, view: View): string | null {
     const waiting: Task[] = [];
     for (const other of view.table("tasks").by("writes-volume", volume.name)) {
       if (other.id === task.id) continue;
-      if (holdsVolume(other, volume)) return `${rule}; ${describeWait(other, task, view)}`;
+      if (holdsVolume(other, volume)) return say`${rule}; ${describeWait(other, task, view)}`;
       if (isWaiting(other, volume) && findDependencyWait(other, view) === null) waiting.push(other);
     }
     // Only one task is placed, because its assignment may be proposed but not yet committed.
     const first = waiting.find((other) => compareClaims(other, task, view) < 0);
-    if (first !== undefined) return `${rule}; ${describeWait(first, task, view)}`;
+    if (first !== undefined) return say`${rule}; ${describeWait(first, task, view)}`;
   }
   return null;
 }
@@ -214,11 +215,11 @@ function compareClaims(a: Task, b: Task, view: View): number {
   return ranAt(b) - ranAt(a) || compareAge(a, b);
 }
 
-function describeWait(holder: Task, task: Task, view: View): string {
+function describeWait(holder: Task, task: Task, view: View): Message {
   const node = view.table("nodes").get(holder.nodeId ?? "");
   if (mayBeRunning(holder) && node?.state === "down") {
     const name = nodeName(view, node.id);
-    return `node ${name} is down and may still write to it; if the node is powered off, run "shoal node fence ${name}"`;
+    return say`node ${name} is down and may still write to it; if the node is powered off, run ${command("node fence", name)}`;
   }
   if (isTerminal(holder.desired)) return "waiting for the previous task to stop";
   const { serviceName } = holder;
@@ -228,6 +229,6 @@ function describeWait(holder: Task, task: Task, view: View): string {
     return `a task ${ofService(serviceName)} has it; stop that service, or ${readOnlyAdvice} in one of them`;
   }
   return holder.jobIteration === undefined && holder.slot > 0
-    ? `another replica has it; run "docker service scale ${serviceName}=1"`
+    ? say`another replica has it; run ${command("service scale", null, { rest: [`${serviceName}=1`] })}`
     : "another task of the service has it";
 }

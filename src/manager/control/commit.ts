@@ -1,5 +1,6 @@
 /** Proposes the actions of a control operation, and reports conflicts with Docker's messages. */
 
+import { type Message, say } from "../../lib/advice.ts";
 import { type ErrorCode, failure, type ShoalError } from "../../lib/errors.ts";
 import { tableDefinitions } from "../../store/definitions.ts";
 import type { ActionGroup, Committed, GroupResult, Proposer } from "../../store/types.ts";
@@ -13,8 +14,8 @@ export interface Control {
  * Creates an error in the format in which dockerd forwards swarmkit's errors. Scripts match this
  * format.
  */
-export function rpcError(code: ErrorCode, text: string): ShoalError {
-  return failure(code, `rpc error: code = ${grpcNames[code]} desc = ${text}`);
+export function rpcError(code: ErrorCode, text: Message): ShoalError {
+  return failure(code, say`rpc error: code = ${grpcNames[code]} desc = ${text}`);
 }
 
 const grpcNames: Readonly<Record<ErrorCode, string>> = {

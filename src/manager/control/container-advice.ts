@@ -1,4 +1,5 @@
 /** Names the next step when a container command of Docker is given a service, or a task that sleeps. */
+import { command, say } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import { isAsleep } from "../../model/sleep.ts";
 import type { View } from "../../store/types.ts";
@@ -23,6 +24,6 @@ export function refuseSleepingTask(view: View, reference: string): void {
   const { name } = service.spec;
   throw failure(
     "conflict",
-    `container ${reference} is not running, because service ${name} is asleep; "shoal service exec ${name} COMMAND" wakes it and runs the command`,
+    say`container ${reference} is not running, because service ${name} is asleep; ${command("service exec", name, { rest: [{ placeholder: "COMMAND" }] })} wakes it and runs the command`,
   );
 }

@@ -1,4 +1,5 @@
 /** Creates networks with their VNI and subnet, and removes unused networks. */
+import { command, say } from "../../lib/advice.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
@@ -71,7 +72,7 @@ export function removeNetwork(
       "failed-precondition",
       network.spec.ingress
         ? `ingress network cannot be removed because service ${service.id} depends on it`
-        : `network ${network.id} is in use ${byObject("service", service.id)}`,
+        : say`network ${network.id} is in use ${byObject("service", service.id)}`,
     );
   }
   for (const task of view.table("tasks").by("network", network.id)) {
@@ -81,7 +82,7 @@ export function removeNetwork(
     if (!isStopping && hasOwner) {
       throw rpcError(
         "failed-precondition",
-        `network ${network.id} is in use ${byObject("task", task.id)}`,
+        say`network ${network.id} is in use ${byObject("task", task.id)}`,
       );
     }
   }
@@ -112,7 +113,7 @@ function requireEncryptionSupport(view: View, spec: NetworkSpec): void {
   const [first] = nodes.flatMap(({ description }) => description ?? []);
   throw failure(
     "not-implemented",
-    `${errorPrefix} is not supported by any node of this swarm: ${first?.hostname} reports that ${first?.encryptionProblem}. Add a node that supports it, or encrypt all networks with \`shoal swarm update --mesh on\``,
+    say`${errorPrefix} is not supported by any node of this swarm: ${String(first?.hostname)} reports that ${String(first?.encryptionProblem)}. Add a node that supports it, or encrypt all networks with ${command("swarm update", null, { flags: ["--mesh", "on"] })}`,
   );
 }
 

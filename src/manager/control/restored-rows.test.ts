@@ -66,7 +66,7 @@ describe("after a restore on a host that lacks a volume", () => {
     expect(explain()).toMatchObject({
       state: "waiting",
       running,
-      error: expect.stringMatching(/without volume data .*"docker service update --force db"/),
+      error: expect.stringMatching(/without volume data .*"shoal service update --force db"/),
     });
     await update({ container: { ...first.task.container, image: "app:2" } });
     expect(listNodes()).not.toContain("n1");

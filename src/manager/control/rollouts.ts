@@ -1,5 +1,6 @@
 /** The operations with which a user controls an update in progress. Each returns the actions to commit. */
 
+import { command, type Message, say } from "../../lib/advice.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { readCanaryPolicy, userAbortReason, usesCanaryLabels } from "../../model/canary.ts";
@@ -30,10 +31,10 @@ export function controlRollout(
   const service = lookUp(view, "services", reference);
   requireLevel(view, featureLevels.delivery, `shoal service ${operation}`);
   const decide = { pause, resume, promote: promoteCanaries, abort }[operation];
-  const refuse = (reason: string) =>
+  const refuse = (reason: Message) =>
     failure(
       "failed-precondition",
-      `cannot ${operation} the update of service ${service.spec.name}: ${reason}`,
+      say`cannot ${operation} the update of service ${service.spec.name}: ${reason}`,
     );
   const changes = decide({ service, view, now, acceptsUpdates, refuse });
   return { group: [updateRow("services", service, changes)] };
@@ -56,7 +57,7 @@ interface Request {
   readonly view: View;
   readonly now: InstantMs;
   readonly acceptsUpdates: boolean;
-  readonly refuse: (reason: string) => ShoalError;
+  readonly refuse: (reason: Message) => ShoalError;
 }
 
 function pause({ service, view, refuse }: Request): Partial<Service> {
@@ -83,7 +84,7 @@ function resume({ service, view, now, refuse }: Request): Partial<Service> {
   if (findOpenErrors(service) !== undefined) {
     const { name } = service.spec;
     throw refuse(
-      `it is paused due to HTTP errors, and the responses do not show yet that this version works; correct the cause, send requests to the site and try again, or run "docker service rollback ${name}"`,
+      say`it is paused due to HTTP errors, and the responses do not show yet that this version works; correct the cause, send requests to the site and try again, or run ${command("service rollback", name)}`,
     );
   }
   const state = status.state === "paused" ? "updating" : "rollback_started";
@@ -128,7 +129,7 @@ function abort(request: Request): Partial<Service> {
     canary?.phase === "holding" ||
     (canary?.phase === "switched" && hasOldTasks());
   if (canary === null || !canAbort) {
-    throw refuse(`it has no canaries that are held${adviseRollback(request)}`);
+    throw refuse(say`it has no canaries that are held${adviseRollback(request)}`);
   }
   const status = { startedAt: now, startedVersion: view.index, completedAt: null, ...updateStatus };
   return {
@@ -149,11 +150,11 @@ function abortJob({ service, view, now, refuse }: Request, job: JobStatus): Part
 }
 
 /** Advises a rollback only if it would be accepted, and would not undo another rollback. */
-function adviseRollback({ service, acceptsUpdates }: Request): string {
+function adviseRollback({ service, acceptsUpdates }: Request): Message {
   const { spec, previousSpec, updateStatus, canary } = service;
   const isRolledBack = updateStatus?.state.startsWith("rollback") || canary?.phase === "aborting";
   if (previousSpec === null || isRolledBack) return "";
   return acceptsUpdates
-    ? `; run "docker service rollback ${spec.name}"`
-    : `, and no spec can change while the swarm's state is restricted; "docker info" names the disk that needs free space`;
+    ? say`; run ${command("service rollback", spec.name)}`
+    : say`, and no spec can change while the swarm's state is restricted; ${command("info")} names the disk that needs free space`;
 }

@@ -1,5 +1,6 @@
 /** Creates, updates and removes secrets and configs. */
 
+import { say } from "../../lib/advice.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -103,7 +104,7 @@ export function removeFile(
   if (serviceNames.length > 0) {
     throw rpcError(
       "invalid",
-      `${noun} '${row.spec.name}' is in use by ${theFollowingServices(serviceNames)}`,
+      say`${noun} '${row.spec.name}' is in use by ${theFollowingServices(serviceNames)}`,
     );
   }
   for (const hooks of listHooks(view, table)) hooks.checkSecretRemoval?.(view, row);

@@ -1,5 +1,6 @@
 /** Checks the labels and the log driver of a service, which depend on the state of the swarm. */
 
+import { command, say } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import { imageMountLevel } from "../../model/image-mounts.ts";
 import { usedServiceLabels } from "../../model/label-effects.ts";
@@ -36,6 +37,6 @@ function checkTaskApi(view: View, { labels }: ServiceSpec, before: ServiceSpec |
   if (user !== undefined) return;
   throw failure(
     "invalid",
-    `invalid label ${api.key}=user:${access.userName}: no such user; create it first with \`shoal user create ${access.userName}\``,
+    say`invalid label ${api.key}=user:${access.userName}: no such user; create it first with ${command("user create", access.userName)}`,
   );
 }

@@ -1,5 +1,4 @@
 /** Validates and allocates a service's published ports. */
-import { named } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import { keepsClientAddress } from "../../model/client-address.ts";
 import { nodeNetworks, noEndpoint, publishesIngress } from "../../model/endpoint.ts";
@@ -115,14 +114,6 @@ function checkConflicts(view: View, { id, spec }: Pick<Service, "id" | "spec">):
     if (other.id === id) continue;
     const port = [...other.spec.ports, ...(other.endpoint?.ports ?? [])].find(conflicts);
     if (port === undefined) continue;
-    const { message: text } = rpcError(
-      "invalid",
-      portInUseMessage(port.published, other, port.mode),
-    );
-    throw failure("invalid", {
-      ...named("port", String(port.published)),
-      text,
-      code: "port-in-use",
-    });
+    throw rpcError("invalid", portInUseMessage(port.published, other, port.mode));
   }
 }

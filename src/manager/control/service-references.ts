@@ -1,4 +1,5 @@
 /** Checks the references of a spec to its service, to other services and to networks. */
+import { say } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
@@ -23,7 +24,10 @@ export function checkDependencies(view: View, spec: ServiceSpec): void {
     return undefined;
   });
   if (cycle === null) return;
-  throw rpcError("invalid", `label ${dependsOnLabel}: services cannot ${waitForEachOther(cycle)}`);
+  throw rpcError(
+    "invalid",
+    say`label ${dependsOnLabel}: services cannot ${waitForEachOther(cycle)}`,
+  );
 }
 
 /**

@@ -63,7 +63,7 @@ export function storeStatus(
   if (isBefore(status.state, task.status.state) || isSameStatus(task.status, status)) return null;
   const startsRunning = status.state === "running" && (task.runningAt ?? null) === null;
   return updateRow("tasks", task, {
-    status: { ...status, appliedAt: now },
+    status: { ...withoutActions(status), appliedAt: now },
     ...(startsRunning ? { runningAt: now } : {}),
   });
 }
@@ -275,4 +275,11 @@ function isRecord(value: unknown): value is Record<string, unknown> {
 
 function isNumber(value: unknown): value is number {
   return typeof value === "number" && Number.isFinite(value);
+}
+
+/** Programs run the actions of a diagnosis unread, so a node must not supply any. */
+function withoutActions(status: TaskStatus): TaskStatus {
+  if (status.reason?.actions === undefined) return status;
+  const { actions: _, ...reason } = status.reason;
+  return { ...status, reason };
 }

@@ -184,7 +184,7 @@ describe("a volume on a node with a condition", () => {
       waiting === "an update" ? /^an update/ : /^a task waits/,
     );
     expect(swarm.explain().advice).toMatch(/^Node n1 has the condition disk-full.*ask an admin/);
-    expect(swarm.listCommands()).toEqual(["docker info", "shoal node drain --wait n1"]);
+    expect(swarm.listCommands()).toEqual(["shoal info", "shoal node drain --wait n1"]);
     await swarm.execute("shoal node drain --wait n1");
     const { nodeId } = swarm.volume("db");
     expect(nodeId).not.toBe("n1");
@@ -202,7 +202,7 @@ describe("a volume on a node with a condition", () => {
     const swarm = await startBlocked(first, kind, nodeIds);
     await swarm.update(withImage(first, "v2"));
     expect(swarm.explain().advice).toMatch(/^Node n1 has the condition/);
-    expect(swarm.listCommands()).toEqual(["docker info"]);
+    expect(swarm.listCommands()).toEqual(["shoal info"]);
   });
 
   test("is restored on the node that the refusal names", async () => {

@@ -1,5 +1,6 @@
 /** Advises what to do about a service that waits for a node with a condition. */
 
+import { command, joinAdvice, type Message, say } from "../../lib/advice.ts";
 import {
   conditionsOf,
   isBlocked,
@@ -13,13 +14,12 @@ import { hooksOf } from "../hooks.ts";
 import type { TaskSurvey } from "./task-survey.ts";
 
 /** The advice if the service does not wait for one particular node. */
-const conditionAdvice =
-  'The service continues by itself when the condition ends. An admin sees its cause in "docker info" on a manager.';
+const conditionAdvice = say`The service continues by itself when the condition ends. An admin sees its cause in ${command("info")} on a manager.`;
 
 export function adviseOnCondition(
   { blocked, awaitedNode }: TaskSurvey,
   context: VerdictContext,
-): string {
+): Message {
   const { view } = context;
   const nodeId =
     blocked !== null && waitsForBlockedNode(blocked)
@@ -28,10 +28,10 @@ export function adviseOnCondition(
   const node = view.table("nodes").get(nodeId ?? "");
   if (node === undefined || !isBlocked(node)) return conditionAdvice;
   const name = nodeName(view, node.id);
-  const advice = `Node ${name} has the condition ${listKinds(conditionsOf(node))}. ${conditionAdvice}`;
+  const advice = say`Node ${name} has the condition ${listKinds(conditionsOf(node))}. ${conditionAdvice}`;
   const hooks = node.state === "ready" ? hooksOf(view, "verdicts") : [];
-  return [
-    advice,
-    ...hooks.flatMap((one) => one.adviseOnBlockedNode?.(node.id, context) ?? []),
-  ].join(" ");
+  return joinAdvice(
+    [advice, ...hooks.flatMap((one) => one.adviseOnBlockedNode?.(node.id, context) ?? [])],
+    " ",
+  );
 }

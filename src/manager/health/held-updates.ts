@@ -1,8 +1,11 @@
 /** The verdicts on a service whose new version waits, or has failed, before it started a task. */
+
 import { getStack } from "../../features/access/model/user.ts";
+import { command, type Message, say, withCode } from "../../lib/advice.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
+import { describeTask } from "../../model/task-advice.ts";
 import type { View } from "../../store/types.ts";
 import {
   hasCompleted,
@@ -19,13 +22,13 @@ export function judgeFailedRelease({ spec, release }: Service, count: string): V
   return {
     state: "update-failed",
     summary: `its new version is not allowed to start, ${count}`,
-    error: release?.failure ?? null,
+    error: release?.failure == null ? null : withCode("migration-failed", release.failure),
     advice:
       release?.isAtomic === true
-        ? `"shoal stack history ${getStack(spec.labels)}" names the cause. Correct it, and deploy the stack again.`
+        ? say`${command("stack history", getStack(spec.labels) ?? "")} names the cause. Correct it, and deploy the stack again.`
         : release?.failedDependencies !== undefined
           ? "Correct the migration of that dependency, and deploy both services again."
-          : `Read the output of its steps with "docker service logs ${spec.name}", correct the cause, and deploy it again.`,
+          : say`Read the output of its steps with ${command("service logs", spec.name)}, correct the cause, and deploy it again.`,
   };
 }
 
@@ -48,7 +51,7 @@ export function judgeWaitingUpdate(
   const summary = `its ${status?.message}, ${count}`;
   const step = findRunningStep(view, id);
   if (step !== undefined) {
-    const advice = `Follow the step with "docker service logs -f ${step.id}". "shoal service abort ${spec.name}" stops it.`;
+    const advice = say`Follow the step with ${command("service logs", step.id, { flags: ["-f"] })}. ${command("service abort", spec.name)} stops it.`;
     return { state: "updating", summary, advice };
   }
   const blocked = findBlockedStep(service, view)?.status;
@@ -56,8 +59,8 @@ export function judgeWaitingUpdate(
     return {
       state: "waiting",
       summary: `a release step cannot ${blocked.state === "pending" ? "be placed" : "start"}, ${count}`,
-      error: blocked.error,
-      advice: `The step continues when the cause of its wait is removed. "shoal service abort ${spec.name}" ends the update.`,
+      error: describeTask(findBlockedStep(service, view)),
+      advice: say`The step continues when the cause of its wait is removed. ${command("service abort", spec.name)} ends the update.`,
     };
   }
   const failedJob = listAwaitedJobs(service, view).find((job) => hasFailedToComplete(job, view));
@@ -69,12 +72,12 @@ export function judgeWaitingUpdate(
     failedJob === undefined
       ? "The update continues when that service runs."
       : `Job ${failedJob.spec.name} has not succeeded, so correct it and deploy again.`;
-  const advice = `${remedy} The old tasks keep running, and "docker service rollback ${spec.name}" takes the update back.`;
+  const advice = say`${remedy} The old tasks keep running, and ${command("service rollback", spec.name)} takes the update back.`;
   return { state: "held", summary, advice };
 }
 
 /** Returns advice if the task waits for a job that has ended or a release that has failed, or null. */
-export function adviseOnDependency(service: Service, task: Task, view: View): string | null {
+export function adviseOnDependency(service: Service, task: Task, view: View): Message | null {
   const reason = taskWaitReason(task, view);
   if (reason === null || reason !== task.status.error) return null;
   if (task.hasVersionRun) return "Its version has run before, so the task then starts by itself.";
@@ -82,7 +85,7 @@ export function adviseOnDependency(service: Service, task: Task, view: View): st
     listAwaitedJobs(service, view).find((job) => hasFailedToComplete(job, view)) ??
     listDependencies(service, view).find(({ release }) => release?.phase === "failed");
   if (stuck === undefined) return null;
-  return `The wait does not end by itself. Run "shoal service explain ${stuck.spec.name}" for the next step.`;
+  return say`The wait does not end by itself. Run ${command("service explain", stuck.spec.name)} for the next step.`;
 }
 
 function hasFailedToComplete(job: Service, view: View): boolean {

@@ -1,19 +1,17 @@
 /** Finds the scheduled runs that a long run keeps from starting, and judges a run that waits or was stopped. */
+import { command, say } from "../../lib/advice.ts";
 import { type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { labelKey, labelText, shoalLabels } from "../../model/labels.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import type { Service } from "../../model/service.ts";
-import type { ServiceHealth } from "../../model/service-health.ts";
 import type { View } from "../../store/types.ts";
 import {
   describeRunFailure,
   findRunningMigration,
   findRunWaitReason,
 } from "../common/migrations.ts";
-
-type Verdict = Pick<ServiceHealth, "state" | "summary"> &
-  Partial<Pick<ServiceHealth, "error" | "advice">>;
+import type { Verdict } from "../hooks.ts";
 
 /** The count stops at this number. */
 const skippedRunsMax = 1_000;
@@ -47,7 +45,7 @@ export function judgeRestoredJob(
   restoredAt: InstantMs,
   view: View,
 ): Verdict {
-  const advice = `"docker service update --force ${spec.name}" runs the job.`;
+  const advice = say`${command("service update", spec.name, { flags: ["--force"] })} runs the job.`;
   for (const { id: taskId, migration, status } of view.table("tasks").by("service", id)) {
     if (migration === undefined || status.state !== "failed") continue;
     if ((status.appliedAt ?? status.at) <= restoredAt) continue;
@@ -55,7 +53,7 @@ export function judgeRestoredJob(
       state: "failed",
       summary: `task ${taskId} has failed after the rollback of its deployment`,
       error: status.error,
-      advice: `Read "docker service logs ${taskId}", and check what the job has changed. ${advice}`,
+      advice: say`Read ${command("service logs", taskId)}, and check what the job has changed. ${advice}`,
     };
   }
   return {
@@ -69,19 +67,21 @@ export function judgeRestoredJob(
 export function judgeHeldRun(service: Service, view: View): Verdict | null {
   const { job, spec } = service;
   const reason = findRunWaitReason(service);
-  const stop = `"shoal service abort ${spec.name}" stops it`;
+  const stop = say`${command("service abort", spec.name)} stops it`;
   if (reason !== null) {
     return {
       state: "starting",
       summary: `the run ${reason}`,
-      advice: `Follow that task with "docker service logs -f ${job?.wait?.taskId}". ${stop}, and ends this run too.`,
+      advice: say`Follow that task with ${command("service logs", job?.wait?.taskId, { flags: ["-f"] })}. ${stop}, and ends this run too.`,
     };
   }
   const summary = job?.restoredAt === undefined ? describeRunFailure(service) : null;
   if (summary === null) return null;
   const isRunning = findRunningMigration(view, service)?.desired === "running";
-  const first = isRunning ? `That task still runs, and ${stop}` : "Check what the job has changed";
-  const advice = `${first}. "docker service update -d --force ${spec.name}" runs the job again.`;
+  const first = isRunning
+    ? say`That task still runs, and ${stop}`
+    : "Check what the job has changed";
+  const advice = say`${first}. ${command("service update", spec.name, { flags: ["-d", "--force"] })} runs the job again.`;
   return { state: "failed", summary, advice };
 }
 
@@ -97,16 +97,16 @@ export function withOverrun(
     return {
       state: "failed",
       summary: `the run was stopped because it exceeded ${key}${timeout ? `=${timeout}` : ""}`,
-      advice: `Read the output of the tasks with "docker service logs ${spec.name}". "docker service update -d --force ${spec.name}" runs the job again.`,
+      advice: say`Read the output of the tasks with ${command("service logs", spec.name)}. ${command("service update", spec.name, { flags: ["-d", "--force"] })} runs the job again.`,
     };
   }
   if (skippedRuns === 0) return verdict;
   const runs = skippedRuns === 1 ? "1 scheduled run was" : `${skippedRuns} scheduled runs were`;
-  const summary = `${verdict.summary}; ${runs} skipped because this run has not ended`;
+  const summary = say`${verdict.summary}; ${runs} skipped because this run has not ended`;
   if (verdict.state !== "running") return { ...verdict, summary };
   return {
     state: "overdue",
     summary,
-    advice: `If the run hangs, replace it with "docker service update -d --force ${spec.name}". The label ${key} ends such runs automatically.`,
+    advice: say`If the run hangs, replace it with ${command("service update", spec.name, { flags: ["-d", "--force"] })}. The label ${key} ends such runs automatically.`,
   };
 }

@@ -1,16 +1,26 @@
 /** Decides the verdict on a service from its rows. */
 
 import { getStack } from "../../features/access/model/user.ts";
+import {
+  command,
+  getText,
+  joinAdvice,
+  mapText,
+  named,
+  say,
+  toMeaning,
+  withCode,
+} from "../../lib/advice.ts";
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
-import { adviseOnExecError } from "../../model/exec-advice.ts";
 import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import { isJob, type Service, type UpdateStatus } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
 import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
-import { findHoldReason } from "../../model/update-reason.ts";
+import { adviseOnFailure, describeTask } from "../../model/task-advice.ts";
+import { findHoldReason, listHoldCommands } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
 import { dependencyWaitReason } from "../common/dependencies.ts";
 import {
@@ -108,10 +118,10 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   const advised = withHoldAdvice({ ...refined, ...(advice && { advice }), ...condition }, service);
   const placement = blocked?.status.reason?.kind === "no-suitable-node" && { isUnplaceable: true };
   const loop = wanted > 0 && survey.loopingSlots >= wanted && { areAllLooping: true };
+  const countdown = describeNextStart(survey.nextStartAt, now);
   const health = {
-    error: null,
-    advice: null,
-    ...advised,
+    ...toTexts(advised, service),
+    ...(countdown !== "" && { lastingSummary: getText(advised.summary).replace(countdown, "") }),
     ...placement,
     ...loop,
     ...counts,
@@ -122,16 +132,29 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   return health;
 }
 
+function toTexts({ state, summary, error, advice }: Verdict, { spec }: Service) {
+  return {
+    state,
+    summary: getText(summary),
+    error: error == null ? null : getText(error),
+    advice: advice == null ? null : getText(advice),
+    meaning: toMeaning([named("service", spec.name), error, advice, summary]),
+  };
+}
+
 /** The hold explains a task or an update that waits. Otherwise it is only mentioned. */
 function withDiskHold(judgement: Judgement, service: Service, survey: TaskSurvey): Judgement {
   const hold = findDiskHold(service);
   if (hold === null || judgement.state === "update-failed") return judgement;
-  const [error, advice] = [describeDiskHold(hold), adviseOnDiskHold(service.spec.name)];
+  const [error, advice] = [
+    withCode("disk-hold", describeDiskHold(hold)),
+    adviseOnDiskHold(service.spec.name),
+  ];
   const isUpdating = ["updating", "rollback_started"].includes(service.updateStatus?.state ?? "");
   if (survey.blocked?.status.reason?.kind !== "disk-hold" && !isUpdating) {
     return {
       ...judgement,
-      summary: `${judgement.summary}; ${error}`,
+      summary: say`${judgement.summary}; ${error}`,
       advice: judgement.advice ?? advice,
     };
   }
@@ -140,12 +163,13 @@ function withDiskHold(judgement: Judgement, service: Service, survey: TaskSurvey
 }
 
 /** A held update does not replace a task that fails or waits because of an earlier spec. */
-function withHoldAdvice(verdict: Verdict, { updateStatus: update }: Service): Verdict {
+function withHoldAdvice(verdict: Verdict, { spec, updateStatus: update }: Service): Verdict {
   if (verdict.state === "held" || update?.state !== "updating") return verdict;
-  const commands = findHoldReason(update)?.commands ?? null;
-  if (commands === null) return verdict;
-  const hold = `The update is held, and the tasks beside the canaries keep their spec until you run ${commands}.`;
-  return { ...verdict, advice: verdict.advice == null ? hold : `${verdict.advice} ${hold}` };
+  const reason = findHoldReason(update);
+  if (reason?.commands == null) return verdict;
+  const commands = listHoldCommands(reason, spec.name);
+  const hold = say`The update is held, and the tasks beside the canaries keep their spec until you run ${commands}.`;
+  return { ...verdict, advice: verdict.advice == null ? hold : say`${verdict.advice} ${hold}` };
 }
 
 function judgeService(
@@ -177,23 +201,23 @@ function judgeService(
       findRemovedFile(previousSpec, view) === null &&
       !hasOnlyFailed(service, view);
     const remedy = canRollBack
-      ? `"docker service rollback ${name}"`
-      : `"shoal service resume ${name}" to try again`;
+      ? command("service rollback", name)
+      : say`${command("service resume", name)} to try again`;
     return {
       state: "update-failed",
       summary: `the ${subject} is paused after a failure, ${count}`,
-      error: describeEnd(lastFailure) ?? survey.blocked?.status.error ?? update.message,
+      error: describeTask(lastFailure) ?? describeTask(survey.blocked) ?? update.message,
       advice: isPreviousSpecHeld(service)
         ? "Correct the spec and update the service again. Its previous spec has filled a disk, so a rollback would start no task."
-        : `Run ${remedy}, or correct the spec and update the service again.`,
+        : say`Run ${remedy}, or correct the spec and update the service again.`,
     };
   }
   if (abandoned !== null) {
     return {
       state: "given-up",
       summary: `${describeGivingUp(abandoned, abandonedSlots)}, ${count}`,
-      error: describeEnd(abandoned),
-      advice: `${failureAdvice(abandoned, name)} Then run "docker service update --force ${name}".`,
+      error: describeTask(abandoned),
+      advice: say`${adviseOnFailure(abandoned, name)} Then run ${command("service update", name, { flags: ["--force"] })}.`,
     };
   }
   const trouble = findTrouble(name, survey, count, now);
@@ -201,10 +225,12 @@ function judgeService(
   if (update?.state === "updating" || update?.state === "rollback_started") {
     const hold = findHoldReason(update);
     if (hold !== null) {
+      const commands = listHoldCommands(hold, name);
       return {
         state: "held",
-        summary: `${hold.summary}, ${count}`,
-        advice: hold.commands === null ? null : `Run ${hold.commands}.`,
+        // The summary of a hold without commands contains them.
+        summary: mapText(commands, () => `${hold.summary}, ${count}`),
+        advice: hold.commands === null ? null : say`Run ${commands}.`,
       };
     }
     if (update.reason?.kind === "waiting") return judgeWaitingUpdate(service, count, view, now);
@@ -213,8 +239,8 @@ function judgeService(
       return {
         state: "waiting",
         summary: `a canary does not become ready, ${count}`,
-        error: canary.error,
-        advice: `Run "shoal service abort ${name}", or correct the spec and update the service again.`,
+        error: describeTask(survey.blockedCanary),
+        advice: say`Run ${command("service abort", name)}, or correct the spec and update the service again.`,
       };
     }
     const dependency = dependencyWaitReason(service, view);
@@ -238,20 +264,20 @@ function judgeService(
   if (running < wanted && (lastFailure !== null || survey.hasLostNode)) {
     const cause = survey.hasLostNode ? "a node is down" : "a task has ended";
     const summary = `${cause}${describeNextStart(nextStartAt, now)}, ${count}`;
-    return { state: "restarting", summary, error: describeEnd(lastFailure) };
+    return { state: "restarting", summary, error: describeTask(lastFailure) };
   }
   if (running < wanted) return { state: "starting", summary: count };
   if (wanted === 0) return { state: "stopped", summary: describeIdle(service, survey) };
   const step = findRunningStep(view, service.id);
   const notes = [
     ...(step
-      ? [`release step ${step.id} still runs, and "shoal service abort ${name}" stops it`]
+      ? [say`release step ${step.id} still runs, and ${command("service abort", name)} stops it`]
       : []),
     ...(update?.state === "rollback_completed" ? [describeRollback(update)] : []),
     ...(survey.failures > 0 ? [describeFailures(survey, now)] : []),
   ];
-  const summary = [count, ...notes].join("; ");
-  return { state: "healthy", summary, error: describeEnd(lastFailure) };
+  const summary = joinAdvice([count, ...notes], "; ");
+  return { state: "healthy", summary, error: describeTask(lastFailure) };
 }
 
 /** Returns true if the service has earlier revisions, and all of them have failed. */
@@ -297,7 +323,7 @@ function judgeJob(
   if (held !== null) return held;
   const earlier = live === 0 ? findRunningMigration(view, service) : undefined;
   if (earlier !== undefined) {
-    const advice = `"shoal service abort ${spec.name}" stops it.`;
+    const advice = say`${command("service abort", spec.name)} stops it.`;
     return { state: "running", summary: `task ${earlier.id} still runs`, advice };
   }
   if (job?.restoredAt !== undefined && !isScheduled && live === 0 && completed < total) {
@@ -311,8 +337,8 @@ function judgeJob(
     return {
       state: "failed",
       summary: `${describeGivingUp(abandoned, abandonedSlots)}, ${count}${isScheduled ? `; ${nextRun}` : ""}`,
-      error: describeEnd(abandoned),
-      advice: `${failureAdvice(abandoned, spec.name)} "docker service update --force ${spec.name}" runs the job again.`,
+      error: describeTask(abandoned),
+      advice: say`${adviseOnFailure(abandoned, spec.name)} ${command("service update", spec.name, { flags: ["--force"] })} runs the job again.`,
     };
   }
   return isScheduled
@@ -332,14 +358,14 @@ function findTrouble(
     return {
       state: "crash-loop",
       summary: `${describeFailures(survey, now)}${describeNextStart(nextStartAt, now)}, ${count}`,
-      error: describeEnd(lastFailure),
-      advice: failureAdvice(lastFailure, name),
+      error: describeTask(lastFailure),
+      advice: adviseOnFailure(lastFailure, name),
     };
   }
   if (blocked === null) return null;
   if (waitsForBlockedNode(blocked)) {
     const summary = `a task waits for a node with a condition, ${count}`;
-    return { state: "waiting", summary, error: blocked.status.error, awaitsCondition: true };
+    return { state: "waiting", summary, error: describeTask(blocked), awaitsCondition: true };
   }
   if (isUnready(blocked)) return judgeReadiness(name, survey, blocked, now);
   const isUnplaceable = blocked.status.reason?.kind === "no-suitable-node";
@@ -347,9 +373,9 @@ function findTrouble(
   return {
     state: "waiting",
     summary: `a task cannot ${blocked.status.state === "pending" ? "be placed" : "start"}, ${count}`,
-    error: blocked.status.error,
+    error: describeTask(blocked),
     advice: isUnplaceable
-      ? `Run "shoal service explain --verbose ${name}" to see why each node is unsuitable.`
+      ? say`Run ${command("service explain", name, { flags: ["--verbose"] })} to see why each node is unsuitable.`
       : "The task continues when the cause of its wait is removed.",
   };
 }
@@ -358,9 +384,10 @@ function findTrouble(
 function judgeReadiness(
   name: string,
   survey: TaskSurvey,
-  { status }: Task,
+  task: Task,
   now: InstantMs,
 ): Judgement | null {
+  const { status } = task;
   const { unready, running } = survey;
   if (unready === 0) return null;
   if (status.state !== "running" && isRecent(status, now)) return null;
@@ -368,8 +395,8 @@ function judgeReadiness(
   return {
     state: "not-ready",
     summary: `${subject} not ready, ${running} of ${survey.live} tasks receive connections`,
-    error: status.error,
-    advice: `A task receives connections once its check shoal.ready passes. Read its output with "docker service logs ${name}".`,
+    error: describeTask(task),
+    advice: say`A task receives connections once its check shoal.ready passes. Read its output with ${command("service logs", name)}.`,
   };
 }
 
@@ -416,27 +443,6 @@ function describeGivingUp({ spec: { restart } }: Task, slots: number): string {
 function describeIdle({ spec }: Service, { completed }: TaskSurvey): string {
   if (completed > 0) return "its tasks have finished";
   return spec.mode.kind === "global" ? "no node can run its tasks" : "it is scaled to 0";
-}
-
-function describeEnd(task: Task | null): string | null {
-  if (task === null) return null;
-  const { error, state } = task.status;
-  return error || (state === "complete" ? "task: exit (0)" : `the task is ${state}`);
-}
-
-function failureAdvice(task: Task | null, name: string): string {
-  const kind = task?.status.reason?.kind;
-  if (kind === "task-out-of-memory") {
-    return `Raise the limit with "docker service update --limit-memory SIZE ${name}", or reduce the program's use.`;
-  }
-  if (kind === "node-out-of-memory") {
-    return `Reserve what it needs with "docker service update --reserve-memory SIZE ${name}", and limit the other services on its node.`;
-  }
-  const execAdvice = adviseOnExecError(task?.status.error ?? "");
-  if (execAdvice !== null) return execAdvice;
-  return task?.status.state === "rejected" || task?.status.exitCode === null
-    ? "The container did not start, so correct what the error names."
-    : `Read the output of the tasks with "docker service logs ${name}".`;
 }
 
 /** The search steps through the minutes of the matching days, so its result is kept until it has passed. */

@@ -210,7 +210,7 @@ test("a task does not leave its data on a blocked node until the node is drained
   it.setCondition("n1", "block");
   await it.fixture.clock.advance(progressDeadlineMs);
   expect(it.nodes()).toEqual([]);
-  expect(it.verdict().error).toContain('run "docker node update --availability drain n1"');
+  expect(it.verdict().error).toContain('run "shoal node update --availability drain n1"');
   it.fixture.setNode("n1", { spec: { ...it.fixture.node("n1").spec, availability: "drain" } });
   await it.fixture.clock.advance(10_000);
   expect(it.nodes()).toEqual(["n2"]);

@@ -433,7 +433,7 @@ test("a refused abort advises a rollback only if the swarm accepts one", async (
   const abortWhileRestricted = () =>
     controlRollout(fixture.store.view(), "web", "abort", clock.now(), false);
   expect(abortWhileRestricted).toThrow(/are held, and no spec can change while .* restricted/);
-  expect(() => control("abort")).toThrow('run "docker service rollback web"');
+  expect(() => control("abort")).toThrow('run "shoal service rollback web"');
   rollBack();
   await clock.advance(60_000);
   expect(serving()).toBe("v1 v1 v1");

@@ -2,6 +2,7 @@
  * Keeps a task of an exclusive service pending while another task of its slot may be running. Every
  * task passes through placement, so this one check covers restarts, updates, drains and failover.
  */
+import { command, type Message, say } from "../../lib/advice.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { leaseDurationMs } from "../../model/exclusive.ts";
@@ -11,7 +12,7 @@ import type { View } from "../../store/types.ts";
 import { isExclusiveTask, mayBeRunning } from "../common/exclusive.ts";
 
 /** Returns the reason why the task must not be placed yet, or null. */
-export function exclusiveWaitReason(task: Task, view: View): string | null {
+export function exclusiveWaitReason(task: Task, view: View): Message | null {
   if (!isExclusiveTask(task, view)) return null;
   const others = competingTasks(task, view).filter(
     ({ id, status }) => id !== task.id && !isTerminal(status.state),
@@ -36,7 +37,7 @@ function competingTasks({ serviceId, serviceName, slot }: Task, view: View): rea
     : [...tasks.by("slot", `${serviceId}/${slot}`), ...tasks.by("exclusive", `${name}/${slot}`)];
 }
 
-function describeWait(holder: Task, view: View): string {
+function describeWait(holder: Task, view: View): Message {
   const node = view.table("nodes").get(holder.nodeId ?? "");
   const name = node?.description?.hostname ?? holder.nodeId;
   const task = `exclusive task ${holder.id}`;
@@ -49,5 +50,5 @@ function describeWait(holder: Task, view: View): string {
   const reason = `waiting for node ${name}, which ${state} and may still run ${task}`;
   return node === undefined
     ? reason
-    : `${reason}; if the node is powered off, run "shoal node fence ${name}"`;
+    : say`${reason}; if the node is powered off, run ${command("node fence", name)}`;
 }

@@ -27,7 +27,7 @@ test.each([
       world
         .tasks("once")
         .map((task) => explainTask(world.store.view(), task, world.clock.now()).reason)
-        .filter((reason) => reason.includes('"docker service update --force once"'));
+        .filter((reason) => reason.includes('"shoal service update --force once"'));
     expect(advice()).toEqual([expect.stringContaining(cause)]);
 
     world.updateService("once", specOf(1));

@@ -92,7 +92,7 @@ function explainNotReplaced(view: View, task: Task): string[] {
       ? "the restart condition is none"
       : `its restart attempts are used up (--restart-max-attempts ${maxAttempts})`;
   return [
-    `it is not replaced because ${cause}. Run "docker service update --force ${service.spec.name}" to start a new task`,
+    `it is not replaced because ${cause}. Run "shoal service update --force ${service.spec.name}" to start a new task`,
   ];
 }
 

@@ -1,5 +1,6 @@
 /** Decides whether a pending task waits for a silent node, for the previous task of its slot, or for its service's hold. */
 
+import { allData, command, type Message, say } from "../../lib/advice.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -95,9 +96,9 @@ function holdForWake(task: Task, spec: ServiceSpec, view: View): Hold | null {
   const isActive = node.state === "ready" && node.spec.availability === "active";
   if (isActive && !isBlocked(node)) return { kind: "pin", nodeId: node.id };
   const volumes = describeVolumes(task.data.volumes, displaySlot(task));
-  const command = `docker service update --label-add ${shoalLabels.dataWait.key}=0s ${spec.name}`;
+  const flags = ["--label-add", `${shoalLabels.dataWait.key}=0s`];
   return waitHold(
-    `waiting for node ${nodeName(node)}, which has ${volumes}; to wake without the data, run "${command}"`,
+    say`waiting for node ${nodeName(node)}, which has ${volumes}; to wake without the data, run ${command("service update", spec.name, { flags, loses: allData })}`,
   );
 }
 
@@ -112,6 +113,10 @@ function holdForData(
   if (node === undefined || !isEligible(task, node, predecessors.some(isSuspended))) return null;
   const name = nodeName(node);
   const volumes = describeVolumes(task.data.volumes, displaySlot(task));
+  const drain = command("node update", name, {
+    flags: ["--availability", "drain"],
+    loses: allData,
+  });
   if (node.state === "down") {
     const waitMs = dataWaitMs(spec, node, view);
     if (isDownFor(node, waitMs)) return null;
@@ -119,16 +124,15 @@ function holdForData(
       ? `for up to ${formatMs(waitMs)}`
       : "until the mass outage ends";
     return waitHold(
-      `waiting for node ${name}, which has ${volumes}, ${limit}; ` +
-        `to start without the data now, run "docker node update --availability drain ${name}"`,
+      say`waiting for node ${name}, which has ${volumes}, ${limit}; to start without the data now, run ${drain}`,
     );
   }
   if (node.state !== "ready") return waitHold(`waiting for node ${name}, which has ${volumes}`);
   if (isBlocked(node) && node.spec.availability === "active") {
     const advice = hasUsableNode(task, view)
-      ? `; to start elsewhere without the data, run "docker node update --availability drain ${name}"`
+      ? say`; to start elsewhere without the data, run ${drain}`
       : "";
-    const text = `${describeBlocked(node)}, and it has ${volumes}; the task starts when the node recovers${advice}`;
+    const text = say`${describeBlocked(node)}, and it has ${volumes}; the task starts when the node recovers${advice}`;
     return { kind: "wait", cause: nodeBlockedError(text) };
   }
   const problem = findNodeProblem(findMandatoryNeed(task.serviceLabels, task.spec), node);
@@ -163,7 +167,7 @@ function hasUsableNode(task: Task, view: View): boolean {
   return false;
 }
 
-function waitHold(text: string): Hold {
+function waitHold(text: Message): Hold {
   return { kind: "wait", cause: taskError(text) };
 }
 

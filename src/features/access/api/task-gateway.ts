@@ -2,6 +2,7 @@
  * Serves the socket of one task on the task's node. The gateway grants nothing: a manager
  * authorizes every request, including those that return data of this node.
  */
+
 import { once } from "node:events";
 import {
   Agent,
@@ -15,6 +16,7 @@ import type { Duplex, Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { setTakeovers } from "../../../api/api-request.ts";
+import { toErrorBody } from "../../../api/error-body.ts";
 import { parseQuery } from "../../../api/request.ts";
 import { RequestPacer } from "../../../api/request-pacer.ts";
 import { getTakeover, type RouteTable } from "../../../api/route-table.ts";
@@ -260,5 +262,5 @@ async function readErrorMessage(incoming: IncomingMessage): Promise<string> {
 
 function toErrorResponse(error: unknown): { readonly status: number; readonly body: string } {
   const status = error instanceof ShoalError ? httpStatusForCode(error.code) : 500;
-  return { status, body: `${JSON.stringify({ message: errorMessage(error) })}\n` };
+  return { status, body: `${JSON.stringify(toErrorBody(error))}\n` };
 }

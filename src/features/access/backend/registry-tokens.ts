@@ -2,7 +2,9 @@
  * The passwords with which users log in to the built-in registry. A token stands for the certificate
  * that has requested it, so it is not stored, and a revocation ends it.
  */
+
 import { createHmac, timingSafeEqual } from "node:crypto";
+import { command, say } from "../../../lib/advice.ts";
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import type { UserAuthority } from "../../../model/cluster.ts";
 import { AccessDenied, type UserCertificate } from "../model/user.ts";
@@ -43,7 +45,7 @@ export function readRegistryToken(
   throw new AccessDenied(
     "unauthorized",
     "valid token",
-    `authentication failed: the token ${isSigned ? "has expired" : "is not valid"}; log in with a new one from \`shoal registry token\``,
+    say`authentication failed: the token ${isSigned ? "has expired" : "is not valid"}; log in with a new one from ${command("registry token")}`,
   );
 }
 

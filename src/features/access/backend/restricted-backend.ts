@@ -33,7 +33,14 @@ import {
   prepareServiceSpec,
   requireOwnObject,
 } from "../control/check.ts";
-import { hideVolumeErrors, redactTask, redactText, redactVolume } from "../control/redact.ts";
+import {
+  hideVolumeErrors,
+  redactAdvice,
+  redactHealth,
+  redactTask,
+  redactText,
+  redactVolume,
+} from "../control/redact.ts";
 import { findSharedClient, isVisible, restrictView } from "../control/visibility.ts";
 import {
   hasNodeError,
@@ -224,18 +231,7 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
     wake: async (reference) => redactErrors(scope, services.wake(find(reference).id)),
     async health(reference) {
       const verdicts = await services.health(reference === null ? null : find(reference).id);
-      const redact = (error: string) =>
-        isViewer ? hiddenErrorText : redactText(error, user, view());
-      return new Map(
-        [...verdicts].map(([id, health]) => [
-          id,
-          {
-            ...health,
-            error: health.error && redact(health.error),
-            ...(isViewer && { isUnplaceable: false }),
-          },
-        ]),
-      );
+      return new Map([...verdicts].map(([id, health]) => [id, redactHealth(health, user, view())]));
     },
     async scaling(reference, isLocal) {
       const scaling = await services.scaling(find(reference).id, isLocal);
@@ -473,6 +469,6 @@ async function redactErrors<T>({ user, view }: Scope, operation: Promise<T>): Pr
     return await operation;
   } catch (error) {
     if (!(error instanceof ShoalError) || error instanceof AccessDenied) throw error;
-    throw failure(error.code, redactText(error.message, user, view()));
+    throw failure(error.code, redactAdvice(error.advice, user, view()));
   }
 }

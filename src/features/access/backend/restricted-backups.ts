@@ -16,7 +16,7 @@ import type { View } from "../../../store/types.ts";
 import { findSecretProblem } from "../../volumes/control/backups/status.ts";
 import { mayUseNode } from "../control/managers.ts";
 import { isOwnVolumeName } from "../control/names.ts";
-import { hiddenVolumeError, redactText } from "../control/redact.ts";
+import { hiddenVolumeError, redactAdvice } from "../control/redact.ts";
 import { isVisible } from "../control/visibility.ts";
 import {
   findAdminSecret,
@@ -86,7 +86,7 @@ export function restrictVolumeData(
         throw failure("unavailable", `${error.operation} failed: ${hiddenVolumeError}`);
       }
       if (!(error instanceof ShoalError) || error instanceof AccessDenied) throw error;
-      throw failure(error.code, redactText(error.message, user, view()));
+      throw failure(error.code, redactAdvice(error.advice, user, view()));
     }
   }
 

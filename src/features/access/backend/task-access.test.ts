@@ -177,7 +177,7 @@ describe("a task that acts as a user", () => {
         .on("error", () => {})
         .once("close", resolve),
     );
-    const advice = "docker service update --force shop_tool";
+    const advice = "shoal service update --force shop_tool";
     expect((await post("viewer/revoke")).Warnings).toEqual([expect.stringContaining(advice)]);
     await closed;
     await update("root", {});

@@ -1,5 +1,7 @@
 /** Finds the rights of a task's socket. They come only from the rows, never from the task's node. */
+
 import type { Principal, TaskCredential } from "../../../backend/requests.ts";
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
 import { taskName } from "../../../model/task.ts";
 import { readTaskApiAccess } from "../../../model/task-api.ts";
@@ -42,10 +44,10 @@ export function authenticateTask(view: View, credential: TaskCredential): Princi
     return { user, credential, certificate: null };
   throw refuse(
     "unrevoked user",
-    `user ${access.userName} has been revoked or replaced since service ${task.serviceName} received its rights; if the service is trusted, that user or an admin can restore them with \`docker service update --force ${task.serviceName}\``,
+    say`user ${access.userName} has been revoked or replaced since service ${task.serviceName} received its rights; if the service is trusted, that user or an admin can restore them with ${command("service update", task.serviceName, { flags: ["--force"] })}`,
   );
 }
 
-function refuse(missing: string, reason: string): AccessDenied {
-  return new AccessDenied("forbidden", missing, `permission denied: ${reason}`);
+function refuse(missing: string, reason: Message): AccessDenied {
+  return new AccessDenied("forbidden", missing, say`permission denied: ${reason}`);
 }

@@ -13,7 +13,7 @@ export const accessFeature: ControlFeature = {
   },
   updates: {
     refuseRollback(view, service, spec) {
-      const command = `"docker service rollback ${spec.name}"`;
+      const command = `"shoal service rollback ${spec.name}"`;
       const missingRight = findMissingRight(view, service, spec);
       if (missingRight !== null) {
         return `${missingRight}; deploy a working spec, or ask an admin to run ${command}`;

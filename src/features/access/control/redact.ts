@@ -1,34 +1,58 @@
 /** Removes the names of other stacks' objects from the messages that a user receives. */
+
+import { type Advice, getText } from "../../../lib/advice.ts";
 import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import type { EngineEvent } from "../../../model/event.ts";
-import { hideMentions } from "../../../model/mentions.ts";
+import { hideMentions, hideObjects, type MentionedKind } from "../../../model/mentions.ts";
+import type { ServiceHealth } from "../../../model/service-health.ts";
 import type { Task } from "../../../model/task.ts";
 import type { View } from "../../../store/types.ts";
 import { findSecretProblem } from "../../volumes/control/backups/status.ts";
-import { volumeNotice } from "../../volumes/control/status.ts";
+import { volumeNoticeText } from "../../volumes/control/status.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
-import type { UserSpec } from "../model/user.ts";
+import { restrictMeaning, withRoleRemark } from "../model/action-roles.ts";
+import { hiddenErrorText } from "../model/limited-views.ts";
+import { hasRole, type UserSpec } from "../model/user.ts";
 import { isVisible } from "./visibility.ts";
 
 export const hiddenVolumeError = "the details of this error require the role admin";
 
 export function redactText(text: string, user: UserSpec, view: View): string {
-  return hideMentions(text, (kind, reference) => {
-    const table = `${kind}s` as const;
-    const [named] = table === "tasks" ? [] : view.table(table).by("name", reference.toLowerCase());
-    const row = view.table(table).get(reference) ?? named;
-    if (row !== undefined && !isVisible(user, view, table, row)) return true;
-    // A removed network is not in the index of names, but still holds its subnet and its VNI.
-    return (
-      table === "networks" &&
-      [...view.table(table).all()].some(
-        (network) =>
-          network.removed &&
-          network.spec.name === reference &&
-          !isVisible(user, view, table, network),
-      )
-    );
-  });
+  return hideMentions(text, (kind, reference) => isHidden(kind, reference, user, view));
+}
+
+export function redactAdvice(advice: Advice, user: UserSpec, view: View): Advice {
+  return hideObjects(advice, (kind, reference) => isHidden(kind, reference, user, view));
+}
+
+export function redactHealth(health: ServiceHealth, user: UserSpec, view: View): ServiceHealth {
+  const isViewer = !hasRole(user, "operator");
+  const error = health.error && (isViewer ? hiddenErrorText : redactText(health.error, user, view));
+  const meaning = restrictMeaning(health.meaning, [health.summary, error, health.advice], user);
+  return {
+    ...health,
+    error,
+    advice: health.advice && withRoleRemark(health.advice, meaning),
+    meaning,
+    ...(isViewer && { isUnplaceable: false }),
+  };
+}
+
+function isHidden(kind: MentionedKind, reference: string, user: UserSpec, view: View): boolean {
+  const table = `${kind}s` as const;
+  const [named] = table === "tasks" ? [] : view.table(table).by("name", reference.toLowerCase());
+  const row = view.table(table).get(reference) ?? named;
+  if (row !== undefined && !isVisible(user, view, table, row)) return true;
+  // A removed network is not in the index of names, but still holds its subnet and its VNI.
+  return (
+    table === "networks" &&
+    [...view.table(table).all()].some(
+      (network) =>
+        network.removed &&
+        network.spec.name === reference &&
+        !isVisible(user, view, table, network),
+    )
+  );
 }
 
 /** Returns the task without the names of other services in its status. */
@@ -55,7 +79,7 @@ export function hideVolumeErrors(
   const errors = volumes.flatMap(({ backup, failures, labels, imageFailure }) => {
     const policy = readBackupPolicy(labels);
     return [
-      policy && findSecretProblem(view, policy.secretName),
+      policy && getText(findSecretProblem(view, policy.secretName) ?? ""),
       backup?.failure?.reason,
       backup?.maintenance.error,
       backup?.last?.warning,
@@ -87,7 +111,7 @@ export function redactVolume(
   const { backup, failures } = volume;
   const { verification, abortedVerification: aborted } = backup ?? {};
   // In the user's own view, the backup secret would appear to be missing.
-  const notice = volumeNotice(volume, view);
+  const notice = volumeNoticeText(volume, view);
   return {
     notice: notice && redactText(hideVolumeErrors(notice, [volume], view), user, view),
     volume: {

@@ -2,7 +2,9 @@
  * Rotates the certificate authority for users in two steps. Clients trust only the authorities in
  * their context, so the managers keep their server certificates until the users have new contexts.
  */
+
 import type { AuthorityStatus } from "../../../backend/access.ts";
+import { command, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
@@ -51,7 +53,7 @@ export function startRotation(view: View, next: AuthorityKeys): ActionGroup {
   if (authority.next !== undefined || !isOlder(authority, next)) {
     throw failure(
       "conflict",
-      `${rotation}: a rotation has already been started; finish it with \`shoal user ca --finish\``,
+      say`${rotation}: a rotation has already been started; finish it with ${command("user ca", null, { flags: ["--finish"] })}`,
     );
   }
   return [updateRow("clusters", requireCluster(view), { userAuthority: { ...authority, next } })];
@@ -68,7 +70,7 @@ export function finishRotation(
   if (next === undefined) {
     throw failure(
       "conflict",
-      `${rotation}: no rotation is in progress; start one with \`shoal user ca --rotate\``,
+      say`${rotation}: no rotation is in progress; start one with ${command("user ca", null, { flags: ["--rotate"] })}`,
     );
   }
   const revoked = describeAuthority(view, now).oldCertificates;
@@ -76,7 +78,7 @@ export function finishRotation(
     const names = new Set(revoked.map(({ userName, role }) => `${userName} (${role})`));
     throw failure(
       "conflict",
-      `${rotation}: finishing would revoke valid certificates of ${[...names].join(", ")}; issue new contexts with \`shoal user context NAME\`, and then wait until the old ones expire or run \`shoal user ca --finish --force\``,
+      say`${rotation}: finishing would revoke valid certificates of ${[...names].join(", ")}; issue new contexts with ${command("user context", null, { rest: [{ placeholder: "NAME" }] })}, and then wait until the old ones expire or run ${command("user ca", null, { flags: ["--finish", "--force"] })}`,
     );
   }
   const users = [...view.table("users").all()].flatMap((user) => {

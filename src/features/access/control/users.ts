@@ -1,6 +1,7 @@
 /** Creates, updates and removes users, and records and revokes their certificates. */
 
 import type { Revocation } from "../../../backend/access.ts";
+import { command, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -175,7 +176,7 @@ export function revokeCertificates(
   if (serial !== null && revoked.length + ended.length === 0) {
     throw failure(
       "not-found",
-      `user ${user.spec.name} has no certificate with the serial number ${serial}${user.spec.trust ? `, and no such login; see \`shoal user inspect ${user.spec.name}\`` : ""}`,
+      say`user ${user.spec.name} has no certificate with the serial number ${serial}${user.spec.trust ? say`, and no such login; see ${command("user inspect", user.spec.name)}` : ""}`,
     );
   }
   const certificates = user.certificates.filter((entry) => !revoked.includes(entry));
@@ -217,7 +218,7 @@ function describeDelegates(view: View, user: User, isComplete: boolean): readonl
       return `service ${name} keeps the rights of user ${userName}, who has another valid certificate; to end them, run \`shoal user revoke ${userName}\``;
     }
     return outdated === undefined
-      ? `service ${name} has lost the rights of user ${userName}; if you trust it, restore them with \`docker service update --force ${name}\``
-      : `service ${name} keeps the rights of user ${userName} on manager ${outdated}, which runs an earlier release; to end them, run \`docker service update --label-rm shoal.api ${name}\``;
+      ? `service ${name} has lost the rights of user ${userName}; if you trust it, restore them with \`shoal service update --force ${name}\``
+      : `service ${name} keeps the rights of user ${userName} on manager ${outdated}, which runs an earlier release; to end them, run \`shoal service update --label-rm shoal.api ${name}\``;
   });
 }

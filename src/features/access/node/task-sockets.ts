@@ -68,7 +68,7 @@ export class TaskSockets implements TaskSocketProvider {
       } catch (error) {
         const fields = { task: taskId, error: errorMessage(error) };
         this.#options.log.error(fields, "restoring or removing the API socket of a task failed");
-        const warning = `WARNING: the API socket of task ${taskId} could not be restored: ${fields.error}; restart its service with \`docker service update --force\``;
+        const warning = `WARNING: the API socket of task ${taskId} could not be restored: ${fields.error}; restart its service with \`shoal service update --force\``;
         if (container !== undefined) this.#failures.set(taskId, { name, warning });
       }
     }

@@ -2,9 +2,10 @@
 
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
-import { listFormatFlag, quietFlag } from "../../../cli/common-flags.ts";
+import { jsonFormatFlag, listFormatFlag, quietFlag, wantsJson } from "../../../cli/common-flags.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { shortId, timeAgo } from "../../../cli/output/units.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { formatDown } from "../model/down.ts";
 import { type AlertJson, type AlertList, alertsApiPath } from "../model/status.ts";
@@ -83,18 +84,24 @@ const ls: CommandSpec = {
 
 const explain: CommandSpec = {
   name: "explain",
-  usage: "[ALERT|NAME]",
+  usage: "[OPTIONS] [ALERT|NAME]",
   summary: "Show the cause of alerts and the next step",
   arguments: [0, 1],
-  run: async ({ cli, args: [reference] }) => {
+  flags: [jsonFormatFlag],
+  run: async ({ cli, flags, args: [reference] }) => {
+    const isJson = wantsJson(flags);
     const all = await fetchAlerts(cli, reference !== undefined);
     const named = all.filter((alert) => listNames(alert).includes(reference ?? ""));
     const matches =
       named.length > 0 ? named : all.filter(({ ID }) => ID.startsWith(reference ?? ""));
     const alerts = reference ? matches : all;
     if (alerts.length === 0 && reference !== undefined) {
-      const advice = '"shoal alert ls --all" lists the alerts';
-      throw failure("not-found", `no alert has the ID or the subject ${reference}; ${advice}`);
+      const advice = say`${command("alert ls", null, { flags: ["--all"] })} lists the alerts`;
+      throw failure("not-found", say`no alert has the ID or the subject ${reference}; ${advice}`);
+    }
+    if (isJson) {
+      printLine(cli, JSON.stringify(alerts));
+      return 0;
     }
     if (alerts.length === 0) printLine(cli, "No alert is open.");
     for (const [index, alert] of alerts.entries()) {

@@ -7,6 +7,7 @@ import { featureLevels } from "../../../model/feature-level.ts";
 import { formatRoute, readRouting } from "../../../model/http-routes.ts";
 import type { View } from "../../../store/types.ts";
 import { hiddenVolumeError, redactText } from "../../access/control/redact.ts";
+import { restrictMeaning, withRoleRemark } from "../../access/model/action-roles.ts";
 import { hiddenErrorText } from "../../access/model/limited-views.ts";
 import { getStack, hasRole, ownsStack, type UserSpec } from "../../access/model/user.ts";
 import { hostnameOf } from "../../volumes/control/lookup.ts";
@@ -31,7 +32,10 @@ export function* listAlerts(
   const sorted = alerts.toSorted((a, b) => weigh(a) - weigh(b) || b.startedAt - a.startedAt);
   const listed: AlertJson[] = [];
   for (const alert of sorted) {
-    const visible = user === null ? alert.origin === null && alert : restrict(alert, view, user);
+    const visible =
+      user === null
+        ? alert.origin === null && alert
+        : restrictAdvice(restrict(alert, view, user), user);
     const silencedUntil = alert.endedAt === null ? findSilenceEnd(view, alert, now) : null;
     if (visible)
       listed.push({ ...toAlertJson(visible, silencedUntil), ...listSites(visible, view) });
@@ -43,6 +47,12 @@ export function* listAlerts(
 function listSites({ rule, subject }: Row, view: View): Pick<AlertJson, "Sites"> {
   const service = rule === "HttpRouteFailing" ? view.table("services").get(subject.id) : undefined;
   return service ? { Sites: readRouting(service.spec.labels).routes.map(formatRoute) } : {};
+}
+
+function restrictAdvice(row: Row | null, user: UserSpec): Row | null {
+  if (row?.meaning === undefined) return row;
+  const meaning = restrictMeaning(row.meaning, [row.summary, row.cause, row.advice], user);
+  return { ...row, advice: row.advice && withRoleRemark(row.advice, meaning), meaning };
 }
 
 function restrict(row: Row, view: View, user: UserSpec): Row | null {

@@ -1,6 +1,7 @@
 /** Creates, removes and describes receivers. */
 
 import { abbreviate } from "../../../lib/abbreviate.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { rpcError } from "../../../manager/control/commit.ts";
@@ -34,7 +35,7 @@ export function resolveUrl(view: View, { url, secretName, format }: ReceiverSpec
   if (secret === undefined) {
     throw failure(
       "not-found",
-      `secret ${abbreviate(secretName)} does not exist; create it with "docker secret create ${abbreviate(secretName)} FILE"`,
+      say`secret ${abbreviate(secretName)} does not exist; create it with ${command("secret create", abbreviate(secretName), { rest: [{ placeholder: "FILE" }] })}`,
     );
   }
   return readSecretUrl(secret.spec, format);
@@ -108,7 +109,7 @@ export function createReceiver(
   for (const _other of receivers.by("name", spec.name.toLowerCase())) {
     throw failure(
       "conflict",
-      `${attempt}: it already exists; to change it, first run "shoal alert receiver rm ${spec.name}"`,
+      say`${attempt}: it already exists; to change it, first run ${command("alert receiver rm", spec.name)}`,
     );
   }
   if (receivers.size >= receiversMax) {
@@ -188,7 +189,7 @@ export function checkReceiverSecret(view: View, { spec }: Secret): void {
   if (receiver === undefined) return;
   throw rpcError(
     "invalid",
-    `secret '${spec.name}' is in use by the alert receiver ${receiver}; first run "shoal alert receiver rm ${receiver}"`,
+    say`secret '${spec.name}' is in use by the alert receiver ${receiver}; first run ${command("alert receiver rm", receiver)}`,
   );
 }
 

@@ -1,5 +1,6 @@
 /** Gives a failed deployment one alert, in place of those of the services that it has left in trouble. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { isVersionAdmitted, listDependencies } from "../../../manager/common/dependencies.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
@@ -11,7 +12,7 @@ import { findLastAttempt, type LastAttempt } from "../../stacks/control/deployme
 import { findStackService } from "../../stacks/control/deployment-steps.ts";
 import { findRevisionId, findSettledOutcome } from "../../stacks/control/service-revisions.ts";
 import { isAtomic } from "../../stacks/model/deployment.ts";
-import { alertRules, failedTasksAdvice, fillName, type RuleName } from "../model/rules.ts";
+import { adviseOnFailedTasks, alertRules, type RuleName } from "../model/rules.ts";
 import { isExempt } from "./down-services.ts";
 import { listTaskValues, scrub } from "./scrub.ts";
 import type { Findings } from "./trouble.ts";
@@ -21,10 +22,10 @@ export const rollbackNoticeMs: number = 2 * 60_000;
 /** The trouble of a service that begins later than this after a failed deployment is its own. */
 const aftermathMs = 15 * 60_000;
 
-export function adviseOnFailedUpdate(service: Service): string {
+export function adviseOnFailedUpdate(service: Service): Message {
   const isRouted = listClaimedHosts(service).length > 0;
-  const advice = isRouted ? alertRules.SwarmUpdateRolledBack.advice : failedTasksAdvice;
-  return fillName(advice, service.spec.name);
+  const { name } = service.spec;
+  return isRouted ? alertRules.SwarmUpdateRolledBack.advise(name) : adviseOnFailedTasks(name);
 }
 
 export class DeploymentTroubles {
@@ -120,12 +121,12 @@ export class DeploymentTroubles {
     const values = specs.flatMap((spec) => (spec ? listTaskValues(spec.task, this.#view) : []));
     const detail = error === undefined || message.includes(error) ? "" : `: ${error}`;
     const state = isUndone ? "was undone in all services" : "was not undone";
-    const history = `"shoal stack history ${stack}" shows the revisions.`;
+    const history = say`${command("stack history", stack)} shows the revisions.`;
     const logs = culprit && adviseOnFailedUpdate(culprit);
     return {
       summary: `The deployment of stack ${stack} has failed${serviceName ? ` in service ${serviceName}` : ""}${isUndone ? " and was rolled back" : ""}`,
       cause: `revision ${number} of stack ${stack} ${state}; ${scrub(message + detail, values, this.#view, serviceName)}`,
-      advice: `Correct the cause, and deploy the stack again. ${logs ?? history}`,
+      advice: say`Correct the cause, and deploy the stack again. ${logs ?? history}`,
     };
   }
 }

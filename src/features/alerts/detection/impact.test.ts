@@ -259,7 +259,7 @@ test("a dead node is to be removed only after its volumes are recovered", () => 
   expect(swarm.sent[0]?.Advice).not.toContain("node rm");
   swarm.set("volumes", "v", { nodeId: "w2", copies: [] });
   swarm.pass(1 / 30, 2_000);
-  expect(swarm.open[0]?.Advice).toMatch(/^[^"]*"docker node rm w1"\.$/);
+  expect(swarm.open[0]?.Advice).toMatch(/^[^"]*"shoal node rm w1"\.$/);
 });
 
 test("the commands in a cause are offered only while they apply", () => {

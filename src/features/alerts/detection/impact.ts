@@ -2,6 +2,7 @@
  * Adds to each trouble the services that are down because of it. The trouble of a node also names
  * those that it stands for, and becomes as severe as they are.
  */
+import { command, say, toAdvice } from "../../../lib/advice.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { listedServicesMax } from "../model/limits.ts";
 import { alertRules, type RuleName } from "../model/rules.ts";
@@ -80,6 +81,7 @@ function* groupBy<T>(
 
 function describeOutage(node: Trouble, effects: readonly Trouble[], down: readonly DownService[]) {
   const text = describeTrouble(node);
+  const advice = { ...toAdvice(text.advice), ...text.meaning };
   const listServices = (list: readonly Trouble[]) => [
     ...new Set([
       ...down.map(({ Service }) => Service),
@@ -97,13 +99,13 @@ function describeOutage(node: Trouble, effects: readonly Trouble[], down: readon
     ...interrupted.map((name) => `service ${name}`),
     ...new Set(volumes.map((name) => `volume ${name}`)),
   ];
-  if (names.length === 0) return { ...text, services };
+  if (names.length === 0) return { ...text, advice, services };
   const omitted = names.length - namedSubjectsMax;
   const list = `${names.slice(0, namedSubjectsMax).join(", ")}${omitted > 0 ? ` and ${omitted} more` : ""}`;
   const [service] = interrupted;
   const remedy = service
-    ? ` "shoal service explain ${service}" shows what that service needs.`
+    ? say` ${command("service explain", service)} shows what that service needs.`
     : "";
   const cause = `${text.cause}; this interrupts ${list}`;
-  return { ...text, cause, advice: text.advice + remedy, services };
+  return { ...text, cause, advice: say`${advice}${remedy}`, services };
 }

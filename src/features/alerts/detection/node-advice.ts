@@ -1,4 +1,13 @@
 /** Advises on a node that is absent. Each command that it quotes is safe to run at that moment. */
+import {
+  allData,
+  command,
+  getText,
+  joinAdvice,
+  type Message,
+  mapText,
+  say,
+} from "../../../lib/advice.ts";
 import { unmanagedVolumes } from "../../../manager/common/task-volumes.ts";
 import type { Node } from "../../../model/node.ts";
 import { isTerminal } from "../../../model/task-state.ts";
@@ -17,35 +26,40 @@ export function listHeldVolumes({ id }: Node, view: View): readonly ManagedVolum
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-export function adviseOnAbsence(node: Node, view: View): string {
+export function adviseOnAbsence(node: Node, view: View): Message {
   const name = hostnameOf(node);
   if (node.state === "ready") {
-    return `Run "shoal doctor" on ${name}, and check that it reaches the other managers.`;
+    return say`Run ${command("doctor")} on ${name}, and check that it reaches the other managers.`;
   }
   const start = node.manager ? "Start the manager again, or unlock it." : "Start the node again.";
   // Until the node counts as down, it can be neither replaced nor removed.
   if (node.state !== "down") return start;
-  const demotion = `"docker node demote ${name}" and promote another node`;
+  const demotion = say`${command("node demote", name)} and promote another node`;
   const volumes = listHeldVolumes(node, view);
   if (volumes.length > 0) {
     // Other volumes of the node may have been recovered with a loss by now.
     const named =
       volumes.length === 1 ? `volume ${volumes[0]?.name}` : "the volumes that it still has";
-    return [
-      `${start} No write to ${named} is lost then. Do not remove the node before its volumes are recovered.`,
-      ...adviseOnVolumes(volumes, view),
-      `Afterward, "shoal alert explain ${name}" shows the next step.`,
-    ].join(" ");
+    return joinAdvice(
+      [
+        `${start} No write to ${named} is lost then. Do not remove the node before its volumes are recovered.`,
+        ...adviseOnVolumes(volumes, view),
+        say`Afterward, ${command("alert explain", name)} shows the next step.`,
+      ],
+      " ",
+    );
   }
-  if (node.manager) return `${start} If it is gone for good, run ${demotion}.`;
-  const loss = hasOrdinaryVolumes(node, view)
+  if (node.manager) return say`${start} If it is gone for good, run ${demotion}.`;
+  const hasData = hasOrdinaryVolumes(node, view);
+  const removal = command("node rm", name, hasData ? { loses: allData } : {});
+  const loss = hasData
     ? " Tasks that wait for its ordinary volumes then start without their data."
     : "";
-  return `${start} If it is gone for good, run "docker node rm ${name}".${loss}`;
+  return say`${start} If it is gone for good, run ${removal}.${loss}`;
 }
 
-function adviseOnVolumes(volumes: readonly ManagedVolume[], view: View): readonly string[] {
-  const sentences: string[] = [];
+function adviseOnVolumes(volumes: readonly ManagedVolume[], view: View): readonly Message[] {
+  const sentences: Message[] = [];
   let room = recoveryLengthMax;
   for (const volume of volumes) {
     // The description of a transfer offers to abort it, which would undo the recovery.
@@ -54,11 +68,13 @@ function adviseOnVolumes(volumes: readonly ManagedVolume[], view: View): readonl
         ? unavailableReason(volume, view)
         : `volume ${volume.name} is being transferred`;
     if (text === null) continue;
-    room -= text.length;
+    room -= getText(text).length;
     if (room < 0 && sentences.length > 0) {
-      return [...sentences, '"shoal volume ls" shows how to recover its other volumes.'];
+      return [...sentences, say`${command("volume ls")} shows how to recover its other volumes.`];
     }
-    sentences.push(`${text.charAt(0).toUpperCase()}${text.slice(1)}.`);
+    sentences.push(
+      mapText(text, (clause) => `${clause.charAt(0).toUpperCase()}${clause.slice(1)}.`),
+    );
   }
   return sentences;
 }

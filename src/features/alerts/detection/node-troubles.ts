@@ -1,4 +1,5 @@
 /** Finds the troubles of nodes. */
+import { command, getText, joinAdvice, type Message, say } from "../../../lib/advice.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import type { DiskReports, WriteMode } from "../../../manager/raft-disk/policy.ts";
 import type { Node, NodeCondition } from "../../../model/node.ts";
@@ -188,8 +189,8 @@ function findConditions(findings: Findings, node: Node, view: View, facts: Leade
       summary: isBlocking ? null : `Node ${subject.name} has the condition ${kinds}`,
       cause: conditions.map(describeCondition).join("; "),
       advice: isBlocking
-        ? `${joinAdvice(conditions, findRemedy)} ${blockedEffect}`
-        : joinAdvice(conditions, adviseOnNodeCondition) || null,
+        ? say`${listRemedies(conditions, findRemedy) ?? ""} ${blockedEffect}`
+        : listRemedies(conditions, adviseOnNodeCondition),
     });
     const rule = isBlocking ? "SwarmNodeBlocked" : "SwarmNodeCondition";
     findings.add(key, [{ rule, subject, describe }]);
@@ -203,7 +204,7 @@ function findConditions(findings: Findings, node: Node, view: View, facts: Leade
       "its Raft log cannot be written",
       describeQuorum(facts),
     ].join("; "),
-    advice: `${joinAdvice(conditions, findRemedy) || "Free space on its disk, or repair it."} The manager then recovers by itself.`,
+    advice: say`${listRemedies(conditions, findRemedy) ?? "Free space on its disk, or repair it."} The manager then recovers by itself.`,
   });
   const graceMs = conditions.length === 0 ? diagnosisMs : undefined;
   findings.add(diskKey, [{ rule: "SwarmManagerLost", subject, graceMs, describe }]);
@@ -216,11 +217,13 @@ function findDiskKey({ id }: Node, view: View): string {
   return keys.find(isOpen) ?? `node/${id}/disk`;
 }
 
-function joinAdvice(
+function listRemedies(
   conditions: readonly NodeCondition[],
-  advise: (condition: NodeCondition) => string,
-): string {
-  return [...new Set(conditions.map(advise))].join(" ").trim();
+  advise: (condition: NodeCondition) => Message,
+): Message | null {
+  const byText = new Map(conditions.map(advise).map((remedy) => [getText(remedy), remedy]));
+  byText.delete("");
+  return byText.size === 0 ? null : joinAdvice([...byText.values()], " ");
 }
 
 function findRestriction(findings: Findings, view: View, facts: LeaderFacts): void {
@@ -236,7 +239,7 @@ function findRestriction(findings: Findings, view: View, facts: LeaderFacts): vo
     const tasks = writeMode === "restricted" ? "are still replaced" : "are not replaced either";
     return {
       cause: `the quorum depends on the full disk of ${full || "a manager"}; deployments, updates, scale-ups and joins are refused, and failed tasks ${tasks}`,
-      advice: `${lost ? `Bring back ${lost}, or free` : "Free"} space on ${full || "that manager"}. "shoal node df" shows what uses the disk, and removals and scale-downs still work.`,
+      advice: say`${lost ? `Bring back ${lost}, or free` : "Free"} space on ${full || "that manager"}. ${command("node df")} shows what uses the disk, and removals and scale-downs still work.`,
     };
   };
   const rule = "SwarmStateRestricted";

@@ -1,4 +1,5 @@
 /** Derives the trouble of a service whose routes keep answering with server errors, or are closed. */
+import { say } from "../../../lib/advice.ts";
 import { formatRoute, readRouting } from "../../../model/http-routes.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
@@ -29,12 +30,12 @@ export function findRouteTrouble(
     .sort((a, b) => a.since - b.since);
   if (first === undefined) return null;
   const describe = () => {
-    const { cause, remedy } = describeFailingRoute(view, service, first, '"');
+    const { cause, remedy } = describeFailingRoute(view, service, first);
     const more = others.length > 0 ? `, and so do ${others.length} more of its routes` : "";
     return {
       summary: `Site ${first.route} of service ${service.spec.name} answers with server errors${more}`,
       cause,
-      advice: `Run ${remedy}.`,
+      advice: say`Run ${remedy}.`,
     };
   };
   return { rule: "HttpRouteFailing", describe };

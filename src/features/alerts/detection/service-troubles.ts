@@ -1,5 +1,6 @@
 /** Derives the troubles of a service from its verdict. */
 
+import { joinAdvice } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { groupBySlot, type Slot } from "../../../manager/common/slots.ts";
@@ -101,7 +102,7 @@ function* examineService(
     const own = adviseOnFailedUpdate(service);
     const describe = () => ({
       cause: hide(failure),
-      advice: [adviseOnStack(view, subject.stack, now) ?? [], own].flat().join(" "),
+      advice: joinAdvice([adviseOnStack(view, subject.stack, now) ?? [], own].flat(), " "),
     });
     findings.add(key, [{ rule: "SwarmUpdateRolledBack", subject, specVersion, describe }]);
   }
@@ -113,10 +114,11 @@ function* examineService(
     return `; its last deployment is revision ${last.revision} of ${owner} (${last.outcome})`;
   };
   const describe = () => {
-    const summary = health.summary.replace(/, next try in \d+ s/, "");
+    const summary = health.lastingSummary ?? health.summary;
+    const cause = health.error ? `${hide(health.error)} (${summary})` : summary;
     return {
       summary: health.state === "failed" ? `Job ${spec.name} has failed` : null,
-      cause: (health.error ? `${hide(health.error)} (${summary})` : summary) + nameRevision(),
+      cause: { ...health.meaning, text: cause + nameRevision() },
       advice: health.advice,
     };
   };

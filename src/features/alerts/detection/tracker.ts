@@ -2,6 +2,7 @@
  * Opens an alert for each trouble that lasts, and ends it once the trouble has stayed away. The
  * leader keeps short durations in memory, so that a trouble that comes and goes writes nothing.
  */
+import { command, formatCommand, say, toMeaning } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Random } from "../../../lib/random.ts";
 import type { Steps } from "../../../lib/steps.ts";
@@ -20,7 +21,7 @@ import {
   resolvedAlertsMax,
 } from "../model/limits.ts";
 import { alertRules, rankOf } from "../model/rules.ts";
-import { listCommands, toLine } from "../model/text.ts";
+import { toLine } from "../model/text.ts";
 import { describeEnd, findDismissal } from "./endings.ts";
 import { readTiming, type Timing } from "./timing.ts";
 import { describeTrouble, type Findings, type Trouble } from "./trouble.ts";
@@ -142,8 +143,8 @@ function withdrawAdvice({ subject, specVersion, advice }: Alert, view: View): Ch
   const service = subject.kind === "service" ? view.table("services").get(subject.id) : undefined;
   if (service === undefined || specVersion === 0 || service.specVersion === specVersion)
     return null;
-  const next = `The service has been changed since. "shoal service explain ${service.spec.name}" shows its state.`;
-  return advice === next ? null : { advice: next };
+  const next = say`The service has been changed since. ${command("service explain", service.spec.name)} shows its state.`;
+  return advice === next.text ? null : { advice: next.text, meaning: toMeaning([next]) };
 }
 
 /** The alert stays open while the update continues, because only its end shows whether it works. */
@@ -198,13 +199,15 @@ function continueAlert(alert: Alert, trouble: Trouble | undefined, now: InstantM
 }
 
 /** The command that recovers a volume must not be offered again after it has run. */
-function isOutdated({ subject, cause, advice, specVersion }: Alert, trouble: Trouble): boolean {
+function isOutdated({ subject, meaning, advice, specVersion }: Alert, trouble: Trouble): boolean {
   if (subject.kind === "service" && (trouble.specVersion ?? 0) !== specVersion) return true;
   if (subject.kind === "node") return describeTrouble(trouble).advice !== advice;
-  const offered = listCommands(cause);
+  // An earlier release has not recorded its commands.
+  if (meaning === undefined) return true;
+  const offered = meaning.actions.filter(({ loses }) => loses !== null).map(formatCommand);
   if (offered.length === 0) return false;
-  const current = describeTrouble(trouble).cause;
-  return offered.some((command) => !current.includes(command));
+  const current = describeTrouble(trouble).meaning?.actions.map(formatCommand);
+  return offered.some((line) => !current?.includes(line));
 }
 
 function calmAlert(

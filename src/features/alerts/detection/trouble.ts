@@ -1,4 +1,5 @@
 /** A trouble is what a rule finds in the rows at one moment. It becomes an alert if it lasts. */
+import { getText, type Message, toMeaning } from "../../../lib/advice.ts";
 import type { AlertOrigin, AlertText, Subject } from "../model/alert.ts";
 import { adviceLengthMax } from "../model/limits.ts";
 import { alertRules, fillName, type RuleName } from "../model/rules.ts";
@@ -16,7 +17,12 @@ export interface Trouble {
   readonly lineage?: string;
   readonly down?: readonly DownService[];
   /** Returns what the rule's own texts do not say. It is called as rarely as possible. */
-  describe(): { readonly [K in keyof AlertText]?: AlertText[K] | null };
+  describe(): {
+    readonly summary?: string | null;
+    readonly cause?: Message | null;
+    readonly advice?: Message | null;
+    readonly services?: readonly string[] | null;
+  };
 }
 
 /** Something that can keep a service down. Each rule's subject has one of these forms. */
@@ -60,11 +66,13 @@ export class Findings {
 export type NodeCause = Pick<Required<Trouble>, "origin" | "graceMs"> | "planned" | null;
 
 export function describeTrouble({ rule, subject, describe }: Trouble): AlertText {
-  const { summary, cause, advice, services } = describe();
+  const { summary, cause, services, ...own } = describe();
+  const advice = own.advice ?? alertRules[rule].advise(subject.name);
   return {
     summary: toLine(summary ?? fillName(alertRules[rule].summary, subject.name)),
-    cause: toLine(cause ?? ""),
-    advice: toLine(advice ?? fillName(alertRules[rule].advice, subject.name), adviceLengthMax),
+    cause: toLine(getText(cause ?? "")),
+    advice: toLine(getText(advice), adviceLengthMax),
+    meaning: toMeaning([cause, advice]),
     services: services ?? [],
   };
 }

@@ -1,5 +1,6 @@
 /** Finds the troubles of managed volumes and their backups. */
 
+import { joinAdvice, type Message, mapText } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
@@ -45,7 +46,7 @@ export function findVolumeTroubles(
 ): void {
   if (volume.keptFrom !== undefined) return;
   const { id, name, labels } = volume;
-  const add = (topic: string, rules: readonly RuleName[], explain: () => string | null) => {
+  const add = (topic: string, rules: readonly RuleName[], explain: () => Message | null) => {
     if (rules.length === 0) return;
     const subject: Subject = {
       kind: "volume",
@@ -54,7 +55,7 @@ export function findVolumeTroubles(
       stack: getVolumeStack(view, volume) ?? "",
     };
     const describe = () => ({
-      cause: scrub(explain() ?? "", listBackupValues(labels, view), view),
+      cause: mapText(explain() ?? "", (text) => scrub(text, listBackupValues(labels, view), view)),
     });
     const node = view.table("nodes").get(volume.nodeId ?? "");
     // Neither a backup nor a copy is possible without the volume's node.
@@ -76,8 +77,10 @@ export function findVolumeTroubles(
     const isStale = trustedNow !== null && isStandbyStale(volume, trustedNow);
     const rules = isStale ? (["VolumeStandbyStale"] as const) : [];
     add("standby", rules, () => volume.standbyRuns.error);
-    const explain = () =>
-      backupNotices(volume, view).join("; ") || findBackupObstacle(volume, view);
+    const explain = () => {
+      const notices = backupNotices(volume, view);
+      return notices.length > 0 ? joinAdvice(notices, "; ") : findBackupObstacle(volume, view);
+    };
     add("backup", selectBackupRules(volume, view, trustedNow), explain);
   }
   add(

@@ -1,5 +1,7 @@
 /** The rows of alerts, receivers and silences. */
+import type { Meaning } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
+import { toDiagnosisJson } from "../../../model/diagnosis.ts";
 import type { Stored } from "../../../model/stored.ts";
 import type {
   AlertJson,
@@ -22,6 +24,8 @@ export interface AlertText {
   readonly summary: string;
   readonly cause: string;
   readonly advice: string;
+  /** What the cause and the advice tell a program. Absent in the rows of an earlier release. */
+  readonly meaning?: Meaning;
   readonly services: readonly string[];
 }
 
@@ -123,7 +127,7 @@ export function toAlertJson(
   alert: Omit<Alert, "meta">,
   silencedUntil: InstantMs | null,
 ): AlertJson {
-  const { subject, calmSince, endedAt } = alert;
+  const { subject, calmSince, endedAt, meaning } = alert;
   const isFiring = calmSince === null && endedAt === null;
   return {
     ID: alert.id,
@@ -135,6 +139,9 @@ export function toAlertJson(
     // A command could undo the repair that has ended the trouble.
     Cause: isFiring ? alert.cause : withoutCommands(alert.cause),
     Advice: isFiring ? alert.advice : "",
+    ...(meaning && {
+      Diagnosis: toDiagnosisJson(isFiring ? meaning : { ...meaning, actions: [] }, alert.rule),
+    }),
     Services: alert.services,
     Down: isFiring ? (alert.down ?? []) : [],
     StartedAt: formatTime(alert.startedAt),

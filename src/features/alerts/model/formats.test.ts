@@ -12,7 +12,7 @@ const readSlack = (...entries: Parameters<typeof anEntry>[0][]) =>
 
 test("a message has the cause and the next step", () => {
   expect(readSlack({})).toBe(
-    '[prod] CRITICAL: Service web is in a crash loop\nCause: task: non-zero exit (1)\nSince: 2027-01-05 03:12 UTC\nNext: Run "docker service logs web".',
+    '[prod] CRITICAL: Service web is in a crash loop\nCause: task: non-zero exit (1)\nSince: 2027-01-05 03:12 UTC\nNext: Run "shoal service logs web".',
   );
 });
 

@@ -1,7 +1,9 @@
 /** After a change of the rules, `npx vitest run src/features/alerts/model/rules -u` rewrites rules.yml. */
+
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
+import { getText } from "../../../lib/advice.ts";
 import { type AlertRule, alertRules, fillName, prometheusOnlyRules } from "./rules.ts";
 
 function toPrometheusRule([alert, rule]: [string, AlertRule]) {
@@ -13,7 +15,10 @@ function toPrometheusRule([alert, rule]: [string, AlertRule]) {
     expr: rule.expression,
     ...(waits && { for: `${rule.delayMs / 60_000}m` }),
     labels: { severity: rule.severity },
-    annotations: { summary: fill(rule.summary), description: fill(rule.advice) },
+    annotations: {
+      summary: fill(rule.summary),
+      description: fill(getText(rule.advise("_name_")).replaceAll("_name_", () => "$name")),
+    },
   };
 }
 

@@ -2,6 +2,7 @@
  * The list of alert rules. The managers evaluate it, and package/prometheus/rules.yml is generated
  * from it. An alert is sent again only if it changes to a rule that is later in the list.
  */
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { AlertSeverity } from "./status.ts";
 
 export interface AlertRule {
@@ -10,7 +11,7 @@ export interface AlertRule {
   readonly delayMs: number;
   /** `$name` stands for the name of the subject. */
   readonly summary: string;
-  readonly advice: string;
+  advise(name: string): Message;
   /** The summary of the recovery. Absent if only Prometheus has the metrics for the rule. */
   readonly recovery?: string;
   readonly expression: string;
@@ -19,8 +20,8 @@ export interface AlertRule {
 }
 
 const minuteMs = 60_000;
-export const failedTasksAdvice =
-  'If the failed tasks ran, read their output with "docker service logs --since 1h $name". Otherwise correct what their error names.';
+export const adviseOnFailedTasks = (name: string): Message =>
+  say`If the failed tasks ran, read their output with ${command("service logs", name, { flags: ["--since", "1h"] })}. Otherwise correct what their error names.`;
 export const transferStalledMsMax: number = 10 * minuteMs;
 /** This many transfers of a volume must fail within an hour. */
 export const transferFailuresMin = 3;
@@ -36,19 +37,22 @@ const repeated = (rule: string) => ({
 });
 
 const service = {
-  advice: 'Run "shoal service explain $name".',
+  advise: (name: string) => say`Run ${command("service explain", name)}.`,
   recovery: "Service $name has recovered",
   nameLabel: "service_name",
 };
 const node = { recovery: "Node $name is ready again", nameLabel: "node_name" };
-const volume = { advice: 'Run "shoal volume inspect $name".', nameLabel: "volume_name" };
+const volume = {
+  advise: (name: string) => say`Run ${command("volume inspect", name)}.`,
+  nameLabel: "volume_name",
+};
 const backup = { ...volume, recovery: "The backups of volume $name work again" };
 const swarmBackup = {
-  advice: 'Remove the cause, and run "shoal swarm backup".',
+  advise: () => say`Remove the cause, and run ${command("swarm backup")}.`,
   recovery: "The backups of the swarm work again",
 };
 const host = {
-  advice: 'Run "shoal http ls".',
+  advise: () => say`Run ${command("http ls")}.`,
   recovery: "$name has a valid certificate",
   nameLabel: "host",
 };
@@ -132,7 +136,8 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: 0,
     summary: "The update of service $name has failed and was rolled back",
-    advice: `${failedTasksAdvice} If requests got a 5xx status, list them with "shoal http logs --filter status=5xx --tail 20 $name".`,
+    advise: (name) =>
+      say`${adviseOnFailedTasks(name)} If requests got a 5xx status, list them with ${command("http logs", name, { flags: ["--filter", "status=5xx", "--tail", "20"] })}.`,
     recovery: "Service $name is stable after its rollback",
   },
   SwarmUpdatePaused: {
@@ -148,7 +153,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: minuteMs,
     summary: "A site of service $name answers with server errors",
-    advice: 'Run "shoal http ls".',
+    advise: () => say`Run ${command("http ls")}.`,
     recovery: "The sites of service $name do not answer with server errors anymore",
   },
   SwarmServiceDown: {
@@ -177,7 +182,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: minuteMs,
     summary: "Node $name has a condition",
-    advice: 'Run "docker info" on a manager.',
+    advise: () => say`Run ${command("info")} on a manager.`,
     recovery: "The condition of node $name has ended",
     expression: onLeader('max without (cause, effect) (shoal_node_condition{effect!="block"})'),
   },
@@ -186,7 +191,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: minuteMs,
     summary: "Node $name cannot start tasks",
-    advice: 'Run "docker info" on a manager.',
+    advise: () => say`Run ${command("info")} on a manager.`,
     recovery: "The condition of node $name has ended",
     expression: onLeader('max without (cause, effect) (shoal_node_condition{effect="block"})'),
   },
@@ -195,7 +200,8 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: minuteMs,
     summary: "Node $name is down",
-    advice: 'Start the node again. If it is gone for good, run "shoal alert explain $name".',
+    advise: (name) =>
+      say`Start the node again. If it is gone for good, run ${command("alert explain", name)}.`,
     expression: onLeader('shoal_node_ready{availability!="drain"} == 0'),
   },
   SwarmNodeOutage: {
@@ -204,14 +210,14 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: minuteMs,
     summary: "Node $name is down",
-    advice: 'Run "shoal alert explain $name".',
+    advise: (name) => say`Run ${command("alert explain", name)}.`,
   },
   SwarmManagerLost: {
     ...node,
     severity: "critical",
     delayMs: minuteMs,
     summary: "Manager $name is unreachable",
-    advice: 'Run "shoal alert explain $name".',
+    advise: (name) => say`Run ${command("alert explain", name)}.`,
     expression: "shoal_raft_peer_active == 0",
     nameLabel: "peer",
   },
@@ -220,7 +226,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: 0,
     summary: "The upgrade or reboot of node $name needs an operator",
-    advice: 'Run "shoal alert explain $name".',
+    advise: (name) => say`Run ${command("alert explain", name)}.`,
     recovery: "The upgrade or reboot of node $name does not need an operator anymore",
   },
   SwarmStateRestricted: {
@@ -228,14 +234,16 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: minuteMs,
     summary: "The swarm refuses updates and new objects",
-    advice: 'Run "shoal info" on the leader, and free space on the manager that it names.',
+    advise: () =>
+      say`Run ${command("info")} on the leader, and free space on the manager that it names.`,
     recovery: "The swarm accepts updates again",
   },
   SwarmStateFrozen: {
     severity: "critical",
     delayMs: minuteMs,
     summary: "The managers cannot store changes",
-    advice: 'Run "docker info" on each manager, and free or repair the disk that it names.',
+    advise: () =>
+      say`Run ${command("info")} on each manager, and free or repair the disk that it names.`,
     recovery: "The managers store changes again",
     expression: "shoal_raft_frozen == 1",
     nameLabel: "instance",
@@ -244,8 +252,8 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: minuteMs,
     summary: "The swarm has no leader",
-    advice:
-      'Start or reconnect the other managers. Only if they are gone for good, run "shoal swarm recover".',
+    advise: () =>
+      say`Start or reconnect the other managers. Only if they are gone for good, run ${command("swarm recover")}.`,
     recovery: "The swarm has a leader again",
     expression: "sum(swarm_manager_leader) == 0",
     nameLabel: "instance",
@@ -317,7 +325,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "critical",
     delayMs: 2 * minuteMs,
     summary: "The HTTP proxy on $name does not serve",
-    advice: 'Run "shoal http nodes".',
+    advise: () => say`Run ${command("http nodes")}.`,
     recovery: "The HTTP proxy on $name has recovered",
     expression: "shoal_http_proxy_serving == 0",
     nameLabel: "instance",
@@ -341,7 +349,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     severity: "warning",
     delayMs: 10 * minuteMs,
     summary: "Alerts do not reach the receiver $name",
-    advice: 'Correct the cause, and run "shoal alert receiver test $name".',
+    advise: (name) => say`Correct the cause, and run ${command("alert receiver test", name)}.`,
     recovery: "Alerts reach the receiver $name again",
   },
 };
@@ -352,7 +360,7 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 0,
     summary: "A task has waited {{ $value | humanizeDuration }} for a node",
-    advice: "No node has capacity for it, meets its constraints or has its volumes.",
+    advise: () => `No node has capacity for it, meets its constraints or has its volumes.`,
     expression: onLeader("shoal_tasks_longest_wait_seconds > 300"),
     nameLabel: "instance",
   },
@@ -360,7 +368,7 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 0,
     summary: "Tasks of $name fail repeatedly",
-    advice: 'Run "docker service ps --no-trunc $name".',
+    advise: (name) => say`Run ${command("service ps", name, { flags: ["--no-trunc"] })}.`,
     expression: onLeader("increase(shoal_task_failures_total[10m]) > 5"),
     nameLabel: "service_name",
   },
@@ -368,7 +376,7 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 5 * minuteMs,
     summary: "$name answers more than 5 % of its requests with a 5xx status",
-    advice: 'Run "shoal http logs --since 5m".',
+    advise: () => say`Run ${command("http logs", null, { flags: ["--since", "5m"] })}.`,
     expression:
       'sum by (route) (rate(shoal_http_responses_total{code="5xx"}[5m])) > 0.05 * sum by (route) (rate(shoal_http_responses_total[5m]))',
     nameLabel: "route",
@@ -377,7 +385,8 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 5 * minuteMs,
     summary: "{{ $value }} containers on $name are unhealthy",
-    advice: 'Run "docker ps --filter health=unhealthy" on that node.',
+    advise: () =>
+      say`Run ${command("ps", null, { flags: ["--filter", "health=unhealthy"] })} on that node.`,
     expression: "shoal_containers_unhealthy > 0",
     nameLabel: "instance",
   },
@@ -385,7 +394,7 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 5 * minuteMs,
     summary: "$name has used 90 % of its memory limit",
-    advice: "The kernel kills it if it needs more.",
+    advise: () => `The kernel kills it if it needs more.`,
     expression:
       'container_memory_working_set_bytes{id!="/"} > 0.9 * (container_spec_memory_limit_bytes > 0)',
     nameLabel: "name",
@@ -394,7 +403,7 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 5 * minuteMs,
     summary: "$name has less than 10 % of its disk left",
-    advice: 'Run "shoal node df".',
+    advise: () => say`Run ${command("node df")}.`,
     expression: "shoal_data_root_available_bytes < 0.1 * shoal_data_root_size_bytes",
     nameLabel: "instance",
   },
@@ -402,8 +411,8 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 2 * minuteMs,
     summary: "The event loop of shoald on $name stalls for {{ $value | humanizeDuration }}",
-    advice:
-      "Requests and heartbeats are delayed, and a leader can lose its role. Check the node's CPU load and free memory.",
+    advise: () =>
+      `Requests and heartbeats are delayed, and a leader can lose its role. Check the node's CPU load and free memory.`,
     expression: "shoal_event_loop_delay_max_seconds > 0.5",
     nameLabel: "instance",
   },
@@ -411,7 +420,8 @@ export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
     severity: "warning",
     delayMs: 0,
     summary: "$name cannot write its audit log",
-    advice: 'Requests continue without being recorded. Run "docker info" on that node.',
+    advise: () =>
+      say`Requests continue without being recorded. Run ${command("info")} on that node.`,
     expression: "increase(shoal_audit_entries_lost_total[10m]) > 0",
     nameLabel: "instance",
   },

@@ -1,4 +1,5 @@
 /** The alerts, receivers and silences as the API shows them. */
+import type { DiagnosisJson } from "../../../model/diagnosis.ts";
 
 export const alertsApiPath = "/shoal/v1/alerts";
 
@@ -42,6 +43,8 @@ export interface AlertJson {
   readonly Cause: string;
   /** The next step, which contains its commands in double quotes. */
   readonly Advice: string;
+  /** Absent if an earlier release has raised the alert. */
+  readonly Diagnosis?: DiagnosisJson;
   /** The names of the services that a failed node ran, or that wait for it. */
   readonly Services: readonly string[];
   /** The services that are down because of the trouble. An earlier release does not send it. */

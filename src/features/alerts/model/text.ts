@@ -9,10 +9,6 @@ export function toLine(text: string, lengthMax: number = textLengthMax): string 
 
 const commandPattern = /"(?:shoal|docker) [^"]+"/g;
 
-export function listCommands(text: string): readonly string[] {
-  return text.match(commandPattern) ?? [];
-}
-
 /** Returns the clauses before the first one that quotes a command. */
 export function withoutCommands(cause: string): string {
   const start = cause.search(commandPattern);

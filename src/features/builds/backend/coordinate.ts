@@ -1,5 +1,6 @@
 /** Runs one build on a node for a client, and stores its image on the managers. */
 
+import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { listLogins } from "../../../manager/control/registry-logins.ts";
@@ -66,7 +67,8 @@ export async function coordinateBuild(
     architecture === null
       ? planHolders(view, [nodes.ownId]).candidates.filter(({ id }) => !lostNodes.includes(id))
       : [chooseBuilder(view, { cacheScope, user, architecture, lostNodes, userNamespace })];
-  if (node === undefined) throw failure("unavailable", 'no manager is ready; see "shoal node ls"');
+  if (node === undefined)
+    throw failure("unavailable", say`no manager is ready; see ${command("node ls")}`);
   if (kind === "build") {
     const text = `Building ${name} on node ${nameNode(node)}`;
     await report(build, { type: "notice", text, isStatus: true, node: nameNode(node) });

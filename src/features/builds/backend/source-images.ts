@@ -3,6 +3,7 @@
 import type { Duplex } from "node:stream";
 import type { SourceImageBackend } from "../../../backend/source-images.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
+import { say } from "../../../lib/advice.ts";
 import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
@@ -64,7 +65,7 @@ export function createSourceImageBackend(
           return { name, architecture, key: computeImageKey(stack, kind, architecture, digest) };
         } catch (error) {
           if (!(error instanceof ShoalError)) throw error;
-          throw failure(error.code, `building ${name}: ${error.message}`, error);
+          throw failure(error.code, say`building ${name}: ${error.advice}`, error);
         }
       });
       const keys = sources.map(({ key }) => key);

@@ -1,8 +1,10 @@
 /** Brings base images and built images to this node, from registries and from other nodes. */
+
 import type { RegistryClient } from "../../../image/registry-client/client.ts";
 import { tryLogins } from "../../../image/registry-client/logins.ts";
 import { Repository } from "../../../image/registry-client/repository.ts";
 import { isDiskFull } from "../../../io/files/disk-full.ts";
+import { say } from "../../../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { readRegistryAuth } from "../../../model/registry-auth.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
@@ -128,6 +130,6 @@ export async function resolveBaseImage(
     const relayed = supply.needsRelay(error) ? await ask({ ...query, isRelayed: true }) : null;
     if (relayed?.imageId) return await fetchFromManagers(relayed.imageId);
     if (!(error instanceof ShoalError) || signal.aborted) throw error;
-    throw failure(error.code, `pulling the base image ${name}: ${error.message}`, error);
+    throw failure(error.code, say`pulling the base image ${name}: ${error.advice}`, error);
   }
 }

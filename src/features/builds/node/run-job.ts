@@ -4,6 +4,7 @@ import type { HostCapabilities } from "../../../api/convert/host-resources.ts";
 import type { BuildBackend, BuildLine, BuiltImage } from "../../../backend/builds.ts";
 import { type CacheMounts, getScopePrefix } from "../../../image/builder/steps/run-mounts.ts";
 import { abortable } from "../../../lib/abortable.ts";
+import { say } from "../../../lib/advice.ts";
 import { present } from "../../../lib/assert.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
@@ -108,7 +109,7 @@ export async function runJob(
     // The builder adds the name of the instruction to an error.
     if (error.cause instanceof RetryableFailure) throw error.cause;
     if (error instanceof RetryableFailure) throw error;
-    throw failure(error.code, `${onlyCopies ? "" : location}${error.message}`, error);
+    throw failure(error.code, say`${onlyCopies ? "" : location}${error.advice}`, error);
   } finally {
     source.close();
   }

@@ -1,5 +1,7 @@
 /** Receives the files of a build that this node does not have yet. */
+
 import { spaceForBuilds } from "../../../image/builder/confinement.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
 import { formatDiskSize } from "../../../model/disk-usage.ts";
@@ -35,7 +37,7 @@ export async function receiveSource(
   if (neededBytes > freeBytes) {
     throw failure(
       "invalid",
-      `the source needs ${formatDiskSize(neededBytes)} of disk space, and the node has ${formatDiskSize(Math.max(0, freeBytes))} above its reserve; leave files out with .dockerignore, or see "shoal node df"`,
+      say`the source needs ${formatDiskSize(neededBytes)} of disk space, and the node has ${formatDiskSize(Math.max(0, freeBytes))} above its reserve; leave files out with .dockerignore, or see ${command("node df")}`,
     );
   }
   const count = entries.filter(([, kind]) => kind === "file" || kind === "executable").length;

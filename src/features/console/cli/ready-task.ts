@@ -1,8 +1,10 @@
 /** Wakes a service, and waits until one of its tasks is ready. */
+
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { pauseOrAbort } from "../../../cli/output/progress.ts";
 import { isTransient, limitRequest } from "../../../cli/polling.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import type { ReadyTaskJson } from "../model/json.ts";
 import { readyTaskMsMax } from "../model/limits.ts";
@@ -73,7 +75,7 @@ export async function waitForReadyTask(
       const name = escapeLine(service);
       throw failure(
         "failed-precondition",
-        `no task of service ${name} became ready in ${readyTaskMsMax / 1_000} seconds: ${escapeLine(reason)}; run "shoal service explain ${name}" to see why`,
+        say`no task of service ${name} became ready in ${readyTaskMsMax / 1_000} seconds: ${escapeLine(reason)}; run ${command("service explain", name)} to see why`,
       );
     }
     await wait.pause(reason);

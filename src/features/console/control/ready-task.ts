@@ -1,4 +1,5 @@
 /** Chooses the task of a service that receives a command or a forwarded connection. */
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findTaskByContainer } from "../../../manager/control/task-containers.ts";
@@ -29,7 +30,7 @@ export function chooseTask(
   if (slot !== null && named === null) {
     throw failure(
       "not-found",
-      `service ${name} has no task ${name}.${slot}; "shoal service ps ${name}" lists its tasks`,
+      say`service ${name} has no task ${name}.${slot}; ${command("service ps", name)} lists its tasks`,
     );
   }
   const tasks = named === null ? [...view.table("tasks").by("service", service.id)] : [named];
@@ -47,7 +48,7 @@ export function chooseTask(
   if (cause !== null) {
     throw failure(
       "failed-precondition",
-      `service ${name} has no running task, because ${cause}; "shoal service run ${name} COMMAND" starts a new container with its settings`,
+      say`service ${name} has no running task, because ${cause}; ${command("service run", name, { rest: [{ placeholder: "COMMAND" }] })} starts a new container with its settings`,
     );
   }
   return { kind: "waiting", reason: describeWait(view, live, tasks) };

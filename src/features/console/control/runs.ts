@@ -1,6 +1,7 @@
 /** Creates, renews, describes and removes the one-off tasks of `shoal service run`. */
 
 import type { RunRequest } from "../../../backend/console.ts";
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { assert } from "../../../lib/assert.ts";
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -151,24 +152,24 @@ function findSoleWriterVolume(view: View, service: Service): string | null {
 
 function requireRoom(view: View, service: Service, soleWriterVolume: string | null): void {
   const { name } = service.spec;
-  const refuse = (reason: string) =>
-    failure("failed-precondition", `cannot run a new container of service ${name}: ${reason}`);
-  const exec = `"shoal service exec ${name} COMMAND" runs a command in its task`;
+  const refuse = (reason: Message) =>
+    failure("failed-precondition", say`cannot run a new container of service ${name}: ${reason}`);
+  const exec = say`${command("service exec", name, { rest: [{ placeholder: "COMMAND" }] })} runs a command in its task`;
   const slotMount = findSlotMount(service.spec);
-  if (slotMount !== null) throw refuse(`its mount ${slotMount} belongs to one replica; ${exec}`);
+  if (slotMount !== null) throw refuse(say`its mount ${slotMount} belongs to one replica; ${exec}`);
   const writer = [...withOneOffTasks(view, service.id)].find(
     (task) => isLive(task) && !isTerminal(task.status.state) && task.oneOff?.kind !== "pull",
   );
   if (soleWriterVolume !== null && writer !== undefined) {
     const advice = writer.oneOff === undefined ? exec : "try again when it has exited";
     throw refuse(
-      `volume ${soleWriterVolume} allows one writer, and task ${taskName(writer)} has it; ${advice}`,
+      say`volume ${soleWriterVolume} allows one writer, and task ${taskName(writer)} has it; ${advice}`,
     );
   }
   const [oldest, ...others] = listOneOffTasks(view, service.id, "run").filter(isLive);
   if (oldest !== undefined && others.length + 1 >= liveRunsMax) {
     throw refuse(
-      `it already has ${liveRunsMax}; wait, or stop one with "shoal service run --stop ${taskName(oldest)}"`,
+      say`it already has ${liveRunsMax}; wait, or stop one with ${command("service run", taskName(oldest), { flags: ["--stop"] })}`,
     );
   }
 }

@@ -3,6 +3,7 @@
  * committed with the write, so it cannot cross the beginning of a removal.
  */
 
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { findLifetime, stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../../model/service.ts";
@@ -66,7 +67,7 @@ function guardSpec(
   if (deployment !== undefined && plannedId !== (row?.id ?? null)) {
     throw failure(
       "conflict",
-      `stack ${stack} was removed, or has got or lost its end date, since this deployment began; see "shoal stack ls", and deploy again`,
+      say`stack ${stack} was removed, or has got or lost its end date, since this deployment began; see ${command("stack ls")}, and deploy again`,
     );
   }
   if (row?.expiry == null) return null;

@@ -3,6 +3,7 @@
  * so a new leader continues, and no volume loses its row before its copies are on record.
  */
 
+import { getText, type Message, say } from "../../../lib/advice.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { findLifetime, findVolumeLifetime } from "../../../manager/common/expiring-stacks.ts";
@@ -232,14 +233,14 @@ function listObjectSteps(view: View, row: Removing): readonly Step[] {
       return { group, outcome };
     } catch (error) {
       if (!(error instanceof ShoalError)) throw error;
-      return keep(describeUse(view, kind, id));
+      return keep(getText(describeUse(view, kind, id)));
     }
   });
 }
 
-function describeUse(view: View, kind: "secret" | "config" | "network", id: string): string {
+function describeUse(view: View, kind: "secret" | "config" | "network", id: string): Message {
   const [service] = view.table("services").by(kind, id);
-  if (service !== undefined) return `it is in use ${byObject("service", service.spec.name)}`;
+  if (service !== undefined) return say`it is in use ${byObject("service", service.spec.name)}`;
   return `it is in use by ${kind === "network" ? "a container" : "a route, a setting of the swarm or an update in progress"}`;
 }
 
@@ -321,7 +322,11 @@ function listUnusedCacheScopes(view: View, { stack, expiry }: Removing): readonl
 function describeKeptVolume(name: string, stack: string, user: string | undefined): Outcome {
   const volume = { kind: "volume", name } as const;
   if (user !== undefined) {
-    return { ...volume, reason: `it is in use ${byObject("service", user)}`, isLeftOver: true };
+    return {
+      ...volume,
+      reason: `it is in use ${byObject("service", user).text}`,
+      isLeftOver: true,
+    };
   }
   const isInside = isNamedInStack(name, stack);
   return {

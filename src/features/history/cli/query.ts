@@ -3,6 +3,7 @@
 import { type Cli, warn } from "../../../cli/cli.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { bytesSize } from "../../../cli/output/units.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
@@ -61,7 +62,7 @@ export async function requireKnownNames(cli: Cli, { stack, service }: Parameters
   if (services.length === 0)
     throw failure(
       "not-found",
-      `stack ${stack} not found, and the range has no metrics of it; run "shoal stack ls"`,
+      say`stack ${stack} not found, and the range has no metrics of it; run ${command("stack ls")}`,
     );
 }
 

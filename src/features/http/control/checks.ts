@@ -1,5 +1,6 @@
 /** Refuses routes that the swarm could not serve, and changes that would break a route. */
 
+import { command, say } from "../../../lib/advice.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure } from "../../../lib/errors.ts";
 import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
@@ -132,14 +133,14 @@ function checkProxy(view: View, spec: ServiceSpec, current: Service | null, isNe
   if (settings.mode === "off") {
     throw refuse(
       spec,
-      "the label shoal.http needs the HTTP proxy, which is off; an admin can run `shoal swarm update --http auto`",
+      say`the label shoal.http needs the HTTP proxy, which is off; an admin can run ${command("swarm update", null, { flags: ["--http", "auto"] })}`,
     );
   }
   const conflict = isNeeded ? undefined : findPortConflict(view, settings, current?.id);
   if (conflict === undefined) return;
   throw refuse(
     spec,
-    `the label shoal.http needs port ${conflict.port} for the HTTP proxy, but it is published ${byObject("service", conflict.service.spec.name)}; remove that port, or move the proxy with \`shoal swarm update --http-port 8080 --https-port 8443\``,
+    say`the label shoal.http needs port ${conflict.port} for the HTTP proxy, but it is published ${byObject("service", conflict.service.spec.name)}; remove that port, or move the proxy with ${command("swarm update", null, { flags: ["--http-port", "8080", "--https-port", "8443"] })}`,
   );
 }
 
@@ -165,7 +166,7 @@ function checkHosts(view: View, spec: ServiceSpec, current: Service | null): voi
         const advice = mayBeRenamed ? ownedByStack(other.spec.name, owner) : "";
         throw refuse(
           spec,
-          `the host name ${host} belongs to another stack, and a name can have only one${advice}; to move the name, remove its routes there first, or choose another name (an admin can find them with \`shoal http ls\`)`,
+          say`the host name ${host} belongs to another stack, and a name can have only one${advice}; to move the name, remove its routes there first, or choose another name (an admin can find them with ${command("http ls")})`,
         );
       }
     }

@@ -1,14 +1,15 @@
 /** Adds the server errors of a service's routes to the verdict on it. */
+import { command, say, withCode } from "../../../lib/advice.ts";
 import { findOpenErrors, readRollbackErrors } from "../../../manager/common/update-errors.ts";
 import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
-import { describeFailingRoute, hasRoute } from "./failing-routes.ts";
+import { describeFailingRoute, hasRoute, showFailedRequests } from "./failing-routes.ts";
 
 export function withHttpErrors(verdict: Verdict, { service, view }: VerdictContext): Verdict {
   const { name } = service.spec;
-  const look = `Run "shoal http logs --filter status=5xx --tail 20 ${name}" to see the failed requests.`;
+  const look = say`Run ${showFailedRequests(name)} to see the failed requests.`;
   if (verdict.state === "update-failed" && findOpenErrors(service) !== undefined) {
-    const resume = `If the cause is outside the service, correct it, send requests to the site, and run "shoal service resume ${name}".`;
-    return { ...verdict, advice: `${verdict.advice} ${look} ${resume}` };
+    const resume = say`If the cause is outside the service, correct it, send requests to the site, and run ${command("service resume", name)}.`;
+    return { ...verdict, advice: say`${verdict.advice ?? ""} ${look} ${resume}` };
   }
   if (verdict.state !== "healthy") return verdict;
   const [first, ...others] = (service.failingRoutes ?? [])
@@ -18,12 +19,12 @@ export function withHttpErrors(verdict: Verdict, { service, view }: VerdictConte
     const wasRolledBack = readRollbackErrors(service.updateStatus) !== null;
     return wasRolledBack ? { ...verdict, advice: verdict.advice ?? look } : verdict;
   }
-  const { cause, remedy } = describeFailingRoute(view, service, first, '"');
+  const { cause, remedy } = describeFailingRoute(view, service, first);
   const sites = others.length > 0 ? `and ${others.length} more answer` : "answers";
   return {
     state: "degraded",
-    summary: `site ${first.route} ${sites} with server errors, ${verdict.summary}`,
-    error: cause,
-    advice: `Run ${remedy}.`,
+    summary: say`site ${first.route} ${sites} with server errors, ${verdict.summary}`,
+    error: withCode("http-errors", cause),
+    advice: say`Run ${remedy}.`,
   };
 }

@@ -35,7 +35,7 @@ describe("a route", () => {
     [site.requestsPerSecond, site.fails] = [rate, (_, request) => request % nth === 0];
     await site.run(seconds);
     expect(readProblem(site)).toMatch(
-      /^the errors began at .* UTC, when \d+ of \d+ requests got a 5xx status; run `shoal http logs/,
+      /^the errors began at .* UTC, when \d+ of \d+ requests got a 5xx status; run "shoal http logs/,
     );
     const { version } = site.service.meta;
     await site.run(600);
@@ -87,7 +87,7 @@ describe("a route", () => {
     site.elect();
     await site.run(60);
     expect(readProblem(site)).toContain(
-      "after revision 3 of service shop_web was deployed; run `shoal service history shop_web` to review the later revision 4, which going back undoes too, then `shoal service rollback --to 2 shop_web` to go back",
+      'after revision 3 of service shop_web was deployed; run "shoal service history shop_web" to review the later revision 4, which going back undoes too, then "shoal service rollback --to 2 shop_web" to go back',
     );
     site.deploy(2);
     await site.run(15);
@@ -115,7 +115,7 @@ describe("a route", () => {
     site.deploy(3);
     await site.run(60);
     expect(readProblem(site)).toContain(
-      "after revision 3 of service shop_web was deployed; run `shoal service rollback --to 1 shop_web`",
+      'after revision 3 of service shop_web was deployed; run "shoal service rollback --to 1 shop_web"',
     );
   });
 
@@ -158,7 +158,7 @@ describe("a route", () => {
     site.deploy(4);
     await site.run(60);
     expect(readProblem(site)).toContain(
-      "after revision 4 of service shop_web was deployed; run `shoal service rollback --to 3 shop_web`",
+      'after revision 4 of service shop_web was deployed; run "shoal service rollback --to 3 shop_web"',
     );
   });
 
@@ -168,7 +168,7 @@ describe("a route", () => {
     await site.run(120);
     site.fails = () => true;
     await site.run(45);
-    expect(readProblem(site)).toMatch(/5xx status; run `shoal http logs/);
+    expect(readProblem(site)).toMatch(/5xx status; run "shoal http logs/);
   });
 
   test("that fails is named in the verdict on its service", async () => {

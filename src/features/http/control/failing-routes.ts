@@ -1,5 +1,6 @@
 /** Finds the deployment after which a route began to fail, and describes the failure. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import {
   adviseOnMissingSteps,
@@ -204,28 +205,26 @@ function listRevisions(
   return stack === null ? listServiceRevisions(view, id) : listStackRevisions(view, stack);
 }
 
-/** `remedy` completes a sentence that begins with "run". `quote` encloses each command. */
+/** `remedy` completes a sentence that begins with "run". */
 export function describeFailingRoute(
   view: View,
   service: Service,
   { since, requests, errors, deployment, downServiceId }: FailingRoute,
-  quote: string,
-): { readonly cause: string; readonly remedy: string } {
+): { readonly cause: string; readonly remedy: Message } {
   const { name } = service.spec;
-  const command = (words: string) => `${quote}shoal ${words}${quote}`;
   const time = `${new Date(since).toISOString().slice(0, 16).replace("T", " ")} UTC`;
   const numbers = `the errors began at ${time}, when ${errors} of ${requests} requests got a 5xx status`;
   const down = view.table("services").get(downServiceId ?? "")?.spec.name;
   if (down !== undefined) {
     const cause = `${numbers}, and service ${down} had no ready task`;
-    return { cause, remedy: command(`service explain ${down}`) };
+    return { cause, remedy: command("service explain", down) };
   }
   const missing = findMissingPreparation(service, view);
   if (missing !== null) {
     const cause = `${numbers}, and ${describeMissingSteps(missing, service)}`;
-    return { cause, remedy: adviseOnMissingSteps(missing, service, quote) };
+    return { cause, remedy: adviseOnMissingSteps(missing, service) };
   }
-  const look = `${command(`http logs --filter status=5xx --tail 20 ${name}`)} and ${command(`service logs --tail 50 ${name}`)} to see the errors`;
+  const look = say`${showFailedRequests(name)} and ${command("service logs", name, { flags: ["--tail", "50"] })} to see the errors`;
   if (deployment === null) return { cause: numbers, remedy: look };
   const { stack, revision, goodRevision, lastFailedRevision = revision } = deployment;
   const [kind, owner] = stack === null ? ["service", name] : ["stack", stack];
@@ -234,7 +233,7 @@ export function describeFailingRoute(
   if (latest > lastFailedRevision) {
     return {
       cause: `${cause}; the newer revision ${latest} has had too few requests to judge`,
-      remedy: `${command(`http logs --tail 20 ${name}`)} to see its responses, after you have sent some requests to the site`,
+      remedy: say`${command("http logs", { kind: "service", name }, { flags: ["--tail", "20"] })} to see its responses, after you have sent some requests to the site`,
     };
   }
   // The errors have outlasted the suspect, so they have another cause, which can be its rollback.
@@ -243,29 +242,35 @@ export function describeFailingRoute(
     ({ number, rollbackTo }) => number === revision && rollbackTo !== null,
   );
   if (undoing !== undefined && !isRollback) {
-    const forward = command(`${kind} rollback --to ${revision} ${owner}`);
+    const forward = command(`${kind} rollback`, owner, { flags: ["--to", String(revision)] });
     const wasDeployed = undoing.previousOutcome === "deployed";
     const canGoForward =
       wasDeployed && canGoBack(view, service, { ...deployment, goodRevision: revision });
     return {
       cause: `${numbers}, and continue after the rollback of ${kind} ${owner} to revision ${undoing.rollbackTo}`,
-      remedy: canGoForward ? `${look}, and ${forward} if the rollback has caused them` : look,
+      remedy: canGoForward ? say`${look}, and ${forward} if the rollback has caused them` : look,
     };
   }
   if (!canGoBack(view, service, deployment)) return { cause, remedy: look };
-  const rollback = command(`${kind} rollback --to ${goodRevision} ${owner}`);
-  const remedy = `${rollback} to go back, or ${look}`;
+  const flags = ["--to", String(goodRevision)];
+  const rollback = command(`${kind} rollback`, owner, { flags });
+  const remedy = say`${rollback} to go back, or ${look}`;
   if (latest === revision) return { cause, remedy };
   const later =
     latest === revision + 1 ? `revision ${latest}` : `revisions ${revision + 1} to ${latest}`;
   const preview =
     stack === null
-      ? `service history ${name}`
-      : `stack rollback --dry-run --to ${goodRevision} ${stack}`;
+      ? command("service history", name)
+      : command("stack rollback", stack, { flags: ["--dry-run", ...flags] });
   return {
     cause,
-    remedy: `${command(preview)} to review the later ${later}, which going back undoes too, then ${remedy}`,
+    remedy: say`${preview} to review the later ${later}, which going back undoes too, then ${remedy}`,
   };
+}
+
+export function showFailedRequests(name: string): Message {
+  const flags = ["--filter", "status=5xx", "--tail", "20"];
+  return command("http logs", { kind: "service", name }, { flags });
 }
 
 /** Returns false if the good revision was removed, or has been restored without success. */

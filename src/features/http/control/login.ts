@@ -1,4 +1,5 @@
 /** Decides what the proxies receive for a service with `shoal.http.login`, and why nobody can sign in. */
+import { say } from "../../../lib/advice.ts";
 import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
 import { readRouting } from "../../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../../model/labels.ts";
@@ -49,7 +50,7 @@ export function withLoginProblem(verdict: Verdict, { service, view }: VerdictCon
   return {
     ...verdict,
     ...(site === null && { state: "degraded" }),
-    summary: `${effect}, ${verdict.summary}`,
+    summary: say`${effect}, ${verdict.summary}`,
     error: `label shoal.http.login: ${problem}`,
   };
 }

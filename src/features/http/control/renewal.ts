@@ -1,5 +1,6 @@
 /** Records a user's request for new certificates, which the leader's issuer answers. */
 
+import { command, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { updateRow } from "../../../store/actions.ts";
@@ -47,7 +48,7 @@ export function requireHost(
   const host = findHost(view, parseHostName(text) ?? "");
   if (host !== undefined && isOwn(host)) return host;
   const message = `no route has the host name ${JSON.stringify(text.slice(0, 260))}`;
-  if (user === null) throw failure("not-found", `${message}; see \`shoal http ls\``);
+  if (user === null) throw failure("not-found", say`${message}; see ${command("http ls")}`);
   throw notFoundError(user, message, host?.stack != null);
 }
 

@@ -1,5 +1,6 @@
 /** Validates changes to the HTTP settings. Their values become part of the proxy's configuration. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { errorMessage, failure, type ShoalError } from "../../../lib/errors.ts";
 import { getHost, getPort } from "../../../lib/host-port.ts";
@@ -184,7 +185,7 @@ function editList(
   const entries = new Set(current);
   for (const entry of new Set(removed.map(parse))) {
     if (entries.delete(entry)) continue;
-    throw refuse(`${noun} ${entry} is not set; \`shoal http nodes\` shows the settings`);
+    throw refuse(say`${noun} ${entry} is not set; ${command("http nodes")} shows the settings`);
   }
   for (const text of added) entries.add(parse(text));
   if (entries.size > settingEntriesMax) throw tooMany();
@@ -373,10 +374,10 @@ function describeNewDirectory(view: View, directory: string): readonly string[] 
   ];
 }
 
-function invalid(what: string, text: string, reason: string): ShoalError {
-  return refuse(`invalid ${what} ${JSON.stringify(text.slice(0, 100))}: ${reason}`);
+function invalid(what: string, text: string, reason: Message): ShoalError {
+  return refuse(say`invalid ${what} ${JSON.stringify(text.slice(0, 100))}: ${reason}`);
 }
 
-function refuse(reason: string): ShoalError {
-  return failure("invalid", `updating the HTTP settings: ${reason}`);
+function refuse(reason: Message): ShoalError {
+  return failure("invalid", say`updating the HTTP settings: ${reason}`);
 }

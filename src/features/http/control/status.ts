@@ -1,5 +1,6 @@
 /** Describes routes and entry nodes, with the reasons why they do not serve. */
 
+import { getText } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { isReadyTask } from "../../../manager/common/ready-tasks.ts";
@@ -212,8 +213,8 @@ function findErrorProblem(view: View, route: ResolvedRoute): Problem | null {
   const { service } = route;
   const failing = service?.failingRoutes?.find((one) => one.route === formatRoute(route));
   if (service === null || failing === undefined) return null;
-  const { cause, remedy } = describeFailingRoute(view, service, failing, "`");
-  const Message = `${cause}; run ${remedy}`;
+  const { cause, remedy } = describeFailingRoute(view, service, failing);
+  const Message = `${cause}; run ${getText(remedy)}`;
   return { isFatal: false, isTransient: true, Summary: "server errors", Message };
 }
 

@@ -1,10 +1,12 @@
 /** Finds a manager for `shoal login`, and verifies it before the client sends a token. */
+
 import { Agent, request } from "node:https";
 import type { Cli } from "../../../cli/cli.ts";
 import { readText } from "../../../io/http-client/read.ts";
 import { isUnknownAuthority, Transport } from "../../../io/http-client/transport.ts";
 import { systemTls } from "../../../io/http-client/trust.ts";
 import { abbreviate } from "../../../lib/abbreviate.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { getPort, type HostPort, joinAddress, splitAddress } from "../../../lib/host-port.ts";
 import { defaultUserPort } from "../../access/model/user.ts";
@@ -46,7 +48,7 @@ export async function findByFingerprint(
   if (authorities.length > 0) return { addresses: [address], authorities };
   throw failure(
     "forbidden",
-    `the certificate authority of ${target} does not have the fingerprint in --ca, so no token was sent; this is another swarm, or its authority was rotated. An admin gets the current fingerprint from \`shoal issuer inspect NAME\``,
+    say`the certificate authority of ${target} does not have the fingerprint in --ca, so no token was sent; this is another swarm, or its authority was rotated. An admin gets the current fingerprint from ${command("issuer inspect", null, { rest: [{ placeholder: "NAME" }] })}`,
   );
 }
 
@@ -60,7 +62,7 @@ export async function findByDashboard(cli: Cli, target: string): Promise<Swarm> 
       : "HOST must be the dashboard's host name; otherwise";
     throw failure(
       "unavailable",
-      `${errorMessage(error)}; ${advice} name a manager and add --ca with the fingerprint from \`shoal issuer inspect NAME\``,
+      say`${errorMessage(error)}; ${advice} name a manager and add --ca with the fingerprint from ${command("issuer inspect", null, { rest: [{ placeholder: "NAME" }] })}`,
     );
   });
   const { Authorities: authorities, Addresses: listed } = readInfo(reply, target);
@@ -68,7 +70,7 @@ export async function findByDashboard(cli: Cli, target: string): Promise<Swarm> 
   if (first === undefined) {
     throw failure(
       "failed-precondition",
-      `${target} accepts no users; an admin can create one with \`shoal user create NAME --trust RULE\``,
+      say`${target} accepts no users; an admin can create one with ${command("user create", null, { rest: [{ placeholder: "NAME" }, "--trust", { placeholder: "RULE" }] })}`,
     );
   }
   const texts = new Set([joinAddress(host, getPort(first) ?? defaultUserPort), ...listed]);

@@ -1,9 +1,11 @@
 /** Logs a person or a pipeline in, and stores the certificate as a context. */
+
 import { existsSync } from "node:fs";
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import { findContext, setCurrentContext, writeContext } from "../../../cli/context-store.ts";
 import { contextDirectory } from "../../../cli/docker-config.ts";
 import { pause, retry } from "../../../cli/polling.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { joinAddress } from "../../../lib/host-port.ts";
 import { createSigningRequest, readKeyId } from "../../access/node/adapters/user-certificates.ts";
@@ -90,7 +92,7 @@ function chooseContextName(cli: Cli, target: string): string {
   if (free !== undefined) return free;
   throw failure(
     "conflict",
-    `logging in would replace the context "${names.at(-1)}", which no login has made; if you do not need it, run "shoal context rm --force ${names.at(-1)}"`,
+    say`logging in would replace the context "${names.at(-1) ?? ""}", which no login has made; if you do not need it, run ${command("context rm", names.at(-1), { flags: ["--force"] })}`,
   );
 }
 

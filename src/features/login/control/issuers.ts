@@ -1,5 +1,7 @@
 /** Adds, changes and removes issuers. */
+
 import { abbreviate } from "../../../lib/abbreviate.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { requireLevel } from "../../../manager/common/feature-levels.ts";
 import { rpcError } from "../../../manager/control/commit.ts";
@@ -27,7 +29,7 @@ export function checkNewIssuer(view: View, spec: IssuerSpec): ActionGroup {
   if (view.table("issuers").count("name", spec.name) > 0) {
     throw failure(
       "conflict",
-      `issuer ${spec.name} already exists; change it with \`shoal issuer update ${spec.name}\`, or choose another name`,
+      say`issuer ${spec.name} already exists; change it with ${command("issuer update", spec.name)}, or choose another name`,
     );
   }
   if (view.table("issuers").size >= issuersMax) {
@@ -87,7 +89,7 @@ export function checkSecretRemoval(view: View, { spec }: Secret): void {
   if (issuer === undefined) return;
   throw rpcError(
     "invalid",
-    `secret '${spec.name}' is in use by issuer ${issuer}; first run "shoal issuer update ${issuer} --secret OTHER" or "shoal issuer rm ${issuer}"`,
+    say`secret '${spec.name}' is in use by issuer ${issuer}; first run ${command("issuer update", issuer, { rest: ["--secret", { placeholder: "OTHER" }] })} or ${command("issuer rm", issuer)}`,
   );
 }
 
@@ -115,7 +117,7 @@ function findSecret(view: View, { client }: IssuerSpec): Secret | null {
   // The name is left out, because it may be the client secret itself.
   throw failure(
     "not-found",
-    "--secret takes the name of one of the swarm's secrets, and none has this name; store the client secret with `shoal secret create NAME FILE`",
+    say`--secret takes the name of one of the swarm's secrets, and none has this name; store the client secret with ${command("secret create", null, { rest: [{ placeholder: "NAME" }, { placeholder: "FILE" }] })}`,
   );
 }
 

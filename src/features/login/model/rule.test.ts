@@ -42,7 +42,7 @@ test.each([
   ["corp", "without a claim"],
   ["corp:", "without a claim"],
   ["groups=staff", "expected ISSUER:CLAIM=VALUE"],
-  ["https://id.test:groups=staff", "with a name from `shoal issuer ls`"],
+  ["https://id.test:groups=staff", 'with a name from "shoal issuer ls"'],
   ["corp:groups", "is not CLAIM=VALUE"],
   ["corp:groups=a,b", "one rule for each alternative"],
   ["corp:groups=a,", "is not CLAIM=VALUE"],

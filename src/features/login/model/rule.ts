@@ -1,4 +1,5 @@
 /** A rule names an issuer, and claims that an ID token of that issuer must all have. */
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 
 export interface LoginRule {
@@ -32,7 +33,7 @@ export function parseRule(text: string): LoginRule {
   if (/\p{Cc}/u.test(text)) throw invalid(text, "it contains a control character");
   const [, issuer = "", list = ""] = /^([^:]*):?(.*)$/s.exec(text.trim()) ?? [];
   if (!issuerNamePattern.test(issuer) || list.startsWith("//")) {
-    throw invalid(text, `expected ${example}, with a name from \`shoal issuer ls\``);
+    throw invalid(text, say`expected ${example}, with a name from ${command("issuer ls")}`);
   }
   if (list.trim() === "") {
     throw invalid(text, `without a claim, it would admit everyone; expected ${example}`);
@@ -141,6 +142,6 @@ function splitOutsideQuotes(text: string, separators: string): string[] {
   return fields;
 }
 
-function invalid(text: string, reason: string): ShoalError {
-  return failure("invalid", `invalid rule ${JSON.stringify(text.slice(0, 100))}: ${reason}`);
+function invalid(text: string, reason: Message): ShoalError {
+  return failure("invalid", say`invalid rule ${JSON.stringify(text.slice(0, 100))}: ${reason}`);
 }

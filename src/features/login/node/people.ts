@@ -1,4 +1,5 @@
 /** The logins of people, by the authorization code flow under the dashboard's host name. */
+import { command, say } from "../../../lib/advice.ts";
 import { after } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { View } from "../../../store/types.ts";
@@ -48,7 +49,7 @@ export async function startLogin(step: Step): Promise<void> {
   if (issuer?.spec.client == null) {
     throw failure(
       "not-found",
-      "the swarm has no issuer for this login; an admin can add one with `shoal issuer add NAME URL --client-id ID --secret SECRET`",
+      say`the swarm has no issuer for this login; an admin can add one with ${command("issuer add", null, { rest: [{ placeholder: "NAME" }, { placeholder: "URL" }, "--client-id", { placeholder: "ID" }, "--secret", { placeholder: "SECRET" }] })}`,
     );
   }
   if (issuers.length > 1) {

@@ -13,7 +13,7 @@ import { type LogLineRecord, type LogRecord, logsApiPath } from "../model/search
 /** Returns 1 if lines may be missing. */
 export async function searchLogs({ cli, args, flags }: CommandContext): Promise<number> {
   if (flags.isEnabled("details")) {
-    const advice = 'use "docker service logs --details" for a service';
+    const advice = 'use "shoal service logs --details" for a service';
     throw failure("invalid", `--details applies only to a container; ${advice}`);
   }
   const format = createFormatter(flags);

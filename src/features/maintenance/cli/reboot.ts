@@ -1,7 +1,9 @@
 /** Runs `shoal node reboot`. The leader performs the reboot, so it continues if the command ends. */
+
 import { type Cli, printLine, terminalWidth, warn } from "../../../cli/cli.ts";
 import { renderWrappedTable } from "../../../cli/output/table.ts";
 import { limitRequest, pollUntil } from "../../../cli/polling.ts";
+import { command, getText, type Message, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { adviseOnReboot } from "../model/advice.ts";
 import { rebootMsMax, recoveryMsMax } from "../model/limits.ts";
@@ -31,7 +33,7 @@ export async function rebootNode(
     const { Current, LastCompletedID } = await readStatus(cli);
     if (LastCompletedID === ID) return null;
     if (Current?.ID !== ID) throw failure("conflict", `The reboot of ${Hostname} was aborted.`);
-    if (Current.State === "failed") throw failure("conflict", describeFailure(Current));
+    if (Current.State === "failed") throw failure("conflict", getText(describeFailure(Current)));
     return Current.State === "rebooting"
       ? `${Hostname} has not come back yet`
       : `${Hostname} is back, and the services are being checked`;
@@ -41,7 +43,7 @@ export async function rebootNode(
   if (reason !== null) {
     throw failure(
       "unavailable",
-      `The result of the reboot of ${Hostname} is unknown: ${reason}. Run "shoal node reboot --status" on another manager.`,
+      say`The result of the reboot of ${Hostname} is unknown: ${reason}. Run ${command("node reboot", null, { flags: ["--status"] })} on another manager.`,
     );
   }
   printLine(cli, `${Hostname} has rebooted, and the services are as healthy as before.`);
@@ -52,7 +54,7 @@ export async function showReboots(cli: Cli): Promise<number> {
   const { Window, WindowIsOpen, Current, Pending } = await readStatus(cli);
   const state = WindowIsOpen ? "open" : "closed";
   printLine(cli, `Reboot window: ${Window === "" ? "off" : `${Window} (${state})`}`);
-  if (Current?.State === "failed") printLine(cli, describeFailure(Current));
+  if (Current?.State === "failed") printLine(cli, getText(describeFailure(Current)));
   else if (Current !== null) printLine(cli, `${Current.Hostname} is ${Current.State}.`);
   else if (Pending.length === 0) printLine(cli, "No node requires a reboot.");
   if (Pending.length > 0) {
@@ -70,6 +72,6 @@ export async function abortReboot(cli: Cli): Promise<void> {
   printLine(cli, `The reboot of ${Hostname} does not hold up other nodes any more.${note}`);
 }
 
-function describeFailure({ Hostname, Error: cause }: RebootJson): string {
-  return `The reboot of ${Hostname} has failed: ${cause}. ${adviseOnReboot(Hostname)}`;
+function describeFailure({ Hostname, Error: cause }: RebootJson): Message {
+  return say`The reboot of ${Hostname} has failed: ${cause}. ${adviseOnReboot(Hostname)}`;
 }

@@ -1,7 +1,9 @@
 /** Keeps the record of an upgrade in the swarm. Only the command that owns it takes the next node. */
+
 import { randomUUID } from "node:crypto";
 import { type Cli, printLine } from "../../../cli/cli.ts";
 import { ignoreStatus, isTransient, limitRequest, pause } from "../../../cli/polling.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import {
   readUpgradeRecord,
@@ -147,6 +149,6 @@ export class UpgradeLock {
 function refuseOverlap(): Error {
   return failure(
     "conflict",
-    'Another command is upgrading this swarm. See "shoal swarm upgrade --status".',
+    say`Another command is upgrading this swarm. See ${command("swarm upgrade", null, { flags: ["--status"] })}.`,
   );
 }

@@ -1,6 +1,8 @@
 /** Takes the nodes of a swarm through an upgrade, one at a time. */
+
 import { type Cli, printLine } from "../../../cli/cli.ts";
 import { isTransient, pollUntil, retry } from "../../../cli/polling.ts";
+import { say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { NodeJson } from "../../../specs/engine-types.ts";
 import { adviseOnUpgrade } from "../model/advice.ts";
@@ -147,7 +149,7 @@ export class UpgradeRun {
     const advice = adviseOnUpgrade(node.hostname);
     throw failure(
       "conflict",
-      `The upgrade has stopped at node ${node.hostname}: ${cause}.\n${advice}`,
+      say`The upgrade has stopped at node ${node.hostname}: ${cause}.\n${advice}`,
     );
   }
 

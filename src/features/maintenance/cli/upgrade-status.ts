@@ -1,6 +1,8 @@
 /** Runs `shoal swarm upgrade --status` and `shoal swarm abort-upgrade`. */
+
 import { type Cli, printLine } from "../../../cli/cli.ts";
 import { renderWrappedTable } from "../../../cli/output/table.ts";
+import { getText, type Message, say } from "../../../lib/advice.ts";
 import { adviseOnUpgrade } from "../model/advice.ts";
 import type { UpgradeRecord } from "../model/upgrade.ts";
 import { removeJobs } from "./node-jobs.ts";
@@ -14,7 +16,7 @@ import { getHostname, getRole, getVersion } from "./upgrade-plan.ts";
 export async function showUpgrade(cli: Cli): Promise<number> {
   await requireAdmin(cli);
   const record = (await readUpgrade(cli))?.record ?? null;
-  printLine(cli, record === null ? "No upgrade is in progress." : describe(record));
+  printLine(cli, record === null ? "No upgrade is in progress." : getText(describe(record)));
   const rows = (await listNodes(cli))
     .map((node) => [getHostname(node), getRole(node), node.Status.State, getVersion(node)])
     .sort(([a = ""], [b = ""]) => a.localeCompare(b, "en", { numeric: true }));
@@ -37,11 +39,11 @@ export async function abortUpgrade(cli: Cli): Promise<number> {
   return 0;
 }
 
-function describe({ version, node, runId, failure }: UpgradeRecord): string {
+function describe({ version, node, runId, failure }: UpgradeRecord): Message {
   const subject = `The upgrade to ${version}`;
   if (node === null) return `${subject} is checking the nodes.`;
   if (failure !== null) {
-    return `${subject} has stopped at node ${node.hostname}: ${failure}. ${adviseOnUpgrade(node.hostname)}`;
+    return say`${subject} has stopped at node ${node.hostname}: ${failure}. ${adviseOnUpgrade(node.hostname)}`;
   }
   if (runId !== null) return `${subject} has reached node ${node.hostname}.`;
   return `${subject} was interrupted at node ${node.hostname}. Run the same command again to continue.`;

@@ -1,4 +1,5 @@
 /** Tells the alerts which absences of nodes are planned, and which maintenance has failed. */
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { View } from "../../../store/types.ts";
 import { adviseOnReboot, adviseOnUpgrade } from "../model/advice.ts";
 import { findUpgrade, getRebootState } from "./lookup.ts";
@@ -7,7 +8,7 @@ export interface MaintenanceFailure {
   readonly nodeId: string;
   readonly summary: string;
   readonly cause: string;
-  readonly advice: string;
+  readonly advice: Message;
 }
 
 /**
@@ -32,7 +33,7 @@ export function findMaintenanceFailures(view: View): readonly MaintenanceFailure
       nodeId,
       summary: `Node ${hostname} has required a reboot for more than two weeks`,
       cause: obstacle ?? "the reboot window ended before its turn",
-      advice: `Remove the cause, or accept it and run "shoal node reboot --force ${hostname}".`,
+      advice: say`Remove the cause, or accept it and run ${command("node reboot", hostname, { flags: ["--force"] })}.`,
     });
   }
   if (current?.failure != null) {

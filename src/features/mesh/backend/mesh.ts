@@ -1,6 +1,8 @@
 /** Serves the state of the mesh from the store, and the paths from the nodes' sessions. */
+
 import type { MeshBackend } from "../../../backend/mesh.ts";
 import { getFromLeader } from "../../../daemon/common/leader-request.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { lookUp, requireCluster } from "../../../manager/common/lookup.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
@@ -26,7 +28,7 @@ export function createMeshBackend(swarm: Swarm, readView: () => Promise<View>): 
       if (requireCluster(view).meshPhase == null) {
         throw failure(
           "failed-precondition",
-          'listing paths: the mesh is off; switch it on with "shoal swarm update --mesh on"',
+          say`listing paths: the mesh is off; switch it on with ${command("swarm update", null, { flags: ["--mesh", "on"] })}`,
         );
       }
       const all = [...view.table("nodes").all()];

@@ -1,7 +1,9 @@
 /** The `--mesh` flags of `shoal swarm init` and `shoal swarm update`. */
+
 import { type Cli, printLine } from "../../../cli/cli.ts";
 import type { FlagSpec, Flags } from "../../../cli/flag.ts";
 import { pollUntil } from "../../../cli/polling.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { mesh as meshLabel } from "../model/labels.ts";
 import { type MeshStatusJson, meshApiPath } from "../model/status.ts";
@@ -50,7 +52,7 @@ export async function waitForMesh(cli: Cli, isOn: boolean): Promise<void> {
   if (reason !== null) {
     throw failure(
       "failed-precondition",
-      `the mesh is not ${goal} yet: ${reason}. The swarm continues when that is resolved. To go back, run "shoal swarm update --mesh ${opposite}"`,
+      say`the mesh is not ${goal} yet: ${reason}. The swarm continues when that is resolved. To go back, run ${command("swarm update", null, { flags: ["--mesh", opposite] })}`,
     );
   }
   printLine(cli, `The mesh is ${goal}.`);

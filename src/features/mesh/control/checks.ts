@@ -62,12 +62,12 @@ export function checkMeshJoin(view: View, level: number | undefined): void {
     );
   if (view.table("nodes").size >= meshNodesMax)
     throw refuse(
-      `the mesh supports ${meshNodesMax} nodes; remove a node with "docker node rm" first`,
+      `the mesh supports ${meshNodesMax} nodes; remove a node with "shoal node rm" first`,
     );
 }
 
 function findAbsence({ state }: Node): string | null {
-  return state === "ready" ? null : `is ${state}; start it, or remove it with "docker node rm"`;
+  return state === "ready" ? null : `is ${state}; start it, or remove it with "shoal node rm"`;
 }
 
 function findObstacleToOn(node: Node): string | null {

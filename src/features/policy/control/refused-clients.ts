@@ -1,5 +1,6 @@
 /** Finds the clients that a network policy refuses although the service probably needs them. */
 
+import { say } from "../../../lib/advice.ts";
 import { findProxies, listRoutedPorts } from "../../../manager/common/proxies.ts";
 import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
@@ -130,12 +131,12 @@ export function withPolicy(verdict: Verdict, { service: { spec }, view }: Verdic
   if (verdict.state !== "healthy") return verdict;
   const proxy = findRefusedProxy(view, spec);
   if (proxy !== null) {
-    const summary = `${proxy.reason}, ${verdict.summary}`;
+    const summary = say`${proxy.reason}, ${verdict.summary}`;
     return { state: "unreachable", summary, advice: `To allow them, ${proxy.advice}.` };
   }
   if (!hasAllowFrom(spec.labels)) return verdict;
   const { allowed, refused } = surveyOwnStack(view, spec);
   if (allowed.length > 0 || refused.length === 0) return verdict;
   const note = `shoal.allow-from refuses the rest of its stack (${formatNames(refused)})`;
-  return { ...verdict, summary: `${verdict.summary}; ${note}` };
+  return { ...verdict, summary: say`${verdict.summary}; ${note}` };
 }

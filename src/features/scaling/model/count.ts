@@ -34,7 +34,7 @@ export function ignoredCountWarnings(
 export function describeFixedCount(name: string, replicas: number): string {
   return replicas === 0
     ? "to stop the service, remove the labels shoal.scale and shoal.scale.* first"
-    : `to hold a count, run "docker service update --label-add shoal.scale=${replicas}-${replicas} ${name}" as a deployer or an administrator`;
+    : `to hold a count, run "shoal service update --label-add shoal.scale=${replicas}-${replicas} ${name}" as a deployer or an administrator`;
 }
 
 /** Returns the spec with the maximum of its range, if it has one. Quotas count that. */

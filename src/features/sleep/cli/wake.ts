@@ -1,9 +1,11 @@
 /** `shoal service wake` starts the task of a sleeping service. */
+
 import { type Cli, printLine } from "../../../cli/cli.ts";
 import type { CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
 import { pauseOrAbort } from "../../../cli/output/progress.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { TaskJson } from "../../../specs/engine-types.ts";
 import { holdMsMax } from "../model/limits.ts";
@@ -45,6 +47,6 @@ async function waitForTask(cli: Cli, reference: string): Promise<void> {
   }
   throw failure(
     "unavailable",
-    `service ${name} is awake, but no task has started in ${holdMsMax / 1_000} seconds; run "shoal service explain ${name}" to see why`,
+    say`service ${name} is awake, but no task has started in ${holdMsMax / 1_000} seconds; run ${command("service explain", name)} to see why`,
   );
 }

@@ -195,7 +195,7 @@ test.each(["full", "pause", "drain"] as const)(
     await run(20);
     expect(running()).toEqual([]);
     const waiting = swarm.cluster.tasks(web().id).find(({ desired }) => desired === "running");
-    const advice = "docker service update --label-add shoal.data-wait=0s web";
+    const advice = "shoal service update --label-add shoal.data-wait=0s web";
     expect(waiting?.status.error).toContain(trouble === "full" ? "insufficient resources" : advice);
     await swarm.put({ ...spec, labels: { ...spec.labels, "shoal.data-wait": "0s" } });
     await run(2);

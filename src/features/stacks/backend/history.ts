@@ -1,10 +1,13 @@
 /** Describes the revisions of stacks and services, with their deployments, for the API. */
 
 import { formatTime } from "../../../api/convert/time.ts";
+import { command, getText, named, toAdvice, toMeaning } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
+import { type DiagnosisJson, toDiagnosisJson } from "../../../model/diagnosis.ts";
 import type { Service } from "../../../model/service.ts";
 import type { View } from "../../../store/types.ts";
 import { redactText } from "../../access/control/redact.ts";
+import { markForbidden } from "../../access/model/action-roles.ts";
 import { hasRole, type UserSpec } from "../../access/model/user.ts";
 import { writeIdentity } from "../../login/model/identity.ts";
 import {
@@ -27,6 +30,7 @@ import { listStackRevisions, wasEdited } from "../control/stack-revisions.ts";
 import { parseCommit } from "../model/commit.ts";
 import {
   type Deployment,
+  type Failure,
   getOutcome,
   isAtomic,
   type RevisionOutcome,
@@ -70,7 +74,7 @@ export function writeStackRevision(
   revision: StackRevision,
   next?: StackRevision,
 ): RevisionJson {
-  const { view, now } = reader;
+  const { view, now, user } = reader;
   const { stack, number, meta, services } = revision;
   const deployment = readDeployment(view, revision, now);
   const outcome = getOutcome(deployment);
@@ -98,7 +102,13 @@ export function writeStackRevision(
     Details,
     Edited: next === undefined && wasEdited(view, revision),
     ...(isUndone && { UndoneBy: next.number }),
-    ...(Advice && { Advice }),
+    ...(Advice && {
+      Advice: getText(Advice),
+      Diagnosis: toDiagnosisJson(
+        user ? markForbidden(toAdvice(Advice), user) : toAdvice(Advice),
+        outcome,
+      ),
+    }),
     ...(VolumeAdvice && { VolumeAdvice }),
   };
 }
@@ -142,7 +152,7 @@ function writeDeployment(
     Phases: phases.map(({ name, startedAt }) => ({ Name: name, StartedAt: formatTime(startedAt) })),
     Members: members.map(({ name, outcome }) => ({ Name: name, Outcome: outcome ?? "" })),
     Hold: deployment.hold,
-    Failure: failure && { Message, Service: serviceName, Task },
+    Failure: failure && { Message, Service: serviceName, Task, Diagnosis: diagnose(failure, user) },
     Result: result && { Outcome: result.outcome, EndedAt: formatTime(result.endedAt) },
   };
   return {
@@ -167,6 +177,17 @@ function writeCommit(
   }
   const Commit = source?.rollbackTo === null && parseCommit(source.message);
   return Commit ? { Commit } : {};
+}
+
+function diagnose({ code, serviceName, task }: Failure, user: Reader["user"]): DiagnosisJson {
+  const meaning = toMeaning([
+    serviceName && named("service", serviceName),
+    task && command("service logs", { kind: "task", name: task.id }),
+  ]);
+  return toDiagnosisJson(
+    user ? markForbidden(meaning, user) : meaning,
+    code ?? "deployment-failed",
+  );
 }
 
 function writeRevision(

@@ -7,6 +7,7 @@ import type { DeploymentOptions, PlanOptions, StackDefinition } from "../../../b
 import { type LocalNetworks, refuseLocalNetworks } from "../../../daemon/common/local-networks.ts";
 import { predict } from "../../../daemon/common/predictions.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
+import { command, say } from "../../../lib/advice.ts";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -306,7 +307,7 @@ export class StackDeployer {
       if ((current.lifetimeId === null) === (lifetime.lifetimeId === null)) return current;
       throw failure(
         "conflict",
-        `stack ${stack} has got or lost its end date meanwhile; nothing was deployed; see "shoal stack ls", and deploy again`,
+        say`stack ${stack} has got or lost its end date meanwhile; nothing was deployed; see ${command("stack ls")}, and deploy again`,
       );
     });
   }
@@ -516,7 +517,7 @@ export class StackDeployer {
       atomic === null
         ? `stack ${stack} is partly deployed, so deploy it again or roll it back`
         : `the managers undo the deployment; see "shoal stack history ${stack}"`;
-    return failure(described.code, `${described.message}; ${outlook}`);
+    return failure(described.code, say`${described.advice}; ${outlook}`);
   }
 }
 

@@ -1,5 +1,6 @@
 /** Parses the stack file that a user pastes or uploads in the dashboard. The page then plans its deployment. */
 
+import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { parseLimitedJson } from "../../../lib/json-limits.ts";
 import { decodeYaml } from "../../../lib/yaml-text.ts";
@@ -47,7 +48,7 @@ export function parseStackRequest(body: string, converters: StackConverters): st
   if (source.text.length > stackTextLengthMax) {
     throw failure(
       "invalid",
-      `the stack file has more than ${stackTextLengthMax} characters; deploy it with \`shoal stack deploy\``,
+      say`the stack file has more than ${stackTextLengthMax} characters; deploy it with ${command("stack deploy")}`,
     );
   }
   return JSON.stringify(parseStack(source, converters));
@@ -110,7 +111,7 @@ export function parseStack(source: StackSource, converters: StackConverters): Pa
     if (line === undefined) return { position: [0, 0], error };
     return {
       position: [0, line],
-      error: failure(error.code, `line ${line}: ${error.message}`, error),
+      error: failure(error.code, say`line ${line}: ${error.advice}`, error),
     };
   });
 }
@@ -177,7 +178,7 @@ const noFiles = {
   readYaml(path): never {
     throw failure(
       "invalid",
-      `the dashboard cannot read ${path}; deploy with \`shoal stack deploy\``,
+      say`the dashboard cannot read ${path}; deploy with ${command("stack deploy")}`,
     );
   },
 } satisfies ComposeFileSystem;

@@ -160,7 +160,7 @@ describe("a refusal", () => {
   test("names a predecessor that depends on its successor, and its advice helps", async () => {
     const stack = await deployed(file(db("web")));
     const split = file(db("pg"), web("depends_on: [pg]"));
-    await expect(stack.begin(split)).rejects.toThrow('run "docker service rm st_web"');
+    await expect(stack.begin(split)).rejects.toThrow('run "shoal service rm st_web"');
     await stack.backend.services.remove("st_web");
     await stack.deployAtomically(split);
     expect(stack.writers()).toEqual(["st_pg st_data", "st_web"]);

@@ -79,7 +79,7 @@ export async function requireWorkingRoutes(
   for (const route of failing.filter(({ Errors }) => Errors < errorsMin)) {
     reportWarning(
       cli,
-      "route-errors",
+      "http-errors",
       `${route.Route}: ${countErrors(route)}, which is too few to judge`,
     );
   }
@@ -89,7 +89,7 @@ export async function requireWorkingRoutes(
   const states = degraded.map((route) => `${route.Route} is degraded: ${countErrors(route)}`);
   const advice = await advise(cli, stack, worst);
   const message = say`stack ${named("stack", stack)} runs revision ${String(revision)}, but ${escapeLine(states.join("; "))}. ${advice}`;
-  throw failure("failed-precondition", withCode("route-errors", message));
+  throw failure("failed-precondition", withCode("http-errors", message));
 }
 
 function isFailing({ Requests, Errors }: Pick<Responses, "Requests" | "Errors">): boolean {

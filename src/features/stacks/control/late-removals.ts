@@ -1,5 +1,6 @@
 /** Rehearses the deployments that remove services only at their end. */
 
+import { say } from "../../../lib/advice.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
@@ -33,7 +34,7 @@ export function* rehearseAtomically(
     const named = removals.find(({ name }) => String(error).includes(name));
     if (!(error instanceof ShoalError) || named === undefined) throw error;
     const remark = `an atomic deployment removes service ${named.name} only after it has created the others, so deploy with --prune --atomic=false`;
-    throw failure(error.code, `${error.message}; ${remark}`);
+    throw failure(error.code, say`${error.advice}; ${remark}`);
   }
 }
 

@@ -1,5 +1,6 @@
 /** Describes what a failed deployment has left of a stack. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import { isHeld } from "../../../manager/common/update-hold.ts";
@@ -26,15 +27,15 @@ const failedStates: readonly HealthState[] = [
 const namedServicesMax = 10;
 
 /** Returns whole sentences, or null if the latest deployment has not failed or no abort would help. */
-export function adviseOnStack(view: View, stack: string, now: InstantMs): string | null {
-  const known = adviceCache.get(view) ?? new Map<string, string | null>();
+export function adviseOnStack(view: View, stack: string, now: InstantMs): Message | null {
+  const known = adviceCache.get(view) ?? new Map<string, Message | null>();
   adviceCache.set(view, known);
   if (!known.has(stack)) known.set(stack, findAdvice(view, stack, now));
   return known.get(stack) ?? null;
 }
 
 /** Every service of a stack asks, and the answer reads all of them. */
-const adviceCache = new WeakMap<View, Map<string, string | null>>();
+const adviceCache = new WeakMap<View, Map<string, Message | null>>();
 
 /** Puts the advice on the stack before that on a service whose deployment has failed. */
 export function withStackAdvice(verdict: Verdict, { service, view, now }: VerdictContext): Verdict {
@@ -42,11 +43,11 @@ export function withStackAdvice(verdict: Verdict, { service, view, now }: Verdic
   const isFailure = stack !== undefined && failedStates.includes(verdict.state);
   const advice = isFailure ? adviseOnStack(view, stack, now) : null;
   if (advice === null) return verdict;
-  const own = verdict.advice ? ` For this service alone: ${verdict.advice}` : "";
-  return { ...verdict, advice: advice + own };
+  const own = verdict.advice ? say` For this service alone: ${verdict.advice}` : "";
+  return { ...verdict, advice: say`${advice}${own}` };
 }
 
-function findAdvice(view: View, stack: string, now: InstantMs): string | null {
+function findAdvice(view: View, stack: string, now: InstantMs): Message | null {
   const latest = findLatestDeployment(view, stack, now);
   if (latest === undefined) return null;
   const outcome = getOutcome(latest);
@@ -60,7 +61,7 @@ function findAdvice(view: View, stack: string, now: InstantMs): string | null {
     return null;
   }
   if (file !== undefined) {
-    return `The ${file} still has the content of the failed revision. Run "shoal stack abort ${stack}" to restore it.`;
+    return say`The ${file} still has the content of the failed revision. Run ${command("stack abort", stack)} to restore it.`;
   }
   const names = latest.members.flatMap(({ name, outcome }) => {
     const service = findStackService(view, stack, name);
@@ -71,11 +72,11 @@ function findAdvice(view: View, stack: string, now: InstantMs): string | null {
     const isPaused = service.updateStatus?.state === "paused";
     return runsOn && !hasFailed && !isPaused ? name : [];
   });
-  const abort = `Run "shoal stack abort ${stack}" to return all services to their last good version.`;
+  const abort = say`Run ${command("stack abort", stack)} to return all services to their last good version.`;
   if (names.length === 0) return abort;
   const more =
     names.length > namedServicesMax ? ` and ${names.length - namedServicesMax} more` : "";
   const list = names.sort().slice(0, namedServicesMax).join(", ") + more;
   const subject = names.length === 1 ? `Service ${list} still has` : `Services ${list} still have`;
-  return `${subject} the version of the failed revision ${latest.number}. ${abort}`;
+  return say`${subject} the version of the failed revision ${latest.number}. ${abort}`;
 }

@@ -18,7 +18,7 @@ import { encodeBody } from "../../../wire/codec.ts";
 import { checkActions } from "../../access/control/check.ts";
 import { findMissingRights, type RightsCheck } from "../../access/control/missing-rights.ts";
 import { enforceQuotas } from "../../access/control/quotas.ts";
-import { redactText } from "../../access/control/redact.ts";
+import { redactAdvice } from "../../access/control/redact.ts";
 import { withAccessRecords } from "../../access/control/service-records.ts";
 import { AccessDenied, AdditionNeeded, type UserSpec } from "../../access/model/user.ts";
 import { checkBuildRights } from "../../builds/control/rights.ts";
@@ -281,9 +281,9 @@ export function describeStepError(
   { stack, user }: Pick<StepContext, "stack" | "user">,
 ): unknown {
   if (!(error instanceof ShoalError) || error instanceof AccessDenied) return error;
-  const reason = user === null ? error.message : redactText(error.message, user, view);
+  const reason = user === null ? error.advice : redactAdvice(error.advice, user, view);
   if (step.kind === "remove-service") {
-    return failure(error.code, `failed to remove service ${step.name}: ${reason}`);
+    return failure(error.code, say`failed to remove service ${step.name}: ${reason}`);
   }
   const exists =
     step.kind === "service"
@@ -291,12 +291,8 @@ export function describeStepError(
       : step.kind !== "network" &&
         view.table(`${step.kind}s`).by("name", step.name.toLowerCase()).next().done !== true;
   const verb = exists ? "update" : "create";
-  const { code, objects } = error.advice;
-  // The other objects may belong to a stack that the user cannot see.
-  const ports = objects.filter(({ kind }) => kind === "port");
-  const cause = { text: reason, code, objects: ports, actions: [] };
   return failure(
     error.code,
-    say`failed to ${verb} ${step.kind} ${named(step.kind, step.name)}: ${cause}`,
+    say`failed to ${verb} ${step.kind} ${named(step.kind, step.name)}: ${reason}`,
   );
 }

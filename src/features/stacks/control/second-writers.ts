@@ -1,5 +1,6 @@
 /** Refuses a deployment whose tasks would only wait, because a database or a predecessor has another writer. */
 
+import { say } from "../../../lib/advice.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { findForeignWriter, listVolumeUses } from "../../../manager/common/databases.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
@@ -51,7 +52,7 @@ function refuseLateRule(name: string, before: ServiceSpec, view: View, written: 
   if (shared?.managed === undefined || first === undefined || second === undefined) return;
   throw failure(
     "failed-precondition",
-    `cannot limit volume ${name} to one writer: it is written ${byObject("service", first)} and ${byObject("service", second)}, and the next one to restart would wait for the other; nothing was deployed; ${readOnlyAdvice} in one of them, or keep it without that limit, which a database does not need`,
+    say`cannot limit volume ${name} to one writer: it is written ${byObject("service", first)} and ${byObject("service", second)}, and the next one to restart would wait for the other; nothing was deployed; ${readOnlyAdvice} in one of them, or keep it without that limit, which a database does not need`,
   );
 }
 

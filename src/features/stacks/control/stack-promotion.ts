@@ -1,4 +1,5 @@
 /** Promotes the canaries of all services of a stack in one write. */
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { isUnaccepted } from "../../../manager/control/rollback-target.ts";
@@ -16,8 +17,8 @@ export function promoteStack(
   stack: string,
   now: InstantMs,
 ): { readonly group: ActionGroup; readonly services: readonly Service[] } {
-  const refuse = (reason: string) =>
-    failure("failed-precondition", `cannot promote the deployment of stack ${stack}: ${reason}`);
+  const refuse = (reason: Message) =>
+    failure("failed-precondition", say`cannot promote the deployment of stack ${stack}: ${reason}`);
   const services = [...view.table("services").by("stack", stack)]
     .filter((service) => service.updateStatus?.state !== "paused" && isUnaccepted(view, service))
     .sort((a, b) => (a.spec.name < b.spec.name ? -1 : 1));
@@ -30,9 +31,9 @@ export function promoteStack(
     (revisionId === null || revisionId === findRevisionId(view, stack, name));
   const isFailure = ["failing", "paused", "failed", "partly rolled back"];
   if (latest?.members.some(isPending) && isFailure.includes(getOutcome(latest))) {
-    const names = services.map(({ spec }) => spec.name).join(" ");
+    const [first = "", ...rest] = services.map(({ spec }) => spec.name);
     throw refuse(
-      `a part of it has not succeeded (${describeMembers(latest) || (latest.failure?.message ?? getOutcome(latest))}); run "shoal stack abort ${stack}", or "shoal service promote ${names}" to continue anyway`,
+      say`a part of it has not succeeded (${describeMembers(latest) || (latest.failure?.message ?? getOutcome(latest))}); run ${command("stack abort", stack)}, or ${command("service promote", first, { rest })} to continue anyway`,
     );
   }
   const group = services.flatMap((service) => {

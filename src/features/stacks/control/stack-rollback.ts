@@ -1,5 +1,6 @@
 /** Selects what the rollback of a stack, or the abort of its deployment, restores. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../lib/errors.ts";
 import { isRolledBack } from "../../../manager/common/dependencies.ts";
@@ -41,8 +42,7 @@ interface History {
   readonly succeeded: readonly StackRevision[];
 }
 
-const recordingNotice =
-  "only `shoal stack deploy` and the dashboard record the revisions of a stack";
+const recordingNotice = say`only ${command("stack deploy")} and the dashboard record the revisions of a stack`;
 
 /** Without `number`, it selects the last revision that succeeded. It removes only services that a later revision added. */
 export function planStackRollback(
@@ -56,7 +56,7 @@ export function planStackRollback(
   if (listSummaries(view, stack).some((summary) => summary.number === number)) {
     throw failure(
       "not-found",
-      `cannot roll stack ${stack} back to revision ${number}: only its summary is stored; choose a later revision that "shoal stack history ${stack}" shows as deployed`,
+      say`cannot roll stack ${stack} back to revision ${String(number)}: only its summary is stored; choose a later revision that ${command("stack history", stack)} shows as deployed`,
     );
   }
   const target =
@@ -93,8 +93,8 @@ export function planStackRollback(
  */
 export function planStackAbort(view: View, stack: string, now: InstantMs): StackRollback {
   const { revisions, succeeded, getOutcome } = readHistory(view, stack, now);
-  const refuse = (reason: string) =>
-    failure("failed-precondition", `cannot abort the deployment of stack ${stack}: ${reason}`);
+  const refuse = (reason: Message) =>
+    failure("failed-precondition", say`cannot abort the deployment of stack ${stack}: ${reason}`);
   const latest = revisions.at(-1);
   if (latest === undefined || getOutcome(latest) === "deployed") {
     throw refuse(describeNoDeployment(view, stack, latest, succeeded.length > 1));
@@ -146,7 +146,7 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
 export function neverRan(stack: string): ShoalError {
   return failure(
     "failed-precondition",
-    `cannot abort the deployment of stack ${stack}: the stack did not run before it; deploy a corrected file, or run "shoal stack rm ${stack}"`,
+    say`cannot abort the deployment of stack ${stack}: the stack did not run before it; deploy a corrected file, or run ${command("stack rm", stack)}`,
   );
 }
 
@@ -293,7 +293,7 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
   throw failure(
     "failed-precondition",
     others.length === 0
-      ? `stack ${stack} has no earlier revision to roll back to; ${recordingNotice}`
+      ? say`stack ${stack} has no earlier revision to roll back to; ${recordingNotice}`
       : `stack ${stack} has no earlier revision that a rollback selects by default; it skips ${listed.join(", ")}; ${advice}`,
   );
 }
@@ -354,16 +354,16 @@ function describeNoDeployment(
   stack: string,
   latest: StackRevision | undefined,
   canRollBack: boolean,
-): string {
+): Message {
   const held = [...view.table("services").by("stack", stack)]
     .filter(({ canary }) => ["starting", "holding", "switched"].includes(canary?.phase ?? ""))
     .map(({ spec }) => spec.name);
   if (held.length > 0) {
-    return `${recordingNotice}, and the current update has none; run "shoal service abort ${held.join(" ")}"`;
+    return say`${recordingNotice}, and the current update has none; run ${command("service abort", held.join(" "))}`;
   }
-  if (latest === undefined) return `it has no history; ${recordingNotice}`;
-  const advice = canRollBack ? `; to undo it, run "shoal stack rollback ${stack}"` : "";
-  return `revision ${latest.number} is completely deployed${advice}`;
+  if (latest === undefined) return say`it has no history; ${recordingNotice}`;
+  const advice = canRollBack ? say`; to undo it, run ${command("stack rollback", stack)}` : "";
+  return say`revision ${latest.number} is completely deployed${advice}`;
 }
 
 function toRemoval({ spec: { name } }: Service): DeploymentStep {

@@ -3,6 +3,7 @@
  * keeps their tasks apart (manager/common/succession.ts). This file makes sure that it can.
  */
 
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { listDependencies } from "../../../manager/common/dependencies.ts";
 import { findSpecVolumes, firstSlot } from "../../../manager/common/writers.ts";
@@ -86,7 +87,7 @@ export function checkSuccessions(
     if (fate === "updated" && dependsOn(written, predecessor.id, successor.name)) {
       throw failure(
         "failed-precondition",
-        `service ${successor.name} cannot take ${describeData(data)} from service ${name}, which depends on it and so would never stop; nothing was deployed; run "docker service rm ${name}", which keeps its data, and deploy again`,
+        say`service ${successor.name} cannot take ${describeData(data)} from service ${name}, which depends on it and so would never stop; nothing was deployed; run ${command("service rm", name)}, which keeps its data, and deploy again`,
       );
     }
   }

@@ -1,4 +1,5 @@
 /** The record of a deployment. design/deployments.md describes its states. */
+import type { CauseCode } from "../../../lib/cause-codes.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { ServiceSpec } from "../../../model/service.ts";
 import type { Stored } from "../../../model/stored.ts";
@@ -88,6 +89,8 @@ export interface Result {
 export interface Failure {
   /** The cause, which viewers may read. */
   readonly message: string;
+  /** Absent if the cause has no code of its own, and in the rows of an earlier release. */
+  readonly code?: CauseCode | undefined;
   /** An error from a node, which may contain a command. */
   readonly error?: string | undefined;
   /** The member that has failed. */

@@ -145,6 +145,7 @@ export interface DeploymentRecordJson {
     /** It is empty if no service is to blame. */
     readonly Service: string;
     readonly Task: RolloutJson["Task"];
+    /** An earlier release does not send it. */
     readonly Diagnosis?: DiagnosisJson;
   } | null;
   /** It never changes once it is set. */
@@ -186,6 +187,8 @@ export interface RevisionJson {
   readonly IsSummary?: true;
   /** What to do about the latest revision of a stack, if it has left the stack between two versions. */
   readonly Advice?: string;
+  /** The meaning of `Advice`. */
+  readonly Diagnosis?: DiagnosisJson;
 }
 
 export interface StackFileJson {

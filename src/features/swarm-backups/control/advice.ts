@@ -1,4 +1,5 @@
 /** Points to the swarm's backup if a task may fail for lack of its image. */
+import { say } from "../../../lib/advice.ts";
 import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
 import { getBackupState } from "./lookup.ts";
 
@@ -13,7 +14,7 @@ export function refineVerdict(verdict: Verdict, { service, view }: VerdictContex
   for (const { status, specVersion } of view.table("tasks").by("service", service.id)) {
     if (++searchedCount > searchedTasksMax) break;
     if (status.state !== "rejected" || specVersion !== service.specVersion) continue;
-    return { ...verdict, advice: `${verdict.advice} ${imageAdvice}` };
+    return { ...verdict, advice: say`${verdict.advice ?? ""} ${imageAdvice}` };
   }
   return verdict;
 }

@@ -9,7 +9,7 @@ import { readBackupPolicy } from "../../../model/backup-policy.ts";
 import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { findSecret } from "../../volumes/control/backups/jobs.ts";
-import { formatSecretOption } from "../../volumes/control/backups/last-backup.ts";
+import { listSecretFlags } from "../../volumes/control/backups/last-backup.ts";
 import { isDispensable } from "../../volumes/control/empty-volumes.ts";
 import { isDirectoryRepository } from "../../volumes/model/backup-repository.ts";
 import { findLastBackup, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
@@ -94,7 +94,7 @@ function describeVolume(volume: ManagedVolume, isBackupLost: boolean, view: View
   if (readBackupPolicy(labels) === null)
     return { Subject, Since, Note: "it has no label shoal.backup" };
   if (Since === null) return { Subject, Since, Note: advice };
-  if (formatSecretOption(volume, view) !== "")
+  if (listSecretFlags(volume, view).length > 0)
     return { Subject, Since, Note: `that backup is in another repository; ${advice}` };
   const { last, restore } = getBackupState(view);
   // A restore creates the rows of its volumes again.

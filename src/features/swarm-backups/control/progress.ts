@@ -19,7 +19,7 @@ import { updateRow } from "../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { chooseRestoreNode, startRestore } from "../../volumes/control/backups/requests.ts";
-import { volumeNotice } from "../../volumes/control/status.ts";
+import { volumeNoticeText } from "../../volumes/control/status.ts";
 import type { PlannedVolume } from "../model/plan.ts";
 import type { Restore } from "../model/state.ts";
 import type { RestoredServiceJson, RestoreStatusJson } from "../model/status.ts";
@@ -141,7 +141,7 @@ function describeVolume(
     return { State: "failed", Message: "the volume was forgotten" };
   }
   if (volume.state === "ready") return { State: "restored", Message: `on ${volume.nodeName}` };
-  return { State: "restoring", Message: volumeNotice(volume, view) ?? volume.state };
+  return { State: "restoring", Message: volumeNoticeText(volume, view) ?? volume.state };
 }
 
 function* describeService(

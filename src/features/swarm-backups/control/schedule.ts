@@ -1,4 +1,5 @@
 /** Decides when the leader backs the swarm up, and records the results. */
+import { command, say } from "../../../lib/advice.ts";
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -110,7 +111,7 @@ export function requestBackup(
           ? "its restore is not complete"
           : findSecretProblem(view, policy.secretName);
   if (obstacle !== null)
-    throw failure("failed-precondition", `cannot back up the swarm: ${obstacle}`);
+    throw failure("failed-precondition", say`cannot back up the swarm: ${obstacle}`);
   const id = requestId ?? random.id();
   return { group: [writeBackupState(view, { requestId: id })], id };
 }
@@ -127,7 +128,7 @@ export function checkBackupSetting(view: View, { labels }: ClusterSpec): void {
   requireLevel(view, featureLevels.recovery, "scheduled backups of the swarm");
   const problem = isDrill(view) ? drillText : findSecretProblem(view, name);
   if (problem !== null)
-    throw failure("failed-precondition", `cannot back up the swarm: ${problem}`);
+    throw failure("failed-precondition", say`cannot back up the swarm: ${problem}`);
 }
 
 export function checkBackupSecretRemoval(view: View, { id, spec }: Secret): void {
@@ -135,7 +136,7 @@ export function checkBackupSecretRemoval(view: View, { id, spec }: Secret): void
   if (policy === null || findSecret(view, policy.secretName)?.id !== id) return;
   throw failure(
     "failed-precondition",
-    `secret ${spec.name} is in use by the swarm's backups; name another secret with "shoal swarm update --backup SECRET" first`,
+    say`secret ${spec.name} is in use by the swarm's backups; name another secret with ${command("swarm update", null, { flags: ["--backup", { placeholder: "SECRET" }] })} first`,
   );
 }
 

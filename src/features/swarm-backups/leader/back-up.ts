@@ -1,4 +1,5 @@
 /** Takes one backup of the swarm: its images, then its state, and then it removes the obsolete snapshots. */
+import { getText } from "../../../lib/advice.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { runInSlices } from "../../../lib/time-slices.ts";
@@ -42,7 +43,8 @@ export async function backUpSwarm(
   const problem =
     policy === null ? "backups were switched off" : findSecretProblem(view, policy.secretName);
   const secret = findSecret(view, policy?.secretName ?? "");
-  if (policy === null || secret === undefined || problem !== null) return { reason: problem ?? "" };
+  if (policy === null || secret === undefined || problem !== null)
+    return { reason: getText(problem ?? "") };
   const { secretName, retention } = policy;
   const { recoveries, maintainedAt } = getBackupState(view);
   const swarm = getSwarmIdentity(view);

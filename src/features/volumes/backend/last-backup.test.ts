@@ -1,5 +1,7 @@
 /** The record of a volume's last backup, while its label is missing or has changed. */
+
 import { expect, test } from "vitest";
+import { getText } from "../../../lib/advice.ts";
 import { present } from "../../../lib/assert.ts";
 import { backupFamilies } from "../../../metrics/backups.ts";
 import { insertRow, removeRow } from "../../../store/actions.ts";
@@ -24,7 +26,12 @@ async function backUp() {
     const json = writeManagedVolume(await swarm.backend.managedVolumes.get("st_db"));
     return describeLastBackup(json as ManagedVolumeJson, snapshot.time + 7_200_000);
   };
-  return { swarm, snapshot, listed, advice: () => recoveryAdvice(swarm.volume(), swarm.view) };
+  return {
+    swarm,
+    snapshot,
+    listed,
+    advice: () => getText(recoveryAdvice(swarm.volume(), swarm.view)),
+  };
 }
 
 test.each([

@@ -6,13 +6,14 @@ import type {
   StartedTransfer,
 } from "../../../backend/managed-volumes.ts";
 import type { StoreAccess, SwarmAccess } from "../../../daemon/common/store-access.ts";
+import { getText } from "../../../lib/advice.ts";
 import { present } from "../../../lib/assert.ts";
 import { mapInSteps, type Steps } from "../../../lib/steps.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import type { View } from "../../../store/types.ts";
 import { getVolumeStack, requireVolume, serviceVolumes } from "../control/lookup.ts";
 import { missingStepsNotices } from "../control/restored-data.ts";
-import { displayState, listKeptCopies, volumeNotice } from "../control/status.ts";
+import { displayState, listKeptCopies, volumeNoticeText } from "../control/status.ts";
 import { findGroup, findVolumeUsers, targetProblem } from "../control/targets.ts";
 import {
   cancelTransfer,
@@ -94,8 +95,8 @@ function* describeVolumes(
     return {
       volume,
       state: displayState(volume, view),
-      notice: volumeNotice(volume, view),
-      missingSteps: missingStepsNotices(volume, view),
+      notice: volumeNoticeText(volume, view),
+      missingSteps: missingStepsNotices(volume, view).map(getText),
       services: (servicesByVolume.get(volume.name) ?? []).sort(),
       stack: getVolumeStack(view, volume) ?? "",
       keptCopies: listKeptCopies(volume, view),

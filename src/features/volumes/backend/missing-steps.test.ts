@@ -1,5 +1,7 @@
 /** Older data comes back under a service whose release steps have changed the newer data. */
+
 import { describe, expect, test } from "vitest";
+import { getText } from "../../../lib/advice.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { describeFailingRoute } from "../../http/control/failing-routes.ts";
@@ -40,7 +42,7 @@ describe("a snapshot from before a migration", () => {
     const deployment = { stack: "st", revision: 2, goodRevision: 1 };
     const route = { route: "a.test", since: swarm.cluster.clock.now(), requests: 9, errors: 9 };
     const failing = { ...route, deployment, downServiceId: null };
-    expect(describeFailingRoute(swarm.view, swarm.service("st_web"), failing, '"').remedy).toBe(
+    expect(getText(describeFailingRoute(swarm.view, swarm.service("st_web"), failing).remedy)).toBe(
       remedy,
     );
     expect(swarm.runs).toEqual([]);

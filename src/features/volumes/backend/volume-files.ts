@@ -4,6 +4,7 @@ import { RepositoryError, type VolumeBackupBackend } from "../../../backend/volu
 import type { FileQuery, VolumeFileBackend } from "../../../backend/volume-files.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
 import { requestVolumeFiles } from "../../../io/cluster/client.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { dialNode } from "../../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
@@ -71,7 +72,7 @@ export function createVolumeFileBackend(
       if (node === undefined || volume.state !== "ready" || isClosedForTransfer(volume)) {
         throw failure(
           "conflict",
-          `cannot read the files of volume ${name}: its state is ${displayState(volume, view)}; "shoal volume inspect ${name}" shows the details`,
+          say`cannot read the files of volume ${name}: its state is ${displayState(volume, view)}; ${command("volume inspect", name)} shows the details`,
         );
       }
       const origin = { kind: "volume", name, copyId: volume.copyId } as const;
@@ -88,7 +89,7 @@ export function createVolumeFileBackend(
       if (id === undefined) {
         throw failure(
           "not-found",
-          `snapshot ${prefix} of volume ${name} not found; "shoal volume snapshots ${name}" lists the snapshots`,
+          say`snapshot ${prefix} of volume ${name} not found; ${command("volume snapshots", name)} lists the snapshots`,
         );
       }
       const origin = { kind: "snapshot", id, secret: toRepositorySecret(secret) } as const;

@@ -1,11 +1,11 @@
 /** Adds what managed volumes mean for a task to verdicts and explanations. */
 
+import { command, type Message, say, withCode } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../../manager/common/task-volumes.ts";
 import type { Verdict, VerdictContext } from "../../../manager/hooks.ts";
 import type { Service } from "../../../model/service.ts";
-import type { ServiceHealth } from "../../../model/service-health.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import { followsTasks } from "../../../model/volume-declarations.ts";
@@ -13,7 +13,7 @@ import type { View } from "../../../store/types.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import { serviceVolumes } from "./lookup.ts";
 import { findSilentNodes } from "./node-lists.ts";
-import { displayState, unavailableReason, volumeNotice } from "./status.ts";
+import { displayState, unavailableReason, volumeNoticeText } from "./status.ts";
 import { chooseTarget, findGroup, findVolumeUsers, sourceProblem } from "./targets.ts";
 
 const recoveryStep =
@@ -32,11 +32,16 @@ export function refineVerdict(
     return {
       ...verdict,
       state: "waiting",
-      error: unavailableReason(volume, view),
+      error: describeUnavailable(volume, view),
       advice: describeReturn(volume),
     };
   }
   return verdict;
+}
+
+function describeUnavailable(volume: ManagedVolume, view: View): Message | null {
+  const reason = unavailableReason(volume, view);
+  return reason && withCode("volume-unavailable", reason);
 }
 
 function describeReturn({ nodeName: holder }: ManagedVolume): string {
@@ -48,26 +53,29 @@ function explainVolumeWait(
   task: Task,
   view: View,
   now: InstantMs,
-): Partial<Pick<ServiceHealth, "error" | "advice">> {
+): Pick<Verdict, "error" | "advice"> {
   const volumes = taskVolumes(task, view);
   // A node reports only that a task's volume is not there. The managers know how to recover it.
   for (const volume of volumes) {
-    const error = isLost(volume, view) ? unavailableReason(volume, view) : null;
+    const error = isLost(volume, view) ? describeUnavailable(volume, view) : null;
     if (error !== null) return { error, advice: recoveryStep };
     const [silent, other] =
       volume.state === "locating" && volume.transfer === null ? findSilentNodes(volume, view) : [];
     if (silent === undefined) continue;
     const others = other === undefined ? "" : " and the other nodes that are down";
     const advice = `Start or reconnect ${nodeName(view, silent.id)}${others}, and no write is lost. Otherwise, use one of the commands in the reason.`;
-    return { error: unavailableReason(volume, view), advice };
+    return { error: describeUnavailable(volume, view), advice };
   }
   const placed = volumes.find(({ nodeId }) => nodeId !== null);
   if (placed === undefined) return {};
-  if (awaitsItsNode(placed, view)) return { advice: describeReturn(placed) };
+  if (awaitsItsNode(placed, view)) {
+    const error = describeUnavailable(placed, view);
+    return { ...(error && { error }), advice: describeReturn(placed) };
+  }
   const isNodeUnsuitable = task.status.reason?.kind === "volume-node-unsuitable";
   if (!isNodeUnsuitable || !canMove(placed, view, now)) return {};
   return {
-    advice: `Run "shoal volume move ${placed.name}" to move the volume to a node that can run the task.`,
+    advice: say`Run ${command("volume move", placed.name)} to move the volume to a node that can run the task.`,
   };
 }
 
@@ -97,13 +105,13 @@ function canMove(volume: ManagedVolume, view: View, now: InstantMs): boolean {
 
 export function listVolumeNotices(task: Task, view: View): readonly string[] {
   const volumes = isTerminal(task.desired) ? [] : taskVolumes(task, view);
-  return volumes.flatMap((volume) => volumeNotice(volume, view)?.split("; ") ?? []);
+  return volumes.flatMap((volume) => volumeNoticeText(volume, view)?.split("; ") ?? []);
 }
 
 export function adviseOnBlockedNode(
   nodeId: string,
   { service, view, now }: VerdictContext,
-): string | null {
+): Message | null {
   const node = nodeName(view, nodeId);
   const held = serviceVolumes(service, view)
     .flatMap(({ name }) => findVolume(view, name) ?? [])
@@ -119,7 +127,7 @@ export function adviseOnBlockedNode(
   }
   const isDrained = view.table("nodes").get(nodeId)?.spec.availability === "drain";
   return !isDrained && movesWithDrain(service, nodeId, view, now)
-    ? `To continue on another node with the data, ask an admin to run "shoal node drain --wait ${node}".`
+    ? say`To continue on another node with the data, ask an admin to run ${command("node drain", node, { flags: ["--wait"] })}.`
     : null;
 }
 

@@ -1,5 +1,6 @@
 /** Joins managed volumes and their backups to the control plane. */
 
+import { getText } from "../../../lib/advice.ts";
 import type { ControlFeature } from "../../../manager/hooks.ts";
 import { adviseOnBlockedNode, listVolumeNotices, refineVerdict } from "./advice.ts";
 import {
@@ -69,7 +70,7 @@ export const volumesFeature: ControlFeature = {
     warnAboutService: (service, view) => [
       ...exclusiveSharingWarnings(service, view),
       ...missingSecretWarnings(service.spec, view),
-      ...[findFailedCopy(service, view) ?? []].flat(),
+      ...[findFailedCopy(service, view) ?? []].flat().map(getText),
     ],
   },
 };

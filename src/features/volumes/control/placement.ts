@@ -1,5 +1,6 @@
 /** Sends each task to the node that has its managed volumes, or explains why it must wait. */
 
+import { getText } from "../../../lib/advice.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
 import { hasLease } from "../../../manager/common/exclusive.ts";
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
@@ -43,7 +44,9 @@ export function createVolumePass(view: View): PlacementPass {
       // The initial copy of a linked volume decides the node.
       const copy = linked.find(({ labels, nodeId }) => nodeId === null && readCopySource(labels));
       const reason = copy && unavailableReason(copy, view);
-      return reason ?? { ...plan.task, nodeId: findLinkedNode(task, linked, view) };
+      return reason
+        ? getText(reason)
+        : { ...plan.task, nodeId: findLinkedNode(task, linked, view) };
     },
     assign({ id }, nodeId) {
       const volumes = volumesByTask.get(id) ?? [];
@@ -80,7 +83,7 @@ export function planVolumePlacement(task: Task, view: View): VolumePlacement | n
   if (volumes.length === 0) return null;
   for (const volume of volumes) {
     const reason = unavailableReason(volume, view) ?? describeActivation(volume, view);
-    if (reason !== null) return { kind: "wait", reason };
+    if (reason !== null) return { kind: "wait", reason: getText(reason) };
   }
   const stopping = volumes.find((volume) => isStoppingOnRemovedNode(volume, task, view));
   if (stopping !== undefined) {

@@ -1,5 +1,6 @@
 /** Warns when the labels of a service's volumes do not protect the data as the user may expect. */
 
+import { getText } from "../../../lib/advice.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
@@ -86,6 +87,6 @@ export function missingSecretWarnings(spec: ServiceSpec, view: View): string[] {
   return spec.task.container.mounts.flatMap(({ source, volume }) => {
     const secretName = labelText(shoalLabels.backup, volume?.labels ?? {});
     if (secretName === undefined || findSecret(view, secretName) !== undefined) return [];
-    return `volume ${source} is not backed up: ${describeMissingSecret(secretName)}`;
+    return `volume ${source} is not backed up: ${getText(describeMissingSecret(secretName))}`;
   });
 }

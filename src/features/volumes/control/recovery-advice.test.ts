@@ -21,7 +21,7 @@ import { doubtLocations } from "./locate.ts";
 import { storeVolumeList } from "./node-lists.ts";
 import { registerVolume } from "./register.ts";
 import { describeRemoval, planRemoval } from "./removal.ts";
-import { volumeNotice } from "./status.ts";
+import { volumeNoticeText } from "./status.ts";
 import { chooseTarget } from "./targets.ts";
 import { constrained, createCluster, follow, spec } from "./testing/volume-cluster.ts";
 import { testCopy, testVolumeMount } from "./testing/volume-fixture.ts";
@@ -53,7 +53,7 @@ async function start(first: ServiceSpec = db) {
     const target = { name, nodeId: "n3", stack: undefined };
     return startRestore(view(), target, { secretId: "s", snapshot }, clock.now(), random).group;
   };
-  const notice = (name = "db") => volumeNotice(volume(name), view()) ?? "";
+  const notice = (name = "db") => volumeNoticeText(volume(name), view()) ?? "";
   return {
     ...cluster,
     view,
@@ -217,7 +217,7 @@ describe("a recovered swarm that waits for a lost node", () => {
     expect(listCommands()).toEqual([
       "shoal volume promote db",
       "shoal volume restore db",
-      "docker node rm n1",
+      "shoal node rm n1",
     ]);
     expect(notice()).toMatch(
       /for the copy of \S+Z, which gives up.*for the backup of \S+Z, which gives up/,
@@ -239,7 +239,7 @@ describe("a recovered swarm that waits for a lost node", () => {
 
   test("advises no older data if the recorded node still has the volume", async () => {
     const { listCommands, execute, run, volume } = await recover("n3");
-    expect(listCommands()).toEqual(["shoal volume adopt db n1", "docker node rm n3"]);
+    expect(listCommands()).toEqual(["shoal volume adopt db n1", "shoal node rm n3"]);
     execute("shoal volume adopt db n1");
     await run(2_000);
     expect(volume("db")).toMatchObject({ state: "ready", nodeId: "n1" });

@@ -3,43 +3,56 @@
  * it gives up, so that the advice is safe to follow in any order.
  */
 
+import {
+  allData,
+  command,
+  joinAdvice,
+  type Message,
+  say,
+  someData,
+  writesAfter,
+} from "../../../lib/advice.ts";
 import { findVolumeLifetime } from "../../../manager/common/expiring-stacks.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { readCopySource } from "../../../model/volume-declarations.ts";
 import type { View } from "../../../store/types.ts";
 import { findSpareCopy, listOldCopies } from "../model/copies.ts";
 import { findLastBackup, type ManagedVolume } from "../model/managed-volume.ts";
-import { formatSecretOption } from "./backups/last-backup.ts";
+import { listSecretFlags } from "./backups/last-backup.ts";
 import { directoryCaveat } from "./backups/status.ts";
 import { describeRedeployment, describeRestart } from "./initial-copies/state.ts";
 import { findListedCopies, findSilentNodes } from "./node-lists.ts";
 
-export function recoveryAdvice(volume: ManagedVolume, view: View): string {
-  const commands = [...listDatedCommands(volume, view), describeReset(volume, view)].join(", or ");
+export function recoveryAdvice(volume: ManagedVolume, view: View): Message {
+  const commands = joinAdvice(
+    [...listDatedCommands(volume, view), describeReset(volume, view)],
+    ", or ",
+  );
   const unknownBackup = mayRestore(volume) ? "" : " (or restore a backup, if it has one)";
-  return `run ${commands}${unknownBackup}${describeAbsentSpare(volume, view)}`;
+  return say`run ${commands}${unknownBackup}${describeAbsentSpare(volume, view)}`;
 }
 
 /** A node that joins again has a new ID, so the managers do not recognize its copy. */
-export function rejoinAdvice(volume: ManagedVolume, view: View): string {
+export function rejoinAdvice(volume: ManagedVolume, view: View): Message {
   const { name, nodeName: holder } = volume;
   const hasRejoined = findDataNodeIds(volume, view).some((id) => nodeName(view, id) === holder);
   if (hasRejoined) {
-    return `a node of that name has joined again and has the volume, so run "shoal volume adopt ${name} ${holder}" to continue with its data`;
+    return say`a node of that name has joined again and has the volume, so run ${command("volume adopt", name, { rest: [holder] })} to continue with its data`;
   }
   const hasLeft = view.table("nodes").get(volume.nodeId ?? "")?.silence?.hasLeft === true;
   const precaution = hasLeft ? "" : "make sure that its tasks have stopped, and ";
-  return `if it joins again, run "shoal volume adopt ${name} NODE"; otherwise, ${precaution}${recoveryAdvice(volume, view)}`;
+  return say`if it joins again, run ${command("volume adopt", name, { rest: [{ placeholder: "NODE" }] })}; otherwise, ${precaution}${recoveryAdvice(volume, view)}`;
 }
 
-export function adoptionAdvice(volume: ManagedVolume, view: View): string {
+export function adoptionAdvice(volume: ManagedVolume, view: View): Message {
   const [nodeId, other] = findDataNodeIds(volume, view).filter((id) => id !== volume.nodeId);
-  const node = nodeId === undefined || other !== undefined ? "NODE" : nodeName(view, nodeId);
-  return `"shoal volume adopt ${volume.name} ${node}" to use the data there, which gives up the writes that it lacks`;
+  const node =
+    nodeId === undefined || other !== undefined ? { placeholder: "NODE" } : nodeName(view, nodeId);
+  return say`${command("volume adopt", volume.name, { rest: [node], loses: someData })} to use the data there, which gives up the writes that it lacks`;
 }
 
 /** Describes a volume whose data the nodes are asked for. */
-export function describeSearch(volume: ManagedVolume, view: View): string {
+export function describeSearch(volume: ManagedVolume, view: View): Message {
   const { name, nodeId } = volume;
   const [silent, ...others] = findSilentNodes(volume, view);
   const search =
@@ -54,18 +67,18 @@ export function describeSearch(volume: ManagedVolume, view: View): string {
       : ` (as ${others.length === 1 ? "is 1 other" : `are ${others.length} others`})`;
   const commands = [
     ...listSearchCommands(volume, view),
-    `"docker node rm ${silentName}" to stop waiting for it, which gives up the writes that only it has`,
+    say`${command("node rm", silentName, { loses: someData })} to stop waiting for it, which gives up the writes that only it has`,
   ];
-  return `${search}: ${silentName} may have it, and is down${more}; if the node does not return, make sure that it is off, and run ${commands.join(", or ")}${describeAbsentSpare(volume, view)}`;
+  return say`${search}: ${silentName} may have it, and is down${more}; if the node does not return, make sure that it is off, and run ${joinAdvice(commands, ", or ")}${describeAbsentSpare(volume, view)}`;
 }
 
-function listSearchCommands(volume: ManagedVolume, view: View): readonly string[] {
+function listSearchCommands(volume: ManagedVolume, view: View): readonly Message[] {
   const { name, nodeId, nodeName: holder } = volume;
   const dataNodeIds = findDataNodeIds(volume, view);
   // A spare copy or a backup would be older than the data that the recorded node still has.
   if (nodeId !== null && dataNodeIds.includes(nodeId)) {
     return [
-      `"shoal volume adopt ${name} ${holder}" to use the data there, which gives up any writes that were made elsewhere`,
+      say`${command("volume adopt", name, { rest: [holder], loses: someData })} to use the data there, which gives up any writes that were made elsewhere`,
     ];
   }
   return [
@@ -75,26 +88,26 @@ function listSearchCommands(volume: ManagedVolume, view: View): readonly string[
   ];
 }
 
-function describeReset(volume: ManagedVolume, view: View): string {
+function describeReset(volume: ManagedVolume, view: View): Message {
   const sourceName = readCopySource(volume.labels);
   const restart = sourceName === null ? null : describeRestart(volume, view);
   // Only an admin may forget a volume, and a deployer must be able to repair a preview.
   if (findVolumeLifetime(view, volume) !== undefined) {
-    return `${describeRedeployment(volume, view)}, which gives up all writes to the stack's volumes`;
+    return say`${describeRedeployment(volume, view)}, which gives up all writes to the stack's volumes`;
   }
-  const commands = `"shoal volume forget ${volume.name}"${restart === null ? "" : `, ${restart}`}`;
+  const commands = say`${command("volume forget", volume.name, { loses: allData })}${restart === null ? "" : say`, ${restart}`}`;
   const start = sourceName === null ? "without the data" : `with a new copy of ${sourceName}`;
-  return `${commands} to start ${start}, which gives up all writes`;
+  return say`${commands} to start ${start}, which gives up all writes`;
 }
 
-function listDatedCommands(volume: ManagedVolume, view: View): readonly string[] {
+function listDatedCommands(volume: ManagedVolume, view: View): readonly Message[] {
   const { name } = volume;
   const spare = findSpareCopy(volume);
   const loss = "which gives up all later writes";
-  const commands: string[] = [];
+  const commands: Message[] = [];
   if (spare !== null && isReady(spare.nodeId, view)) {
     commands.push(
-      `"shoal volume promote ${name}" for the copy of ${formatTime(spare.takenAt)}, ${loss}`,
+      say`${command("volume promote", name, { loses: writesAfter(spare.takenAt) })} for the copy of ${formatTime(spare.takenAt)}, ${loss}`,
     );
   }
   if (mayRestore(volume)) {
@@ -103,8 +116,9 @@ function listDatedCommands(volume: ManagedVolume, view: View): readonly string[]
     const time = findLastBackup(volume)?.snapshot.time;
     const source =
       time === undefined ? "its newest backup, if it has one" : `the backup of ${formatTime(time)}`;
-    const option = formatSecretOption(volume, view);
-    commands.push(`"shoal volume restore ${name}${option}" for ${source}${caveat}, ${loss}`);
+    const loses = time === undefined ? someData : writesAfter(time);
+    const restore = command("volume restore", name, { rest: listSecretFlags(volume, view), loses });
+    commands.push(say`${restore} for ${source}${caveat}, ${loss}`);
   }
   return commands;
 }

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { getText } from "../../../lib/advice.ts";
 import { present } from "../../../lib/assert.ts";
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
@@ -19,7 +20,7 @@ import { storeVolumeList } from "./node-lists.ts";
 import { warnAboutNodeRemoval } from "./node-removal.ts";
 import { planRemoval } from "./removal.ts";
 import { storeReport } from "./reports.ts";
-import { unavailableReason, volumeNotice } from "./status.ts";
+import { unavailableReason, volumeNoticeText } from "./status.ts";
 import { constrained, createCluster, follow, nodeIds, spec } from "./testing/volume-cluster.ts";
 import { testCopy, testVolumeMount } from "./testing/volume-fixture.ts";
 import { forgetVolume, moveVolume, promoteStandby } from "./volumes.ts";
@@ -79,7 +80,9 @@ describe("the copy that a move leaves behind", () => {
     const lineage = lineageOf(volume("db"));
     fixture.setNode("n2", { state: "down" });
     await fixture.clock.advance(2 * fallbackRetentionMs);
-    expect(unavailableReason(volume("db"), view())).toContain('"shoal volume promote db"');
+    expect(getText(unavailableReason(volume("db"), view()) ?? "")).toContain(
+      '"shoal volume promote db"',
+    );
     fixture.proposer.commit(promoteStandby(view(), "db", random).group);
     await run(10_000);
     expect(volume("db")).toMatchObject({ nodeId: "n1", state: "ready", lineage });
@@ -434,7 +437,7 @@ describe("a volume that is removed while a node that is down has an old copy", (
   test("is listed until the node has renamed that copy", async () => {
     const { view, volume, run, report } = await startAndRemove();
     expect(volumeAssignments(view(), "n2")).toMatchObject([{ role: "old", action: "rename" }]);
-    expect(volumeNotice(volume("db"), view())).toContain("is listed until n2 has set");
+    expect(volumeNoticeText(volume("db"), view())).toContain("is listed until n2 has set");
     report("n2", "set-aside", otherCopyId);
     await run(1_000);
     expect(view().table("volumes").size).toBe(0);
@@ -442,7 +445,7 @@ describe("a volume that is removed while a node that is down has an old copy", (
 
   test("goes after the advised removal of the node", async () => {
     const { fixture, view, volume, run } = await startAndRemove();
-    expect(volumeNotice(volume("db"), view())).toContain('run "docker node rm n2"');
+    expect(volumeNoticeText(volume("db"), view())).toContain('run "shoal node rm n2"');
     fixture.proposer.commit([removeRow("nodes", fixture.node("n2"))]);
     await run(1_000);
     expect(view().table("volumes").size).toBe(0);
@@ -517,7 +520,7 @@ test("a standby node is sent the images of the volume's services, may pull them,
     storeReport({ kind: "images", volumeId: id, error }, nodeId, view(), fixture.clock.now());
   expect([report("n3", "no"), report("n2", null)]).toEqual([null, null]);
   fixture.proposer.commit([present(report("n2", "No such image"), "a write")]);
-  expect(volumeNotice(volume("db"), view())).toContain("n2 lacks an image: No such image");
+  expect(volumeNoticeText(volume("db"), view())).toContain("n2 lacks an image: No such image");
   fixture.proposer.commit([present(report("n2", null), "a write")]);
-  expect(volumeNotice(volume("db"), view())).toBeNull();
+  expect(volumeNoticeText(volume("db"), view())).toBeNull();
 });

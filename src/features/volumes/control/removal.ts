@@ -1,5 +1,6 @@
 /** Decides whether `shoal volume rm` may delete a volume, and on which node. */
 
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { lookUp, nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -127,7 +128,7 @@ export function notFound({ name, node }: RemovalRequest): Error {
 function refuseIfMounted(name: string, view: View): void {
   const [service] = servicesUsing(name, view);
   if (service === undefined) return;
-  const reason = `it is in use ${byObject("service", service.spec.name)}; remove the service first`;
+  const reason = say`it is in use ${byObject("service", service.spec.name)}; remove the service first`;
   throw refusal("remove", name, reason);
 }
 
@@ -157,21 +158,21 @@ function findOrdinaryNode(
   if (first === undefined) throw notFound(request);
   if (second === undefined) return first;
   const names = nodes.slice(0, 10).map(hostnameOf).sort();
-  const advice = `select one with "shoal volume rm --node NODE ${name}"`;
+  const advice = say`select one with ${command("volume rm", name, { flags: ["--node", { placeholder: "NODE" }] })}`;
   throw refusal(
     "remove",
     name,
-    `${nodes.length} nodes have a volume of this name (${names.join(", ")}); ${advice}`,
+    say`${nodes.length} nodes have a volume of this name (${names.join(", ")}); ${advice}`,
   );
 }
 
 function requireReachable(node: Node, name: string): void {
   const location = hostnameOf(node);
   if (node.state !== "ready") {
-    const advice = `wait for the node, or run "docker node rm ${location}" if it is gone for good`;
-    throw refusal("remove", name, `its node ${location} is ${node.state}; ${advice}`);
+    const advice = say`wait for the node, or run ${command("node rm", location)} if it is gone for good`;
+    throw refusal("remove", name, say`its node ${location} is ${node.state}; ${advice}`);
   }
   if (hasLevel(node, featureLevels.dataSafety)) return;
-  const advice = `upgrade it, or run "docker volume rm ${name}" there`;
-  throw refusal("remove", name, `its node ${location} runs an earlier release; ${advice}`);
+  const advice = say`upgrade it, or run ${command("volume rm", name)} there`;
+  throw refusal("remove", name, say`its node ${location} runs an earlier release; ${advice}`);
 }

@@ -1,4 +1,5 @@
 /** Records which release steps the data has that replaces that of a volume, and says which it lacks. */
+import { type Message, say, withCode } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { isDrill } from "../../../manager/common/lookup.ts";
 import {
@@ -61,13 +62,13 @@ export function findKeptData(volume: ManagedVolume, kept: ManagedVolume, view: V
 }
 
 /** Returns a clause for each service whose steps the volume lacks. */
-export function missingStepsNotices(volume: ManagedVolume, view: View): readonly string[] {
+export function missingStepsNotices(volume: ManagedVolume, view: View): readonly Message[] {
   const all = volume.state === "ready" ? listMissingSteps(volume, view) : [];
   const more = all.length - namedServicesMax;
   return [
     ...all
       .slice(0, namedServicesMax)
-      .map((one) => `${describeMissingSteps(one)}; run ${adviseOnMissingSteps(one, one.user)}`),
+      .map((one) => say`${describeMissingSteps(one)}; run ${adviseOnMissingSteps(one, one.user)}`),
     ...(more > 0 ? [`volume ${volume.name} also lacks the steps of ${more} more services`] : []),
   ];
 }
@@ -78,15 +79,15 @@ export function withMissingSteps(verdict: Verdict, { service, view }: VerdictCon
   if (!isWorking && !failedStates.includes(verdict.state)) return verdict;
   const missing = service.release == null ? findMissingPreparation(service, view) : null;
   if (missing?.volume.state !== "ready") return verdict;
-  const error = describeMissingSteps(missing, service);
+  const error = withCode("missing-steps", describeMissingSteps(missing, service));
   const advice = isDrill(view)
     ? "A drill runs no steps. After a real restore, deploy the stack again to run them."
-    : `Run ${adviseOnMissingSteps(missing, service)}.`;
+    : say`Run ${adviseOnMissingSteps(missing, service)}.`;
   const state = verdict.state === "healthy" ? "degraded" : verdict.state;
   return {
     state,
-    summary: `its data is older than its version, ${verdict.summary}`,
-    error: isWorking || verdict.error == null ? error : `${error}; ${verdict.error}`,
+    summary: say`its data is older than its version, ${verdict.summary}`,
+    error: isWorking || verdict.error == null ? error : say`${error}; ${verdict.error}`,
     advice,
   };
 }

@@ -1,5 +1,14 @@
 /** Describes the state of a managed volume for `service explain`, `volume ls` and `node drain`. */
 
+import {
+  allData,
+  command,
+  getText,
+  joinAdvice,
+  type Message,
+  say,
+  someData,
+} from "../../../lib/advice.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { featureLevels, isBelowLevel } from "../../../model/feature-level.ts";
@@ -39,41 +48,41 @@ export function displayState(volume: ManagedVolume, view: View): string {
 }
 
 /** Returns the reason why no task can be placed on the volume now, or null. */
-export function unavailableReason(volume: ManagedVolume, view: View): string | null {
+export function unavailableReason(volume: ManagedVolume, view: View): Message | null {
   const { name, state, nodeId, nodeName: holder, problem } = volume;
   const hasNoData = state === "missing" || nodeId === null || isInDoubt(volume);
   const isTransferNeeded = isClosedForTransfer(volume) || hasNoData;
   if (volume.transfer !== null && isTransferNeeded) return describeTransfer(volume, view);
   if (state === "locating") return describeSearch(volume, view);
   if (state === "ambiguous") {
-    return `volume ${name} ${problem}; choose one with "shoal volume adopt ${name} NODE", which gives up the writes that only the others have`;
+    return say`volume ${name} ${problem ?? "has several copies"}; choose one with ${command("volume adopt", name, { rest: [{ placeholder: "NODE" }], loses: someData })}, which gives up the writes that only the others have`;
   }
   if (state === "unplaced") return describeNextCopy(volume, view);
-  if (nodeId === null) return `volume ${name} has no data; ${recoveryAdvice(volume, view)}`;
+  if (nodeId === null) return say`volume ${name} has no data; ${recoveryAdvice(volume, view)}`;
   const node = view.table("nodes").get(nodeId);
   if (volume.keptFrom !== undefined && (node === undefined || node.state === "down")) {
     return node === undefined
-      ? `the kept copy ${name} was on ${holder}, which was removed from the swarm; if it joins again, run "shoal volume adopt ${name} NODE"; otherwise, run "shoal volume forget ${name}" to remove the record`
+      ? say`the kept copy ${name} was on ${holder}, which was removed from the swarm; if it joins again, run ${command("volume adopt", name, { rest: [{ placeholder: "NODE" }] })}; otherwise, run ${command("volume forget", name)} to remove the record`
       : `the kept copy ${name} is on ${holder}, which is down`;
   }
   if (node === undefined) {
-    return `volume ${name} was on ${holder}, which was removed from the swarm; ${rejoinAdvice(volume, view)}`;
+    return say`volume ${name} was on ${holder}, which was removed from the swarm; ${rejoinAdvice(volume, view)}`;
   }
   if (node.state === "down") {
     if (volume.transfer !== null) return describeTransfer(volume, view);
     if (node.silence?.hasLeft === true) {
-      return `volume ${name} is on ${holder}, which has left the swarm; remove its entry with "docker node rm ${nodeId}"; ${rejoinAdvice(volume, view)}`;
+      return say`volume ${name} is on ${holder}, which has left the swarm; remove its entry with ${command("node rm", nodeId)}; ${rejoinAdvice(volume, view)}`;
     }
-    return `volume ${name} is on ${holder}, which is down; if the node does not return, make sure that it is off, and ${recoveryAdvice(volume, view)}`;
+    return say`volume ${name} is on ${holder}, which is down; if the node does not return, make sure that it is off, and ${recoveryAdvice(volume, view)}`;
   }
   if (isBelowLevel(node, featureLevels.storage)) {
     return `volume ${name} is on ${holder}, which runs an earlier release; upgrade that node`;
   }
   if (isStoppedForBackup(volume)) {
-    return `the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; "shoal volume abort ${name}" ends it`;
+    return say`the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; ${command("volume abort", name)} ends it`;
   }
   if (state === "missing") {
-    return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run ${adoptionAdvice(volume, view)}; otherwise, ${recoveryAdvice(volume, view)}`;
+    return say`volume ${name} is missing on ${holder}: ${problem ?? "it was not found"}; if another node has it, run ${adoptionAdvice(volume, view)}; otherwise, ${recoveryAdvice(volume, view)}`;
   }
   return null;
 }
@@ -98,12 +107,12 @@ export function isAbandoned(volume: ManagedVolume, view: View): boolean {
 }
 
 /** Returns what an operator should know about the volume now, or null if all is well. */
-export function volumeNotice(volume: ManagedVolume, view: View): string | null {
+export function volumeNotice(volume: ManagedVolume, view: View): Message | null {
   if (volume.transfer !== null) return describeTransfer(volume, view);
   const oldCopy = findNamedOldCopy(volume);
   if (oldCopy !== undefined && isAbandoned(volume, view)) {
     const holder = nodeName(view, oldCopy.nodeId);
-    return `volume ${volume.name} has no data, and is listed until ${holder} has set an old copy aside; if that node is gone for good, run "docker node rm ${holder}"`;
+    return say`volume ${volume.name} has no data, and is listed until ${holder} has set an old copy aside; if that node is gone for good, run ${command("node rm", holder)}`;
   }
   if (isActivating(volume))
     return unavailableReason(volume, view) ?? describeActivation(volume, view);
@@ -123,7 +132,12 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   // The choice between copies would distract from an outage or a drain.
   if (reason === null && departure === null) notices.push(keptCopyNotice(volume, view));
   if (reason === null) notices.push(namesakeNotice(volume, view));
-  return notices.filter((text) => text !== null).join("; ") || null;
+  const found = notices.filter((text) => text !== null);
+  return found.length === 0 ? null : joinAdvice(found, "; ");
+}
+
+export function volumeNoticeText(volume: ManagedVolume, view: View): string | null {
+  return getText(volumeNotice(volume, view) ?? "") || null;
 }
 
 /** Returns the kept copies of a volume, newest first. */
@@ -132,7 +146,7 @@ export function listKeptCopies({ name }: ManagedVolume, view: View): readonly Ma
   return [...view.table("volumes").by("kept-from", name)].sort((a, b) => keptAt(b) - keptAt(a));
 }
 
-function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
+function keptCopyNotice(volume: ManagedVolume, view: View): Message | null {
   // Until the newest copy is listed, the advice would name an older one.
   const pending = volume.copies.find(
     ({ role, nodeId }) => role === "replaced" && view.table("nodes").get(nodeId)?.state === "ready",
@@ -150,17 +164,14 @@ function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
     newest.keptFrom?.isSpare === true
       ? `an earlier spare copy of volume ${volume.name}`
       : `the former data of volume ${volume.name}, which may have writes that it lacks,`;
-  return (
-    `${subject} is kept on ${newest.nodeName} as ${newest.name}${others}; ` +
-    `run ${describeSwitchBack(volume, newest)}, or "shoal volume rm --force ${newest.name}" to delete it with the writes that only it has`
-  );
+  return say`${subject} is kept on ${newest.nodeName} as ${newest.name}${others}; run ${describeSwitchBack(volume, newest)}, or ${command("volume rm", newest.name, { flags: ["--force"], loses: allData })} to delete it with the writes that only it has`;
 }
 
-export function describeSwitchBack({ name }: ManagedVolume, kept: ManagedVolume): string {
-  return `"shoal volume adopt --copy ${kept.name} ${name}" to switch to it, which gives up the writes that it lacks`;
+export function describeSwitchBack({ name }: ManagedVolume, kept: ManagedVolume): Message {
+  return say`${command("volume adopt", name, { flags: ["--copy", kept.name], loses: someData })} to switch to it, which gives up the writes that it lacks`;
 }
 
-function drainNotice(volume: ManagedVolume, view: View): string | null {
+function drainNotice(volume: ManagedVolume, view: View): Message | null {
   if (volume.keptFrom !== undefined) return null;
   const node = view.table("nodes").get(volume.nodeId ?? "");
   if (node?.spec.availability !== "drain" || node.state === "down") return null;
@@ -170,7 +181,7 @@ function drainNotice(volume: ManagedVolume, view: View): string | null {
     return `volume ${name} stays on ${holder} with any running tasks, because ${problem}`;
   return followsTasks(volume.labels)
     ? `volume ${name} waits to leave ${holder} until another node can take it${describeExclusion(volume, view)}`
-    : `volume ${name} is pinned to ${holder}, so its tasks stay there; move it with "shoal volume move ${name} NODE"`;
+    : say`volume ${name} is pinned to ${holder}, so its tasks stay there; move it with ${command("volume move", name, { rest: [{ placeholder: "NODE" }] })}`;
 }
 
 /** Returns a clause about the constraints that exclude all other nodes, or an empty string. */
@@ -196,19 +207,19 @@ function constraintNotice(volume: ManagedVolume, view: View): string | null {
 }
 
 /** Returns why no task may start on a new copy yet, or null. */
-export function describeActivation(volume: ManagedVolume, view: View): string | null {
+export function describeActivation(volume: ManagedVolume, view: View): Message | null {
   if (!isActivating(volume)) return null;
   const { name, nodeName: holder, problem } = volume;
   const step = `volume ${name} is being activated on ${holder}${problem === null ? "" : `: ${problem}`}`;
-  return canGoBack(volume, view) ? `${step}; ${describeWayOut(volume)}` : step;
+  return canGoBack(volume, view) ? say`${step}; ${describeWayOut(volume)}` : step;
 }
 
-function describeWayOut(volume: ManagedVolume): string {
+function describeWayOut(volume: ManagedVolume): Message {
   const limit = formatLimit(downtimeLimitMs(volume));
-  return `the transfer is canceled if its tasks are down for more than ${limit}, or with "shoal volume abort ${volume.name}"`;
+  return say`the transfer is canceled if its tasks are down for more than ${limit}, or with ${command("volume abort", volume.name)}`;
 }
 
-function describeTransfer(volume: ManagedVolume, view: View): string {
+function describeTransfer(volume: ManagedVolume, view: View): Message {
   const { name, transfer, sizeBytes } = volume;
   if (transfer === null) return "";
   const target = nodeName(view, transfer.nodeId);
@@ -219,9 +230,9 @@ function describeTransfer(volume: ManagedVolume, view: View): string {
     restore: `volume ${name} is being ${sourceName === undefined ? "restored" : `copied from ${sourceName}`} on ${target}`,
   }[transfer.kind];
   if (transfer.phase === "stopping")
-    return `${subject}: stopping its tasks; ${describeWayOut(volume)}`;
+    return say`${subject}: stopping its tasks; ${describeWayOut(volume)}`;
   if (transfer.phase === "last-pass")
-    return `${subject}: copying the last changes; ${describeWayOut(volume)}`;
+    return say`${subject}: copying the last changes; ${describeWayOut(volume)}`;
   if (transfer.isPhaseDone && transfer.kind !== "move") return `${subject}: the copy is complete`;
   if (transfer.isPhaseDone) return `${subject}: waiting for other tasks of its services to start`;
   if (transfer.progress === null || transfer.progress.pass === 0) {

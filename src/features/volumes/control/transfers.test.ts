@@ -11,7 +11,7 @@ import { updateRow } from "../../../store/actions.ts";
 import { countPendingFailures, type Transfer } from "../model/managed-volume.ts";
 import { volumeAssignments } from "./assignments.ts";
 import { siblingStartMsMax, stalledMsMax, turnMsMax } from "./limits.ts";
-import { displayState, volumeNotice } from "./status.ts";
+import { displayState, volumeNoticeText } from "./status.ts";
 import { TransferCluster } from "./testing/transfer-cluster.ts";
 import { testVolumeMount } from "./testing/volume-fixture.ts";
 import { newTransfer } from "./transfers.ts";
@@ -254,7 +254,7 @@ describe("an activation", () => {
     await hangIn("activating", cluster);
     cluster.fixture.setNode("n1", { state: "down" });
     await cluster.run(2 * limitMs);
-    expect(volumeNotice(cluster.volume("db"), cluster.view)).toBe(
+    expect(volumeNoticeText(cluster.volume("db"), cluster.view)).toBe(
       "volume db is being activated on n2",
     );
     expect(() => cluster.cancel("db")).toThrow("its previous copy is not available");
@@ -347,7 +347,9 @@ describe("a sibling", () => {
     };
     cluster.move("db-1", "n2");
     await cluster.run(siblingStartMsMax - 5_000);
-    expect(volumeNotice(cluster.volume("db-1"), cluster.view)).toContain("waiting for other tasks");
+    expect(volumeNoticeText(cluster.volume("db-1"), cluster.view)).toContain(
+      "waiting for other tasks",
+    );
     await cluster.run(10_000);
     expect([cluster.runsOn("db"), copyCount]).toEqual([["n2"], 2]);
   });
@@ -463,7 +465,7 @@ test.for([
   const { id: volumeId, transfer } = cluster.volume("db");
   const progress = { pass: 1, bytes: 840 * 1024 ** 2, ...total };
   cluster.report("n2", { kind: "progress", volumeId, transferId: transfer?.id ?? "", progress });
-  expect(volumeNotice(cluster.volume("db"), cluster.view)).toBe(
+  expect(volumeNoticeText(cluster.volume("db"), cluster.view)).toBe(
     `volume db is moving to n2: copying, pass 1, ${expected}`,
   );
 });
@@ -529,7 +531,7 @@ describe("failed moves", () => {
   }
   const observe = (cluster: TransferCluster) => [
     countPendingFailures(cluster.volume("db"), cluster.fixture.clock.now()),
-    volumeNotice(cluster.volume("db"), cluster.view),
+    volumeNoticeText(cluster.volume("db"), cluster.view),
   ];
 
   test("are history once the drain has ended", async () => {

@@ -9,7 +9,7 @@ import { findSpareCopy } from "../model/copies.ts";
 import { volumeAssignments } from "./assignments.ts";
 import { withSchedule } from "./backups/controller.ts";
 import { storeReport } from "./reports.ts";
-import { volumeNotice } from "./status.ts";
+import { volumeNoticeText } from "./status.ts";
 import { constrained, createCluster, follow, nodeIds, spec } from "./testing/volume-cluster.ts";
 import { testCopy, testVolumeMount } from "./testing/volume-fixture.ts";
 import { newTransfer } from "./transfers.ts";
@@ -121,7 +121,7 @@ test("a drain names the service whose constraints exclude all other nodes", asyn
   await run(1_000);
   fixture.setNode("n1", { spec: { ...fixture.node("n1").spec, availability: "drain" } });
   await run(1_000);
-  expect(volumeNotice(volume("db"), fixture.store.view())).toContain(
+  expect(volumeNoticeText(volume("db"), fixture.store.view())).toContain(
     "no active node meets the constraints of service db",
   );
 });
@@ -140,7 +140,7 @@ test.for(["service", "node"])(
     if (changed === "node") setZone("n1", "b");
     else fixture.updateService("db", constrained(base, "node.labels.zone==c"));
     await run(1_000);
-    expect(volumeNotice(volume("db"), fixture.store.view())).toContain("waits to leave");
+    expect(volumeNoticeText(volume("db"), fixture.store.view())).toContain("waits to leave");
     setZone("n2", changed === "node" ? "a" : "c");
     await fixture.clock.advance(20_000);
     expect(volume("db").transfer).toMatchObject({ nodeId: "n2", phase: "copying" });

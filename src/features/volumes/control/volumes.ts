@@ -1,5 +1,6 @@
 /** The operations that users perform on managed volumes. Each returns the actions to commit. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -59,7 +60,7 @@ export function moveVolume(
   random: Random,
 ): VolumeChange {
   const volume = requireVolume(view, name);
-  const refuse = (reason: string) => refusal("move", name, reason);
+  const refuse = (reason: Message) => refusal("move", name, reason);
   const group = findGroup(volume, findVolumeUsers(view), view);
   for (const member of group.volumes) {
     requireNoTransfer(member, "move", view);
@@ -155,7 +156,7 @@ export function adoptVolume(
   if (!findNamesakeNodeIds(volume, view).includes(node.id)) requireUnusable(volume, "adopt", view);
   else if (!isForced && isDataAvailable(volume, view)) {
     const advice = describeForcedAdoption(volume, nodeName(view, node.id));
-    throw refusal("adopt", name, `its data is available on ${volume.nodeName}; ${advice}`);
+    throw refusal("adopt", name, say`its data is available on ${volume.nodeName}; ${advice}`);
   }
   if (node.state !== "ready" || !hasLevel(node, featureLevels.storage)) {
     const reason = `node ${nodeName(view, node.id)} is not ready, or runs an earlier release`;
@@ -173,7 +174,7 @@ export function adoptVolume(
 /** Makes a kept copy the valid one again. The current data becomes a kept copy in turn. */
 export function adoptKeptCopy(view: View, name: string, keptName: string): VolumeChange {
   const [volume, kept] = [findVolume(view, name), requireVolume(view, keptName)];
-  const refuse = (reason: string) => refusal("adopt", name, reason);
+  const refuse = (reason: Message) => refusal("adopt", name, reason);
   if (kept.keptFrom?.name !== name) throw refuse(`${keptName} is not a kept copy of it`);
   if (volume === undefined) throw refuse("it no longer exists; deploy its service again first");
   for (const row of [volume, kept]) requireNoTransfer(row, "adopt", view);
@@ -207,7 +208,7 @@ export function forgetVolume(
     throw refusal(
       "forget",
       name,
-      `it is a kept copy; to delete it, run "shoal volume rm --force ${name}"`,
+      say`it is a kept copy; to delete it, run ${command("volume rm", name, { flags: ["--force"] })}`,
     );
   }
   const users = servicesUsing(name, view);
@@ -274,8 +275,8 @@ export function checkVolumeDeclarations(
 export function requireNoTransfer(volume: ManagedVolume, verb: string, view: View): void {
   if (volume.transfer === null) return;
   const target = nodeName(view, volume.transfer.nodeId);
-  const advice = `wait for it, or run "shoal volume abort ${volume.name}"`;
-  throw refusal(verb, volume.name, `a transfer to ${target} is in progress; ${advice}`);
+  const advice = say`wait for it, or run ${command("volume abort", volume.name)}`;
+  throw refusal(verb, volume.name, say`a transfer to ${target} is in progress; ${advice}`);
 }
 
 /** Without a row, a spare copy expires. That loses data if the valid copy is unavailable. */
@@ -287,8 +288,12 @@ export function refuseToDropSpareCopy(volume: ManagedVolume, verb: string, view:
   const spare = isDataAvailable(volume, view) ? null : findSpareCopy(volume);
   if (spare === null) return;
   const copy = `the copy on ${nodeName(view, spare.nodeId)} from ${new Date(spare.takenAt).toISOString()}`;
-  const advice = `keep it with "shoal volume promote ${volume.name}", or use --force`;
-  throw refusal(verb, volume.name, `${copy} may be its only one, and would be deleted; ${advice}`);
+  const advice = say`keep it with ${command("volume promote", volume.name)}, or use --force`;
+  throw refusal(
+    verb,
+    volume.name,
+    say`${copy} may be its only one, and would be deleted; ${advice}`,
+  );
 }
 
 /** Refuses to replace a copy that is in use, because its latest writes would be left behind. */
@@ -301,11 +306,11 @@ function requireUnusable(volume: ManagedVolume, verb: string, view: View): void 
   const advice =
     sourceProblem(volume, view) ??
     (kept === undefined
-      ? `to change its node without losing writes, run "shoal volume move ${volume.name} NODE"`
-      : `its former data is kept on ${kept.nodeName}; run ${describeSwitchBack(volume, kept)}`);
-  throw refusal(verb, volume.name, `its data is available on ${volume.nodeName}; ${advice}`);
+      ? say`to change its node without losing writes, run ${command("volume move", volume.name, { rest: [{ placeholder: "NODE" }] })}`
+      : say`its former data is kept on ${kept.nodeName}; run ${describeSwitchBack(volume, kept)}`);
+  throw refusal(verb, volume.name, say`its data is available on ${volume.nodeName}; ${advice}`);
 }
 
-export function refusal(verb: string, name: string, reason: string): ShoalError {
-  return failure("failed-precondition", `cannot ${verb} volume ${name}: ${reason}`);
+export function refusal(verb: string, name: string, reason: Message): ShoalError {
+  return failure("failed-precondition", say`cannot ${verb} volume ${name}: ${reason}`);
 }

@@ -2,6 +2,7 @@
  * Spools an image archive (a tar with any compression that Docker accepts) into a directory.
  * Enforces size limits, hashes each file and validates every path.
  */
+
 import { createHash } from "node:crypto";
 import { createReadStream, type Dirent } from "node:fs";
 import { type FileHandle, open, opendir, readFile, readlink } from "node:fs/promises";
@@ -9,6 +10,7 @@ import { join, posix, relative } from "node:path";
 import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { isRegularFile, readTar } from "../../../io/tar/tar-reader.ts";
+import { say } from "../../../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import {
   type Compression,
@@ -290,7 +292,7 @@ function toArchiveError(error: unknown): Error {
     return failure("unavailable", "reading the archive: no space left on device", error);
   }
   if (error instanceof ShoalError) {
-    return failure(error.code, `reading the archive: ${error.message}`, error);
+    return failure(error.code, say`reading the archive: ${error.advice}`, error);
   }
   return failure(
     "invalid",

@@ -26,7 +26,7 @@ export function anEntry(overrides: Partial<MessageEntry> = {}): MessageEntry {
     Subject: { Kind: "service", ID: "s", Name: "web", Stack: "" },
     Summary: "Service web is in a crash loop",
     Cause: "task: non-zero exit (1)",
-    Advice: 'Run "docker service logs web".',
+    Advice: 'Run "shoal service logs web".',
     Services: [],
     StartedAt: "2027-01-05T03:12:40.000Z",
     EndedAt: "",

@@ -64,7 +64,7 @@ export class HttpFixture {
 
   /** Runs the first command that the message advises, as an admin, and returns its output. */
   async follow(message: string): Promise<string> {
-    const result = await this.shoal(/`shoal ([^`]+)`/.exec(message)?.[1] ?? message);
+    const result = await this.shoal(/[`"]shoal ([^`"\\]+)/.exec(message)?.[1] ?? message);
     expect(result, message).toMatchObject({ code: 0 });
     return result.out;
   }

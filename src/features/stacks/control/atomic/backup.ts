@@ -62,5 +62,5 @@ function advance(
 }
 
 function fail({ volume }: Backup, error: string): Failure {
-  return { message: `the backup of volume ${volume} has failed`, error };
+  return { message: `the backup of volume ${volume} has failed`, code: "backup-failed", error };
 }

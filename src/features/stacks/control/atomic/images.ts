@@ -89,7 +89,7 @@ function pullOn(
   }
   const { state, reason } = task.status;
   const isRejected = state === "rejected" || (state === "failed" && !hasEndedWithNode(task));
-  if (isRejected) return fail("could not be prepared");
+  if (isRejected) return { ...fail("could not be prepared"), code: "task-rejected" };
   if (isTerminal(state) || (nodeId === undefined && nodeLossReason(task, view) !== null)) {
     builder.add([setDesiredState(task, "remove", now)]);
   } else if (reason?.kind === "no-suitable-node") {
@@ -98,6 +98,7 @@ function pullOn(
     if (after(task.meta.createdAt, unplaceableMsMax) <= now) {
       return {
         message: `service ${name} fits on no node: ${task.status.error}`,
+        code: "no-suitable-node",
         serviceName: name,
       };
     }

@@ -21,7 +21,11 @@ export function judgeStrictly(context: AtomicContext, judged: JudgedMember): Jud
   if (["failed", "paused", "rolled back"].includes(verdict.state) && service.updateStatus) {
     return judged;
   }
-  const clause = findFailingRoute(context, service) ?? findFailedDatabase(context, service);
+  const errors = findFailingRoute(context, service);
+  if (errors !== null) {
+    return { ...judged, verdict: { state: "failed", clause: errors, code: "http-errors" } };
+  }
+  const clause = findFailedDatabase(context, service);
   if (clause !== null) return { ...judged, verdict: { state: "failed", clause } };
   if (verdict.state === "deployed" && awaitsResponses(context, service)) {
     return { ...judged, verdict: { state: "watched" } };

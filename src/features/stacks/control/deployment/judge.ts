@@ -1,5 +1,7 @@
 /** Judges one service of a deployment. Its update, its steps and its tasks are the evidence. */
 
+import { getText } from "../../../../lib/advice.ts";
+import type { CauseCode } from "../../../../lib/cause-codes.ts";
 import { after, type InstantMs, laterInstant } from "../../../../lib/clock.ts";
 import { filterInSteps, type Steps } from "../../../../lib/steps.ts";
 import {
@@ -58,6 +60,8 @@ export interface Trouble {
   /** A service that is `crashing` or `stuck` may still recover by itself. */
   readonly state: "crashing" | "stuck" | "paused" | "failed" | "rolled back";
   readonly clause: string;
+  /** Absent if the service's tasks show the cause. */
+  readonly code?: CauseCode;
   readonly error?: string | undefined;
 }
 
@@ -117,7 +121,7 @@ function findStop({ view, rollbacksAfter }: JudgeContext, service: Service): Tro
     return { state: "rolled back", clause: "the job was rolled back" };
   }
   const failedCopy = findFailedCopy(service, view);
-  return failedCopy === null ? null : { state: "failed", clause: failedCopy };
+  return failedCopy === null ? null : { state: "failed", clause: getText(failedCopy) };
 }
 
 /** An update judges the tasks that it starts, but waits for ever for one that it cannot start. */

@@ -1,13 +1,16 @@
 /** Collects the verdicts on the members of a deployment, and describes the cause of a failure. */
 
+import type { CauseCode } from "../../../../lib/cause-codes.ts";
 import type { InstantMs } from "../../../../lib/clock.ts";
 import type { Steps } from "../../../../lib/steps.ts";
 import { withOneOffTasks } from "../../../../manager/common/all-tasks.ts";
+import { findOpenErrors, readRollbackErrors } from "../../../../manager/common/update-errors.ts";
 import { isSameVersion } from "../../../../manager/control/rollback-target.ts";
 import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
 import { findCheckJob } from "../../../../model/canary.ts";
 import { isJob, type Service } from "../../../../model/service.ts";
-import { compareAge } from "../../../../model/task.ts";
+import { compareAge, type Task } from "../../../../model/task.ts";
+import { findTaskCause } from "../../../../model/task-advice.ts";
 import { toFailureCause } from "../../../../model/update-reason.ts";
 import type { View } from "../../../../store/types.ts";
 import {
@@ -127,9 +130,9 @@ export function findCause(
   const cause = failures.find(({ task }) => task !== undefined) ?? failures[0];
   if (cause === undefined) return null;
   // The task that had the diagnosis may be gone.
-  const { serviceName, error, task } = deployment.failure ?? {};
+  const { serviceName, code, error, task } = deployment.failure ?? {};
   return serviceName === cause.serviceName && cause.error === undefined
-    ? { ...cause, error, task: cause.task ?? task }
+    ? { ...cause, code: cause.code ?? code, error, task: cause.task ?? task }
     : cause;
 }
 
@@ -137,7 +140,7 @@ export function findCause(
 function describeFailure(
   view: View,
   { startIndex, isRollback }: Deployment,
-  { service, verdict: { clause, error } }: TroubledMember,
+  { service, verdict: { clause, code, error } }: TroubledMember,
 ): Failure {
   const { id, spec, specVersion, updateStatus } = service;
   const isRestored = !isRollback && updateStatus?.state.startsWith("rollback");
@@ -157,10 +160,22 @@ function describeFailure(
     isRestored && (updateStatus?.failure === undefined || updateStatus.isCausedByUser === true);
   return {
     message: `service ${spec.name}: ${toFailureCause(clause)}`,
+    code: code ?? findCode(service, tasks, failed),
     // The message of a step names its exit code.
     error: failed?.oneOff && failed.status.exitCode ? undefined : (failed?.status.error ?? detail),
     serviceName: spec.name,
     task: taskId === undefined ? undefined : { id: taskId, serviceName: spec.name },
     ...(isCausedByUser && { isCausedByUser }),
   };
+}
+
+function findCode(
+  service: Service,
+  tasks: readonly Task[],
+  failed: Task | undefined,
+): CauseCode | undefined {
+  if (findOpenErrors(service) || readRollbackErrors(service.updateStatus)) return "http-errors";
+  const task = failed ?? tasks.findLast(({ status }) => status.reason !== undefined);
+  const cause = task && findTaskCause(task);
+  return cause === "task-failed" && task?.oneOff ? "migration-failed" : (cause ?? undefined);
 }

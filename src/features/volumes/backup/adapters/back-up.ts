@@ -2,6 +2,7 @@
 
 import { mountsBelow } from "../../../../io/files/mount.ts";
 import { realpath, requireResponsive } from "../../../../io/user-paths/user-paths.ts";
+import { command, say } from "../../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../../lib/errors.ts";
 import { findExpiredSnapshots } from "../../model/backup-expiry.ts";
 import { isOwnSnapshot, isRemovableSnapshot } from "../../model/backup-owner.ts";
@@ -126,7 +127,7 @@ async function listOrCreate(
     if (!createsRepository) {
       throw failure(
         "not-found",
-        'the repository that holds the earlier backups does not exist; correct RESTIC_REPOSITORY if you have changed the secret, mount the repository again, move the volume to the node that has it (see "shoal volume ls"), or create a new one with "restic -r REPOSITORY init"',
+        say`the repository that holds the earlier backups does not exist; correct RESTIC_REPOSITORY if you have changed the secret, mount the repository again, move the volume to the node that has it (see ${command("volume ls")}), or create a new one with "restic -r REPOSITORY init"`,
         error,
       );
     }

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { getText } from "../../../../lib/advice.ts";
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { lookUp } from "../../../../manager/common/lookup.ts";
 import { createFile, updateFile } from "../../../../manager/control/secrets.ts";
@@ -62,7 +63,7 @@ test("a file for another program is stored as it is", () => {
 test("a stored secret can be deployed again, and causes warnings until it has quotes", () => {
   const { view, update } = setUp();
   const listWarnings = () => [
-    ...backupNotices(requireVolume(view(), "db"), view()),
+    ...backupNotices(requireVolume(view(), "db"), view()).map(getText),
     ...(volumesFeature.verdicts?.warnAboutSwarm?.(view(), now) ?? []),
   ];
   update(commented);

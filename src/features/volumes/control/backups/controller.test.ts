@@ -17,7 +17,7 @@ import { controlFeatures } from "../../../control-features.ts";
 import type { StackRevision } from "../../../stacks/model/revision.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import { requireVolume } from "../lookup.ts";
-import { volumeNotice } from "../status.ts";
+import { volumeNoticeText } from "../status.ts";
 import { cancelTransfer } from "../volumes.ts";
 import { backupController } from "./controller.ts";
 import { assignBackup, storeBackupReport } from "./jobs.ts";
@@ -71,7 +71,7 @@ function setUp(...names: string[]) {
   return {
     advance,
     job,
-    notice: (name: string) => volumeNotice(volume(name), store.view()),
+    notice: (name: string) => volumeNoticeText(volume(name), store.view()),
     request: (name: string) => commit(requestBackup(store.view(), name, now, random).group),
     cancel: (name: string) => commit(cancelTransfer(store.view(), name, now).group),
     isOverdue: () => backupFamilies(store.view(), now)[1]?.samples[0]?.value === 1,

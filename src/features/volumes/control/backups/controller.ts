@@ -3,6 +3,7 @@
  * writes to a repository, because restic locks it exclusively to change or remove snapshots.
  */
 
+import { getText } from "../../../../lib/advice.ts";
 import { after, type InstantMs } from "../../../../lib/clock.ts";
 import { formatGoDuration } from "../../../../lib/format-duration.ts";
 import type { Random } from "../../../../lib/random.ts";
@@ -169,7 +170,7 @@ function startBackup(
   if (obstacle !== null) {
     if (requestId === null) return null;
     const request = { id: requestId, kind: "backup", isScheduled: false } as const;
-    return failJob({ ...backup, requestId: null }, request, obstacle, now);
+    return failJob({ ...backup, requestId: null }, request, getText(obstacle), now);
   }
   const steps = listAppliedSteps(volume, view) ?? [];
   const started = newJob(volume, "backup", requestId, secretId, policy, context);
@@ -193,7 +194,12 @@ function startVerification(
   const obstacle =
     findVerificationObstacle(volume, view) ?? findSecretProblem(view, policy.secretName);
   if (obstacle !== null) {
-    return failJob(started, { id, kind: "verification", isScheduled: false }, obstacle, now);
+    return failJob(
+      started,
+      { id, kind: "verification", isScheduled: false },
+      getText(obstacle),
+      now,
+    );
   }
   const job = newJob(volume, "verification", id, secretId, policy, context);
   return { ...started, job: { ...job, snapshot } };

@@ -1,4 +1,5 @@
 /** Finds the repository of a volume's last backup, which the label `shoal.backup` may no longer name. */
+import type { Placeholder } from "../../../../lib/advice.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
 import type { Secret } from "../../../../model/secret.ts";
 import type { View } from "../../../../store/types.ts";
@@ -20,11 +21,14 @@ export function findLastBackupSecret(volume: ManagedVolume, view: View): Secret 
 }
 
 /** Returns the option without which `shoal volume restore` would read another repository, or "". */
-export function formatSecretOption(volume: ManagedVolume, view: View): string {
+export function listSecretFlags(
+  volume: ManagedVolume,
+  view: View,
+): readonly (string | Placeholder)[] {
   const last = volume.backup?.last;
   const name = readBackupPolicy(volume.labels)?.secretName;
-  if (last == null || (name !== undefined && isInLabelledRepository(last, name))) return "";
+  if (last == null || (name !== undefined && isInLabelledRepository(last, name))) return [];
   const secret = findLastBackupSecret(volume, view);
-  if (secret === undefined) return " --secret SECRET";
-  return name === undefined ? "" : ` --secret ${secret.spec.name}`;
+  if (secret === undefined) return ["--secret", { placeholder: "SECRET" }];
+  return name === undefined ? [] : ["--secret", secret.spec.name];
 }

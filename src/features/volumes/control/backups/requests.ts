@@ -1,4 +1,5 @@
 /** Validates a user's requests for backups, snapshots and restores, and returns their writes. */
+import { command, type Message, say } from "../../../../lib/advice.ts";
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { failure, type ShoalError } from "../../../../lib/errors.ts";
 import type { Random } from "../../../../lib/random.ts";
@@ -73,8 +74,12 @@ export function requireVerifiable(view: View, name: string): Node {
   requireLevel(view, featureLevels.dataSafety, "the verification of backups");
   const volume = findVolume(view, name);
   if (volume === undefined || readBackupPolicy(volume.labels) === null) {
-    const advice = `to try its snapshot, run "shoal volume restore ${name} --as ${name}-trial"`;
-    throw refusal("verify", name, `no volume of this name has the label shoal.backup; ${advice}`);
+    const advice = say`to try its snapshot, run ${command("volume restore", name, { rest: ["--as", `${name}-trial`] })}`;
+    throw refusal(
+      "verify",
+      name,
+      say`no volume of this name has the label shoal.backup; ${advice}`,
+    );
   }
   const obstacle =
     volume.backup?.verificationRequest == null
@@ -128,7 +133,7 @@ function findDefaultSecret(view: View, name: string): Secret {
   if (first !== undefined && second === undefined) return first;
   const reason =
     first === undefined || second === undefined
-      ? 'no secret sets RESTIC_REPOSITORY; create one with "docker secret create"'
+      ? 'no secret sets RESTIC_REPOSITORY; create one with "shoal secret create"'
       : `several secrets describe a repository, such as ${first.spec.name} and ${second.spec.name}; select one with --secret`;
   throw refusal("find the backups of", name, reason);
 }
@@ -272,6 +277,6 @@ function checkNewVolume(view: View, name: string): void {
   throw refusal("restore", name, reason);
 }
 
-function refusal(verb: string, name: string, reason: string): ShoalError {
-  return failure("failed-precondition", `cannot ${verb} volume ${name}: ${reason}`);
+function refusal(verb: string, name: string, reason: Message): ShoalError {
+  return failure("failed-precondition", say`cannot ${verb} volume ${name}: ${reason}`);
 }

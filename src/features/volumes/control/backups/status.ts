@@ -1,5 +1,6 @@
 /** Describes the backups of a volume for `service explain` and `volume ls`. */
 
+import { command, type Message, say } from "../../../../lib/advice.ts";
 import { errorMessage, failure } from "../../../../lib/errors.ts";
 import { isDrill, nodeName } from "../../../../manager/common/lookup.ts";
 import { readBackupPolicy } from "../../../../model/backup-policy.ts";
@@ -10,7 +11,7 @@ import { isDirectoryRepository, parseBackupRepository } from "../../model/backup
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { describeAmbiguousSecret } from "./ambiguities.ts";
 import { findSecret } from "./jobs.ts";
-import { findLastBackupSecret, formatSecretOption } from "./last-backup.ts";
+import { findLastBackupSecret, listSecretFlags } from "./last-backup.ts";
 
 /** Returns the reason why the volume's node cannot start a backup now, or null. */
 export function findBackupObstacle(volume: ManagedVolume, view: View): string | null {
@@ -35,8 +36,8 @@ export function findVerificationObstacle(volume: ManagedVolume, view: View): str
   );
 }
 
-export function describeMissingSecret(name: string): string {
-  return `secret ${name} does not exist; create it with "docker secret create ${name} FILE"`;
+export function describeMissingSecret(name: string): Message {
+  return say`secret ${name} does not exist; create it with ${command("secret create", name, { rest: [{ placeholder: "FILE" }] })}`;
 }
 
 /** Throws ShoalError("invalid") unless the secret describes a repository. */
@@ -48,7 +49,7 @@ export function validateBackupSecret({ spec }: Secret): void {
 }
 
 /** Returns the reason why backups cannot use the secret with this name, or null. */
-export function findSecretProblem(view: View, name: string): string | null {
+export function findSecretProblem(view: View, name: string): Message | null {
   const secret = findSecret(view, name);
   if (secret === undefined) return describeMissingSecret(name);
   try {
@@ -73,29 +74,29 @@ export function directoryCaveat(volume: ManagedVolume | undefined, view: View): 
 }
 
 /** Only the next backup shows whether the volume's new node has the same directory. */
-function describeDistantDirectory(volume: ManagedVolume, view: View): string[] {
+function describeDistantDirectory(volume: ManagedVolume, view: View): Message[] {
   const { name, nodeId } = volume;
   const writer = view.table("nodes").get(findDirectoryNodeId(volume, view) ?? "");
   if (writer === undefined || nodeId === null || writer.id === nodeId) return [];
   const former = nodeName(view, writer.id);
   const wayBack =
     writer.state === "ready"
-      ? `, or make ${former} active and run "shoal volume move ${name} ${former}"`
+      ? say`, or make ${former} active and run ${command("volume move", name, { rest: [former] })}`
       : "";
   return [
-    `volume ${name} was last backed up to a directory on ${former}; unless ${volume.nodeName} mounts the same one, backups and restores fail until you use S3 or SFTP${wayBack}`,
+    say`volume ${name} was last backed up to a directory on ${former}; unless ${volume.nodeName} mounts the same one, backups and restores fail until you use S3 or SFTP${wayBack}`,
   ];
 }
 
 /** Returns the problems of a volume's backups. */
-export function backupNotices(volume: ManagedVolume, view: View): string[] {
+export function backupNotices(volume: ManagedVolume, view: View): Message[] {
   const { name, labels, backup } = volume;
   const policy = readBackupPolicy(labels);
   if (policy === null) return [];
-  const notices: string[] = [];
+  const notices: Message[] = [];
   const secretProblem = findSecretProblem(view, policy.secretName);
-  if (secretProblem !== null) notices.push(`volume ${name} is not backed up: ${secretProblem}`);
-  else if (formatSecretOption(volume, view) === "")
+  if (secretProblem !== null) notices.push(say`volume ${name} is not backed up: ${secretProblem}`);
+  else if (listSecretFlags(volume, view).length === 0)
     notices.push(...describeDistantDirectory(volume, view));
   notices.push(...describeAmbiguousSecret(view, policy.secretName));
   if (backup?.failure != null) {
@@ -110,9 +111,9 @@ export function backupNotices(volume: ManagedVolume, view: View): string[] {
   }
   if (backup?.verification?.error != null) {
     const { snapshotId, error } = backup.verification;
-    const advice = `after a repair, run "shoal volume restore ${name} --verify"`;
+    const advice = say`after a repair, run ${command("volume restore", name, { rest: ["--verify"] })}`;
     notices.push(
-      `snapshot ${snapshotId.slice(0, 8)} of volume ${name} does not restore: ${error}; ${advice}`,
+      say`snapshot ${snapshotId.slice(0, 8)} of volume ${name} does not restore: ${error}; ${advice}`,
     );
   }
   return notices;

@@ -1,5 +1,6 @@
 /** Decides whether a volume still needs its initial copy, and whether that has failed. */
 
+import { allData, command, type Message, say } from "../../../../lib/advice.ts";
 import { stackExpires } from "../../../../manager/common/expiring-stacks.ts";
 import { findVolume } from "../../../../manager/common/task-volumes.ts";
 import { readLabel, shoalLabels } from "../../../../model/labels.ts";
@@ -25,7 +26,7 @@ export type NextCopy =
       readonly services: readonly Service[];
     }
   /** `reason` has no text from a node, because that can name the repository. */
-  | { readonly kind: "failed"; readonly reason: string };
+  | { readonly kind: "failed"; readonly reason: Message };
 
 /**
  * Returns what happens next to a volume that waits for its initial copy, and null for any other.
@@ -36,7 +37,7 @@ export function findNextCopy(volume: ManagedVolume, visible: View): NextCopy | n
   const sourceName = readCopySource(volume.labels);
   if (sourceName === null || volume.state !== "unplaced" || volume.transfer !== null) return null;
   const source = findAllowedSource(volume, sourceName, view);
-  if (typeof source === "string") return { kind: "failed", reason: source };
+  if (typeof source === "string" || "text" in source) return { kind: "failed", reason: source };
   const { snapshot } = source;
   const services = servicesUsing(volume.name, view);
   const specVersion = services.reduce((newest, one) => Math.max(newest, one.specVersion), 0);
@@ -44,7 +45,7 @@ export function findNextCopy(volume: ManagedVolume, visible: View): NextCopy | n
   const restart = last === undefined ? describeRestart(volume, view) : null;
   if (restart !== null) {
     const cause = `the jobs and release steps of stack ${volume.stack} would not run on a new copy`;
-    return { kind: "failed", reason: `${cause}; run ${restart}` };
+    return { kind: "failed", reason: say`${cause}; run ${restart}` };
   }
   // A newer backup or a deployment may have removed the cause of a failure.
   const isRepeated = last?.snapshot.id === snapshot.id && last.specVersion >= specVersion;
@@ -57,16 +58,15 @@ export function findNextCopy(volume: ManagedVolume, visible: View): NextCopy | n
   const cause = isCanceled
     ? "the copy was canceled"
     : `the restore has failed ${initialCopyAttemptsMax} times`;
-  const remedy =
-    'to try again, deploy the stack again, or run "docker service update --force SERVICE"';
-  return { kind: "failed", reason: `${cause}; ${remedy}` };
+  const remedy = say`to try again, deploy the stack again, or run ${command("service update", null, { flags: ["--force"], rest: [{ placeholder: "SERVICE" }] })}`;
+  return { kind: "failed", reason: say`${cause}; ${remedy}` };
 }
 
 /**
  * Returns the commands without which the volume gets no second copy, or null if it needs none. A job
  * may have removed personal data from the first copy, and the services must not serve that data.
  */
-export function describeRestart(volume: ManagedVolume, view: View): string | null {
+export function describeRestart(volume: ManagedVolume, view: View): Message | null {
   const { name, stack, initialCopy } = volume;
   if (initialCopy === undefined || !stack) return null;
   const hasUsedCopy = servicesUsing(name, view).some(
@@ -78,9 +78,9 @@ export function describeRestart(volume: ManagedVolume, view: View): string | nul
   return hasUsedCopy && isPrepared ? describeRedeployment(volume, view) : null;
 }
 
-export function describeRedeployment({ stack }: ManagedVolume, view: View): string {
-  const flags = stackExpires(view, stack) ? "--volumes " : "";
-  return `"shoal stack rm ${flags}${stack}" and deploy the stack again`;
+export function describeRedeployment({ stack }: ManagedVolume, view: View): Message {
+  const options = stackExpires(view, stack) ? { flags: ["--volumes"], loses: allData } : {};
+  return say`${command("stack rm", stack ?? "", options)} and deploy the stack again`;
 }
 
 /** A deployer's spec outlives the check of its rights, and each new slot gets a newer backup. */
@@ -88,7 +88,7 @@ function findAllowedSource(
   { name, labels, stack }: ManagedVolume,
   sourceName: string,
   view: View,
-): RestoreSource | string {
+): RestoreSource | Message {
   if (sourceName === name) return "a volume cannot be a copy of itself";
   const isAllowed =
     !isRestrictedMount(labels) ||
@@ -98,7 +98,7 @@ function findAllowedSource(
     );
   return isAllowed
     ? findCopySource(view, sourceName)
-    : `no deployer of stack ${stack} may copy it; an admin can allow that with "shoal user update USER --share-add copy:${sourceName}"`;
+    : say`no deployer of stack ${stack ?? ""} may copy it; an admin can allow that with ${command("user update", null, { rest: [{ placeholder: "USER" }, "--share-add", `copy:${sourceName}`] })}`;
 }
 
 /** Returns the record of the initial copy, unless other data has taken the volume's name since. */
@@ -112,16 +112,16 @@ export function findRunningCopy({ initialCopy, transfer }: ManagedVolume): Initi
 }
 
 /** Returns why no task may mount a volume that waits for its initial copy, and null for any other. */
-export function describeNextCopy(volume: ManagedVolume, view: View): string | null {
+export function describeNextCopy(volume: ManagedVolume, view: View): Message | null {
   const next = findNextCopy(volume, view);
   if (next === null) return null;
-  const [{ name }, sourceName] = [volume, readCopySource(volume.labels)];
+  const [{ name }, sourceName] = [volume, readCopySource(volume.labels) ?? ""];
   if (next.kind === "failed") {
-    return `volume ${name} was not copied from ${sourceName}: ${next.reason}; to start with an empty volume instead, remove the label shoal.volume.from`;
+    return say`volume ${name} was not copied from ${sourceName}: ${next.reason}; to start with an empty volume instead, remove the label shoal.volume.from`;
   }
   return isCopyDeclared(name, next.record.sourceName, view)
     ? `volume ${name} is copied from ${sourceName} once a node that can run its tasks is free`
-    : `volume ${name} has no data, and no service declares its label shoal.volume.from any longer; "shoal volume rm ${name}" removes it once no service mounts it`;
+    : say`volume ${name} has no data, and no service declares its label shoal.volume.from any longer; ${command("volume rm", name)} removes it once no service mounts it`;
 }
 
 export function isCopyDeclared(name: string, sourceName: string, view: View): boolean {
@@ -131,7 +131,7 @@ export function isCopyDeclared(name: string, sourceName: string, view: View): bo
 }
 
 /** Returns the reason why a volume of the service has not been copied and will not be, or null. */
-export function findFailedCopy(service: Service, view: View): string | null {
+export function findFailedCopy(service: Service, view: View): Message | null {
   for (const { name, labels } of serviceVolumes(service, view)) {
     const sourceName = readCopySource(labels);
     const volume = sourceName === null ? undefined : findVolume(view, name);
