@@ -175,6 +175,7 @@ describe("the dashboard", () => {
       "GET /shoal/v1/stacks",
       "GET /shoal/v1/stacks/:name/builds",
       "GET /shoal/v1/stacks/:name/builds/:build",
+      "GET /shoal/v1/stacks/:name/events",
       "GET /shoal/v1/stacks/:name/file",
       "GET /shoal/v1/stacks/:name/history",
       "GET /shoal/v1/stacks/:name/history/:revision",

@@ -108,6 +108,8 @@ export interface DeploymentBackend {
   promote(name: string): Promise<PromotionJson>;
   revision(name: string, number: number): Promise<RevisionDetailsJson>;
   history(name: string): Promise<readonly RevisionJson[]>;
+  /** Yields at once, and then whenever the stack may have changed, until the signal is aborted. */
+  watch(name: string, signal: AbortSignal): AsyncIterable<void>;
   /** Returns the last entry of the history of each of the caller's stacks, by the stack's name. */
   latestRevisions(): Promise<ReadonlyMap<string, RevisionJson>>;
   /** Returns the file of the last deployment, or an export if there is none or `isExport` is true. */

@@ -14,6 +14,7 @@ import { type DiagnosisJson, readAdvice } from "../model/diagnosis.ts";
 import type { Endpoint } from "./host.ts";
 import { escapeLine } from "./output/escape.ts";
 import { createSshAgent } from "./ssh-agent.ts";
+import { type SharedLogin, shareLogin } from "./ssh-sharing.ts";
 import { UnreachableError } from "./unreachable-error.ts";
 
 /** The newest API version that this client supports, which is the same as in Docker 28.2.2. */
@@ -56,13 +57,16 @@ export class EngineClient {
   readonly #agent: HttpAgent | HttpsAgent;
   #version: Promise<string> | null = null;
   #hasAnswered = false;
+  #login: SharedLogin | null = null;
 
   constructor(endpoint: Endpoint, agent?: HttpAgent) {
     this.endpoint = endpoint;
     const tls = endpoint.kind === "tcp" ? endpoint.tls : null;
     this.#agent =
       agent ??
-      (endpoint.kind === "ssh" ? createSshAgent(endpoint) : null) ??
+      (endpoint.kind === "ssh"
+        ? createSshAgent(endpoint, () => this.#login?.options ?? [])
+        : null) ??
       (tls === null
         ? new HttpAgent({ keepAlive: true })
         : new HttpsAgent({
@@ -82,6 +86,23 @@ export class EngineClient {
   /** Closes the client's connections. */
   close(): void {
     this.#agent.destroy();
+    this.#login?.close();
+    this.#login = null;
+  }
+
+  /** Makes the later connections to an `ssh://` endpoint share one login. Call it before the first request. */
+  shareLogin(): void {
+    if (this.endpoint.kind === "ssh") this.#login ??= shareLogin(this.endpoint);
+  }
+
+  /** Opens another connection while a stream holds one, so that the next request need not wait for it. */
+  #prepareConnection(): void {
+    if (this.#login === null || Object.keys(this.#agent.freeSockets).length > 0) return;
+    // The next request reports the error, if it lasts.
+    this.#send("HEAD", "/_ping", {}).then(
+      (response) => response.resume(),
+      () => {},
+    );
   }
 
   /** Returns the API version that both sides support. It is negotiated once, with HEAD /_ping. */
@@ -106,6 +127,17 @@ export class EngineClient {
   async unversionedJson<T>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
     const response = await this.#checkStatus(await this.#send(method, path, options));
     return await readJson<T>(`${method} ${path}`, response);
+  }
+
+  /** Like `stream`, for a path without an API version prefix. */
+  async unversionedStream(
+    method: string,
+    path: string,
+    options: RequestOptions,
+  ): Promise<IncomingMessage> {
+    const response = await this.#checkStatus(await this.#send(method, path, options));
+    this.#prepareConnection();
+    return response;
   }
 
   /** Like `unversionedJson`, but returns the raw response body. */
@@ -140,7 +172,9 @@ export class EngineClient {
   async upgrade(path: string, options: RequestOptions = {}): Promise<Duplex> {
     const version = path.startsWith("/shoal/") ? "" : `/v${await this.version(options.signal)}`;
     const headers = { connection: "Upgrade", upgrade: "tcp" };
-    const response = await this.#send("POST", `${version}${path}`, { ...options, headers });
+    const sent = this.#send("POST", `${version}${path}`, { ...options, headers });
+    this.#prepareConnection();
+    const response = await sent;
     if (response.statusCode === 101) return response.socket;
     (await this.#checkStatus(response)).destroy();
     throw failure("internal", `POST ${path}: the daemon did not upgrade the connection`);

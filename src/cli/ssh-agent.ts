@@ -20,11 +20,16 @@ const connectionsMax = 8;
 const idleMsMax = 30_000;
 const errorOutputLengthMax = 4_096;
 
-export function createSshAgent(endpoint: SshEndpoint): Agent {
+/** `getOptions` returns more options of ssh for a new connection. */
+export function createSshAgent(
+  endpoint: SshEndpoint,
+  getOptions = (): readonly string[] => [],
+): Agent {
   const agent = new Agent({ keepAlive: true, maxSockets: connectionsMax });
   const idleTimers = new WeakMap<Duplex, NodeJS.Timeout>();
   return Object.assign(agent, {
-    createConnection: () => connect(endpoint),
+    createConnection: () =>
+      connect({ ...endpoint, options: [...endpoint.options, ...getOptions()] }),
     keepSocketAlive(connection: Duplex): boolean {
       idleTimers.set(connection, setTimeout(() => connection.destroy(), idleMsMax).unref());
       // Only a stream that is being read notices its end.

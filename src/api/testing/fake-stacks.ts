@@ -19,6 +19,9 @@ export const fakeStacks: StackBackend = {
   promote: notFound,
   latestRevisions: async () => new Map(),
   history: notFound,
+  async *watch() {
+    yield await notFound();
+  },
   revision: notFound,
   file: notFound,
   planService: notFound,

@@ -32,8 +32,9 @@ import { parseExpiry } from "../../expiry/model/lifetime.ts";
 import { originLengthMax } from "../model/origin.ts";
 import { revisionMessageLengthMax } from "../model/revision.ts";
 import { createImageLookup } from "./image-lookup.ts";
+import { sendStackEvents } from "./stack-events.ts";
 
-export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
+export function stackRoutes(routes: RouteTable, { closing, log }: ApiContext): void {
   const path = "/shoal/v1/stacks/:name";
   const simulate = { action: "simulate", resource: "stack" } as const;
   const update = { action: "update", resource: "stack" } as const;
@@ -114,6 +115,10 @@ export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
   routes.get(`${path}/history`, { ...inspect, role: "viewer" }, async (request, reply) =>
     sendJson(reply, await getBackend(request).stacks.history(readStackName(request))),
   );
+  routes.get(`${path}/events`, { ...inspect, role: "viewer" }, async (request, reply) => {
+    const signal = clientSignal(request, reply, closing);
+    return await sendStackEvents(reply, getBackend(request), readStackName(request), signal, log);
+  });
   routes.get(
     `${path}/history/:revision`,
     { ...inspect, role: "operator" },

@@ -27,6 +27,7 @@ import { prepareSteps } from "./project-state.ts";
 import { describeRevision } from "./revision-details.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 import { exportStack } from "./stack-export.ts";
+import { watchStack } from "./stack-watch.ts";
 
 export function createStackBackend(options: StackDeployerOptions): DeploymentBackend {
   const { store, clock } = options;
@@ -134,6 +135,10 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
       const { view } = await store.linearizedState();
       if (listStackRevisions(view, name).length === 0) requireServices(view, name);
       return writeStackHistory(toReader(view), name);
+    },
+    watch(name, signal) {
+      requireOwnStack(name);
+      return watchStack(store, clock, name, signal);
     },
     latestRevisions: () =>
       store.readAll(function* (view) {

@@ -19,7 +19,7 @@ import { formatUser } from "../../login/model/identity.ts";
 import type { DeploymentRecordJson, RevisionJson } from "../model/stack-plan.ts";
 import type { ServiceProgress } from "./progress.ts";
 import { DeploymentFailure, type FailureDetails } from "./report/events.ts";
-import { fetchHistory, fetchTasks, type StackState } from "./stack-state.ts";
+import { fetchHistory, type StackState } from "./stack-state.ts";
 import { readLastLines } from "./task-output.ts";
 import type { Wait } from "./wait-context.ts";
 
@@ -44,7 +44,8 @@ export async function explainProblems(wait: Wait, problems: Problems): Promise<D
   let culprit = recorded?.Task ? await describeTask(wait, state, recorded.Task) : null;
   for (const { name, text } of services) {
     const service = findService(state, name);
-    const tasks = service && since ? await fetchTasks(cli, service, since).catch(() => []) : [];
+    const tasks =
+      service && since ? await wait.follower.readTasks(service, since).catch(() => []) : [];
     const failed = tasks.findLast(({ Status }) => ["failed", "rejected"].includes(Status.State));
     const { Err: error = "" } = failed?.Status ?? {};
     // The message of a step has its exit code.
@@ -104,12 +105,12 @@ export interface Culprit extends Pick<FailureDetails, "service" | "task" | "outp
 
 /** Reads what is known about a task, which a rollback may remove at any time. */
 export async function describeTask(
-  { cli }: Wait,
+  { cli, follower }: Wait,
   state: StackState,
   { ID: id, Service: name }: { readonly ID: string; readonly Service: string },
 ): Promise<Culprit> {
   const service = findService(state, name);
-  const tasks = service ? await fetchTasks(cli, service).catch(() => []) : [];
+  const tasks = service ? await follower.readTasks(service).catch(() => []) : [];
   const task = tasks.find(({ ID }) => ID === id);
   const isMigration = task?.OneOff !== undefined || service?.JobStatus !== undefined;
   const codes: Readonly<Record<string, CauseCode>> = {

@@ -10,6 +10,7 @@ import { resolveModes } from "../files/deploy/deploy-plan.ts";
 import type { StackOptions } from "./deploy.ts";
 import type { Report, WaitEnd } from "./report/events.ts";
 import { requireWorkingRoutes } from "./rollback-report.ts";
+import { StackFollower } from "./stack-follower.ts";
 import { type WaitGoal, waitForServices } from "./wait.ts";
 import { waitForDeployment } from "./wait-deployment.ts";
 import { WaitReport } from "./wait-report.ts";
@@ -165,14 +166,23 @@ export function parseWaitFlags(
   const timeoutNs = flags.durationNs("timeout");
   const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
   return async (cli, stack, goal) => {
-    const progress = new WaitReport(cli, report, flags.isEnabled("quiet"));
-    const wait = { cli, stack, timeoutMs, deadline: cli.now() + timeoutMs, report: progress };
+    const follower = new StackFollower(cli, stack);
+    const progress = new WaitReport(cli, follower, report, flags.isEnabled("quiet"));
+    const wait = {
+      cli,
+      stack,
+      timeoutMs,
+      deadline: cli.now() + timeoutMs,
+      follower,
+      report: progress,
+    };
     let end: WaitEnd;
     try {
       const { follows } = goal;
       end = await (follows ? waitForDeployment(wait, follows, goal) : waitForServices(wait, goal));
       if (goal.kind === "rollback") await requireWorkingRoutes(cli, stack, goal.revision);
     } finally {
+      follower.close();
       await progress.close();
     }
     report({ kind: "end", end });

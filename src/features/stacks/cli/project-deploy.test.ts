@@ -1,10 +1,12 @@
 /** Deploys Compose projects without builds, against the real controllers. */
+
 import { execFileSync, spawnSync } from "node:child_process";
 import { expect, onTestFinished, test } from "vitest";
 import { serve } from "../../../api/testing/serve.ts";
 import { runCli } from "../../../cli/testing/fixture-engine.ts";
 import { ReleaseFixture } from "../backend/testing/release-fixture.ts";
 import { writeProject } from "./testing/project-folder.ts";
+import { withoutEvents } from "./testing/stack-events.ts";
 
 const hasGit = spawnSync("git", ["--version"]).status === 0;
 
@@ -19,7 +21,7 @@ async function open() {
   });
   const server = await serve(undefined, (backend) => ({
     ...backend,
-    stacks,
+    stacks: withoutEvents(stacks),
     networks,
     secrets,
     configs,

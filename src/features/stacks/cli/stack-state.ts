@@ -2,6 +2,7 @@
 
 import type { Cli } from "../../../cli/cli.ts";
 import { DaemonError, filterQuery } from "../../../cli/client.ts";
+import { limitRequest } from "../../../cli/polling.ts";
 import { parseDependencies } from "../../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../../model/labels.ts";
 import type { Labels } from "../../../model/stored.ts";
@@ -24,11 +25,24 @@ export interface StackState {
 export async function fetchStack(cli: Cli, stack: string): Promise<StackState> {
   const label = { [`${stackLabel}=${stack}`]: true as const };
   const list = <T>(path: string, filters: Record<string, Record<string, true>>) =>
-    cli.engine().json<T[]>("GET", path, { query: { filters: filterQuery({ label, ...filters }) } });
+    cli.engine().json<T[]>("GET", path, {
+      query: { filters: filterQuery({ label, ...filters }) },
+      signal: limitRequest(cli),
+    });
   const services = await list<ServiceJson>("/services", {});
   // A task that is created between the two requests must not appear to be outdated.
   const live = await list<TaskJson>("/tasks", { "desired-state": { running: true, ready: true } });
   const current = await list<TaskJson>("/tasks", { "_up-to-date": { true: true } });
+  return await toStackState(cli, services, live, current);
+}
+
+/** `live` are the tasks that should run, and `current` those that have their service's spec. */
+export async function toStackState(
+  cli: Cli,
+  unsorted: readonly ServiceJson[],
+  live: readonly TaskJson[],
+  current: readonly TaskJson[],
+): Promise<StackState> {
   const currentIds = new Set(current.map(({ ID }) => ID));
   const getTasks = ({ ID: id }: ServiceJson) => ({
     current: current.filter(({ ServiceID }) => ServiceID === id),
@@ -36,7 +50,9 @@ export async function fetchStack(cli: Cli, stack: string): Promise<StackState> {
       (task) => task.ServiceID === id && !task.OneOff && !currentIds.has(task.ID),
     ),
   });
-  services.sort((a, b) => ((a.Spec.Name ?? "") < (b.Spec.Name ?? "") ? -1 : 1));
+  const services = unsorted.toSorted((a, b) =>
+    (a.Spec.Name ?? "") < (b.Spec.Name ?? "") ? -1 : 1,
+  );
   return { services, copies: await fetchCopies(cli, services), getTasks };
 }
 
@@ -49,25 +65,35 @@ async function fetchCopies(cli: Cli, services: readonly ServiceJson[]) {
 }
 
 export function fetchHistory(cli: Cli, stack: string): Promise<RevisionJson[]> {
-  return cli.engine().unversionedJson<RevisionJson[]>("GET", stackPath(stack, "history"));
+  return cli.engine().unversionedJson<RevisionJson[]>("GET", stackPath(stack, "history"), {
+    signal: limitRequest(cli),
+  });
 }
 
 /** Returns the tasks of a service that were created at or after `since`, oldest first. */
 export async function fetchTasks(
   cli: Cli,
   { ID }: ServiceJson,
-  since: string = new Date(0).toISOString(),
+  since?: string,
 ): Promise<TaskJson[]> {
   const query = { filters: filterQuery({ service: { [ID]: true } }) };
-  const createdAt = ({ CreatedAt = "" }: TaskJson) => Date.parse(CreatedAt);
   const tasks = await cli
     .engine()
-    .json<TaskJson[]>("GET", "/tasks", { query })
+    .json<TaskJson[]>("GET", "/tasks", { query, signal: limitRequest(cli) })
     .catch((error: unknown) => {
       // A rollback removes the services that the failed deployment has added.
       if (error instanceof DaemonError && error.status === 404) return [];
       throw error;
     });
+  return selectTasks(tasks, since);
+}
+
+/** Leaves out earlier tasks and those of `shoal service run`, and sorts the rest. */
+export function selectTasks(
+  tasks: readonly TaskJson[],
+  since: string = new Date(0).toISOString(),
+): TaskJson[] {
+  const createdAt = ({ CreatedAt = "" }: TaskJson) => Date.parse(CreatedAt);
   return tasks
     .filter((task) => createdAt(task) >= Date.parse(since) && task.OneOff?.Kind !== "run")
     .sort((a, b) => createdAt(a) - createdAt(b));

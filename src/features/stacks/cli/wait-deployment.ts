@@ -1,6 +1,5 @@
 /** Follows the record of a deployment. The leader decides, so an interrupted command changes nothing. */
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { reportWarning } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
@@ -25,17 +24,10 @@ import {
 import type { ServiceProgress } from "./progress.ts";
 import { DeploymentFailure, type FailureDetails, type WaitEnd } from "./report/events.ts";
 import { requireWorkingRoutes } from "./rollback-report.ts";
-import {
-  fetchHistory,
-  fetchStack,
-  fetchTasks,
-  type StackState,
-  selectMigrations,
-} from "./stack-state.ts";
+import { fetchHistory, type StackState, selectMigrations } from "./stack-state.ts";
 import {
   beginUpdate,
   listProgress,
-  pollIntervalMs,
   readPatiently,
   type StackGoal,
   waitForServices,
@@ -95,7 +87,7 @@ export async function waitForDeployment(
       const message = say`stack ${named("stack", stack)} ${describeTimeout(wait)}: revision ${number} is in the phase "${record.Phases.at(-1)?.Name ?? ""}", and the managers continue it; repeat the command to wait again or, if the stack ran before, run ${command("stack abort", stack)}`;
       throw failure("unavailable", withCode("wait-timeout", message));
     }
-    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
+    await wait.follower.pause();
   }
 }
 
@@ -105,13 +97,13 @@ async function observe(
   goal: StackGoal,
   readRollout: ReturnType<typeof createRolloutReader>,
 ): Promise<Observation> {
-  const { cli, stack } = wait;
+  const { stack, follower } = wait;
   const [history, state] = await readPatiently(wait, async () => {
-    const rows = await fetchHistory(cli, stack).catch((error: unknown) => {
+    const rows = await follower.readHistory().catch((error: unknown) => {
       if (!(error instanceof DaemonError) || error.status !== 404) throw error;
       throw failure("not-found", `stack ${stack} was removed during its deployment`);
     });
-    return [rows, await fetchStack(cli, stack)] as const;
+    return [rows, await follower.readState()] as const;
   });
   const revision = history.find((one) => one.Revision === number);
   const earlier = state.services.filter(
@@ -270,7 +262,7 @@ async function followRestoration(
 ): Promise<NonNullable<FailureDetails["undoing"]>> {
   const { cli, stack, report } = wait;
   for (;;) {
-    const history = await readPatiently(wait, () => fetchHistory(cli, stack));
+    const history = await readPatiently(wait, () => wait.follower.readHistory());
     const find = (wanted: number) => history.find(({ Revision }) => Revision === wanted);
     const [failed, next] = [find(number)?.Rollout, find(number + 1)];
     const error = failed?.RestoreError || next?.Rollout?.RestoreError;
@@ -293,15 +285,19 @@ async function followRestoration(
     }
     if (cli.now() >= wait.deadline)
       throw failure("unavailable", say`see ${command("stack history", stack)}`);
-    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
+    await wait.follower.pause();
   }
 }
 
 /** Returns the names of the services whose steps or jobs have changed something since `since`. */
-async function listMigrated({ cli }: Wait, state: StackState, since: string): Promise<string[]> {
+async function listMigrated(
+  { follower }: Wait,
+  state: StackState,
+  since: string,
+): Promise<string[]> {
   const names: string[] = [];
   for (const service of selectMigrations(state.services)) {
-    const tasks = await fetchTasks(cli, service, since).catch(() => []);
+    const tasks = await follower.readTasks(service, since).catch(() => []);
     if (tasks.some(({ Status }) => Status.State === "complete"))
       names.push(service.Spec.Name ?? "");
   }

@@ -1,23 +1,27 @@
 /** Turns the states of a stack that a wait sees into events, each of which is reported once. */
+
 import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { command, getText, type Message, named, say } from "../../../lib/advice.ts";
 import type { CauseCode } from "../../../lib/cause-codes.ts";
 import type { ServiceJson } from "../../../specs/engine-types.ts";
 import type { ServiceProgress } from "./progress.ts";
 import type { DeployEvent, Report } from "./report/events.ts";
-import { fetchTasks, type StackState, selectMigrations } from "./stack-state.ts";
+import type { StackFollower } from "./stack-follower.ts";
+import { type StackState, selectMigrations } from "./stack-state.ts";
 import { TaskOutput } from "./task-output.ts";
 
 export class WaitReport {
   readonly #cli: Cli;
   readonly #isQuiet: boolean;
   readonly #output: TaskOutput;
+  readonly #follower: StackFollower;
   readonly #report: Report;
   readonly #lastEvents = new Map<string, string>();
   readonly #warnings = new Set<string>();
 
-  constructor(cli: Cli, report: Report, isQuiet: boolean) {
+  constructor(cli: Cli, follower: StackFollower, report: Report, isQuiet: boolean) {
     this.#cli = cli;
+    this.#follower = follower;
     this.#report = report;
     this.#isQuiet = isQuiet;
     this.#output = new TaskOutput(cli, report);
@@ -55,7 +59,7 @@ export class WaitReport {
   async showSteps(services: readonly ServiceJson[], since: string): Promise<void> {
     for (const service of selectMigrations(services)) {
       const { Name: name = "" } = service.Spec;
-      for (const task of await fetchTasks(this.#cli, service)) {
+      for (const task of await this.#follower.readTasks(service)) {
         if (task.OneOff === undefined && service.JobStatus === undefined) continue;
         const label = task.OneOff === undefined ? name : `${name} step ${task.OneOff.Step}`;
         const { State, Timestamp = "", Err } = task.Status;

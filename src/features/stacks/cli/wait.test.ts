@@ -19,20 +19,23 @@ const withJob = (image: string) => `services:
   migrate: {image: '${image}', deploy: {mode: replicated-job, restart_policy: {condition: none}}}`;
 const lastLines = /Last output of task \w+ of service st_web:\n {2}app:2 broken\n/;
 
-test("an atomic deployment shows its phases and the output of its step once", async () => {
-  const { deploy } = await openSwarm();
-  const { code, out } = await deploy(file("app:1", "migrate"), "--atomic", "--wait");
-  expect(code).toBe(0);
-  expect(out.split("\n").filter((line) => !/^(Creating|st_\w+:)/.test(line))).toEqual([
-    "Pulling images",
-    "Running release steps",
-    "st_web step 1 | app:1 migrate",
-    "Updating services",
-    expect.stringMatching(/^Revision 1 is deployed after [\d.]+s$/),
-    "Stack st converged",
-    "",
-  ]);
-});
+test.each([true, false])(
+  "an atomic deployment shows its phases and its step once, with events: %s",
+  async (hasEvents) => {
+    const { deploy } = await openSwarm({ hasEvents });
+    const { code, out } = await deploy(file("app:1", "migrate"), "--atomic", "--wait");
+    expect(code).toBe(0);
+    expect(out.split("\n").filter((line) => !/^(Creating|st_\w+:)/.test(line))).toEqual([
+      "Pulling images",
+      "Running release steps",
+      "st_web step 1 | app:1 migrate",
+      "Updating services",
+      expect.stringMatching(/^Revision 1 is deployed after [\d.]+s$/),
+      "Stack st converged",
+      "",
+    ]);
+  },
+);
 
 test("an atomic deployment does not announce the phases that have no work", async () => {
   const { deploy } = await openSwarm();
@@ -75,7 +78,7 @@ test("a failed atomic deployment ends with the last lines and the cause, after i
 
 test("a service that a rollback has removed between two requests has no tasks", async () => {
   const json = () => Promise.reject(new DaemonError(404, "service x not found"));
-  const cli = { engine: () => ({ json }) } as unknown as Cli;
+  const cli = { engine: () => ({ json }), signal: new AbortController().signal } as unknown as Cli;
   expect(await fetchTasks(cli, { ID: "x" } as ServiceJson, "")).toEqual([]);
 });
 

@@ -11,10 +11,10 @@ import { stableMsMin } from "../model/deployment.ts";
 import { describeTimeout, explainProblems, replaced } from "./failure.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
 import type { WaitEnd } from "./report/events.ts";
-import { fetchHistory, fetchStack, type StackState } from "./stack-state.ts";
+import type { StackState } from "./stack-state.ts";
 import type { Wait } from "./wait-context.ts";
 
-export const pollIntervalMs = 500;
+const retryPauseMs = 500;
 /** How long a manager may be unable to answer, as during an election, before a wait gives up. */
 const outageMsMax = 60_000;
 
@@ -52,7 +52,7 @@ export async function waitForServices(
   const remark = judged ? `revision ${judged.number} is deployed, but has not changed ` : "";
   let acceptsRollback: ((name: string) => boolean) | undefined;
   for (;;) {
-    const state = await readPatiently(wait, () => fetchStack(cli, stack));
+    const state = await readPatiently(wait, () => wait.follower.readState());
     const since = goal.kind === "deploy" ? goal.since : undefined;
     if (since !== undefined)
       await readPatiently(wait, () => report.showSteps(state.services, since));
@@ -72,7 +72,7 @@ export async function waitForServices(
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
     if (
       convergedAt !== null &&
-      (cli.now() - convergedAt >= stableMsMin || wasStable(state, goal))
+      (wait.follower.confirmedAt - convergedAt >= stableMsMin || wasStable(state, goal))
     ) {
       return progress.some((service) => service.isHeld) ? "held" : "converged";
     }
@@ -81,7 +81,7 @@ export async function waitForServices(
       const message = say`stack ${named("stack", stack)} ${describeTimeout(wait)}: its services are running but have not been stable for long enough`;
       throw failure("unavailable", withCode("wait-timeout", message));
     }
-    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
+    await wait.follower.pause();
   }
 }
 
@@ -137,7 +137,7 @@ export async function readPatiently<T>(
       }
       report.say("outage", { kind: "outage", error: errorMessage(error) });
     }
-    await sleep(pollIntervalMs, undefined, { signal: cli.signal });
+    await sleep(retryPauseMs, undefined, { signal: cli.signal });
   }
 }
 
@@ -172,8 +172,8 @@ function listExpectedRollbacks(goal: StackGoal, services: readonly ServiceJson[]
 
 /** Throws if the stack's services no longer have the settings that the rollback gave them. */
 async function requireRevision(wait: Wait, revision: number | null): Promise<void> {
-  const { cli, stack } = wait;
-  const latest = (await readPatiently(wait, () => fetchHistory(cli, stack))).at(-1);
+  const { stack, follower } = wait;
+  const latest = (await readPatiently(wait, () => follower.readHistory())).at(-1);
   if (latest?.Revision === revision && !latest.Edited) return;
   throw replaced(stack, revision);
 }

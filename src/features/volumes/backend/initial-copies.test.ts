@@ -9,6 +9,7 @@ import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import { findUser } from "../../access/control/users.ts";
 import type { UserSpec } from "../../access/model/user.ts";
 import { defineStack, noOptions } from "../../stacks/backend/testing/stack-fixture.ts";
+import { withTimedEvents } from "../../stacks/cli/testing/stack-events.ts";
 import { volumeAssignments } from "../control/assignments.ts";
 import { initialCopiesPerNodeMax } from "../control/limits.ts";
 import { displayState } from "../control/status.ts";
@@ -220,7 +221,14 @@ describe("a failed copy", () => {
       await swarm.cluster.clock.advance(4_000);
       return await services.list(...args);
     };
-    const parts = { tasks, stacks, networks, secrets, configs, managedVolumes };
+    const parts = {
+      tasks,
+      stacks: withTimedEvents(stacks),
+      networks,
+      secrets,
+      configs,
+      managedVolumes,
+    };
     const server = await serve(undefined, (all) => ({
       ...all,
       ...parts,

@@ -109,7 +109,8 @@ export async function openAccessFixture(
   };
   const call: AccessFixture["call"] = async (...input) => {
     const response = await open(...input);
-    return { status: response.statusCode ?? 0, text: await text(response) };
+    const isEndless = /\/stacks\/\w+\/events/.test(input[2]) && response.statusCode === 200;
+    return { status: response.statusCode ?? 0, text: await (isEndless ? readFirstBatch : text)(response) };
   };
   const ingress = aNetwork("ingress");
   proposer.commit([
@@ -310,4 +311,14 @@ export function aServiceBody(
     Mode: { Replicated: { Replicas: 1 } },
     EndpointSpec: { Ports: port === undefined ? [] : [{ TargetPort: 80, PublishedPort: port }] },
   };
+}
+
+/** Ends the event stream of a stack once it has described the stack. */
+async function readFirstBatch(response: IncomingMessage): Promise<string> {
+  let batch = "";
+  for await (const chunk of response.setEncoding("utf8")) {
+    batch += chunk;
+    if (batch.endsWith('{"Type":"sync"}\n')) break;
+  }
+  return batch;
 }

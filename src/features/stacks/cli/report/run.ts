@@ -65,6 +65,7 @@ export async function runReported(
     const { kind, host } = client.endpoint;
     if (engine === null && isLive && kind === "ssh")
       renderer.write("err", `Connecting to ${host}\n`);
+    if (engine === null) client.shareLogin();
     engine = client;
     return client;
   };

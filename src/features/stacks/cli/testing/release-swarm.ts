@@ -1,8 +1,9 @@
-/** The real controllers behind the real API, for commands that wait. Each poll lets two simulated seconds pass. */
+/** The real controllers behind the real API, for commands that wait. Each read of the stack lets two simulated seconds pass. */
 import { onTestFinished } from "vitest";
 import { serve } from "../../../../api/testing/serve.ts";
 import { type CliResult, runCli } from "../../../../cli/testing/fixture-engine.ts";
 import { ReleaseFixture } from "../../backend/testing/release-fixture.ts";
+import { withoutEvents, withTimedEvents } from "./stack-events.ts";
 
 export interface ReleaseSwarm {
   readonly stack: ReleaseFixture;
@@ -13,12 +14,16 @@ export interface ReleaseSwarm {
 }
 
 /** The output of each task is one line with its image and its arguments. */
-export async function openSwarm(): Promise<ReleaseSwarm> {
+export async function openSwarm({
+  hasEvents = true,
+}: {
+  readonly hasEvents?: boolean;
+} = {}): Promise<ReleaseSwarm> {
   const stack = new ReleaseFixture();
   const { services, tasks, stacks, networks, secrets, configs } = stack.backend;
   const server = await serve(undefined, (backend) => ({
     ...backend,
-    stacks,
+    stacks: hasEvents ? withTimedEvents(stacks) : withoutEvents(stacks),
     networks,
     secrets,
     configs,
