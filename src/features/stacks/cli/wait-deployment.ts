@@ -141,6 +141,9 @@ async function showProgress(wait: Wait, seen: Observation, goal: StackGoal): Pro
     steps: selectMigrations(state.services).some(({ Spec }) => isMember(Spec.Name)),
     update: true,
   };
+  if (goal.kind === "deploy" && goal.isUnchanged && record.Result === null) {
+    report.say("joined", { kind: "joined", members: record.Members.map(({ Name }) => Name) });
+  }
   if (!atomic) beginUpdate(wait, goal);
   for (const { Name, StartedAt: managerTime } of atomic ? record.Phases : []) {
     if (!Object.hasOwn(hasWork, Name)) continue;
@@ -311,7 +314,7 @@ function describeTarget({ RollbackTo: target }: RevisionJson, history: readonly 
     (number, { Revision, RollbackTo }) => (Revision === number ? (RollbackTo ?? number) : number),
     target,
   );
-  return `revision ${target}${origin === target ? "" : `, which restored revision ${origin}`}`;
+  return `revision ${target}${origin === target ? "" : ` (the same as revision ${origin})`}`;
 }
 
 function describeReplacement({ stack }: Wait, { history, revision }: Observation): ShoalError {

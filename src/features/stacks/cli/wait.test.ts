@@ -88,7 +88,7 @@ test("a return names the steps that stay, and the revision that it comes from", 
   await stack.deployAtomically(file("crash:2", "migrate"));
   const { err } = await deploy(file("crash:3", "migrate"), "--atomic", "--wait");
   expect(err).toContain("The release steps and jobs of st_web that have succeeded are not undone.");
-  expect(err).toMatch(/returned to revision 3, which restored revision 1\n$/);
+  expect(err).toMatch(/returned to revision 3 \(the same as revision 1\)\n$/);
 });
 
 test("after a timeout, the managers continue, and the advised abort succeeds", async () => {

@@ -20,6 +20,8 @@ export type DeployEvent =
       readonly kind: "written";
       readonly result: Pick<DeploymentJson, "Revision" | "RollbackTo" | "Steps">;
     }
+  /** The command has changed nothing, and follows a deployment that is already in progress. */
+  | { readonly kind: "joined"; readonly members: readonly string[] }
   | { readonly kind: "service"; readonly progress: ServiceProgress }
   /** A line from a release step or a job. */
   | { readonly kind: "output"; readonly label: string; readonly line: string }

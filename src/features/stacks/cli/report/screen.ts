@@ -8,6 +8,7 @@ import { formatElapsed, isChange, type Phase, type ServiceState, type Summary } 
 export interface Look {
   readonly hasColor: boolean;
   readonly hasUnicode: boolean;
+  columns(): number;
 }
 
 type Style = Parameters<typeof styleText>[0];
@@ -40,9 +41,11 @@ const pastActions = { create: "created", update: "updated", remove: "removed", n
 export class Screen {
   readonly #summary: Summary;
   readonly #hasColor: boolean;
+  readonly #columns: () => number;
   readonly #marks: typeof unicode;
 
-  constructor(summary: Summary, { hasColor, hasUnicode }: Look) {
+  constructor(summary: Summary, { hasColor, hasUnicode, columns }: Look) {
+    this.#columns = columns;
     this.#summary = summary;
     this.#hasColor = hasColor;
     this.#marks = hasUnicode ? unicode : ascii;
@@ -107,8 +110,10 @@ export class Screen {
     ];
   }
 
-  warning({ text }: Advice): string {
-    return `${this.#paint(["yellow", "bold"], "! Warning:")} ${this.#paint("yellow", text)}`;
+  warning({ text }: Advice): string[] {
+    return this.#wrap(`Warning: ${text}`).map((line, index) =>
+      this.#paint("yellow", `${index === 0 ? "!" : " "} ${line}`),
+    );
   }
 
   success(now: number): string[] {
@@ -155,19 +160,32 @@ export class Screen {
       undoing === null
         ? "This command has not rolled the stack back."
         : `${capitalize(undoing.text)}.`;
-    const indent = (line: string) => `  ${escapeLine(line)}`;
+    const indent = (text: string) => this.#wrap(text).map((line) => `  ${line}`);
     return [
-      ...["", this.#paint(["red", "bold"], headline), indent(cause)],
+      ...["", this.#paint(["red", "bold"], headline), ...indent(cause)],
       ...(output.length > 0
-        ? ["", indent(`Last output of ${service}:`), ...this.#quote(output, "reset")]
+        ? ["", ...indent(`Last output of ${service}:`), ...this.#quote(output, "reset")]
         : []),
-      ...["", ...[undone, ...notes].map(indent)],
+      ...["", ...[undone, ...notes].flatMap(indent)],
       ...this.#commands(advice),
     ];
   }
 
   interruption(advice: Advice): string[] {
-    return ["", this.#paint("yellow", advice.text)];
+    return ["", ...this.#wrap(advice.text).map((line) => this.#paint("yellow", line))];
+  }
+
+  /** Breaks a sentence between words. A quoted or indented command stays in one piece, to be copied. */
+  #wrap(text: string): string[] {
+    const escaped = escapeLine(text);
+    if (escaped.startsWith(" ")) return [escaped];
+    const lines: string[] = [];
+    for (const word of escaped.match(/(?:"[^"]*"|\S)+/g) ?? []) {
+      const joined = `${lines.at(-1)} ${word}`;
+      if (lines.length > 0 && joined.length < this.#columns() - 2) lines[lines.length - 1] = joined;
+      else lines.push(word);
+    }
+    return lines;
   }
 
   #commands({ actions }: Advice): string[] {
@@ -187,10 +205,13 @@ export class Screen {
   /** Services that need attention come first, and those that have not changed share one line. */
   #services(pendingMark: string, showsAll: boolean): string[] {
     const { done, failed, idle } = this.#marks;
-    const { services, operation, end, current } = this.#summary;
+    const { services, operation, end, current, joined } = this.#summary;
     const isUndoing = operation === "deploy" && current?.name === "rollback";
     const isIdle = ({ step, progress }: ServiceState) =>
-      step !== null && !isChange(step) && (progress === null || progress.state === "done");
+      step !== null &&
+      !isChange(step) &&
+      !joined.includes(step.Name) &&
+      (progress === null || progress.state === "done");
     const all = [...services];
     const shown = all.filter(
       ([, one]) => !isIdle(one) && (one.progress !== null || (showsAll && !isUndoing)),

@@ -13,7 +13,7 @@ export interface Phase {
   readonly name: PhaseKind;
   /** The names of the images that a build or an upload makes. */
   readonly images: readonly string[];
-  readonly startedAt: number;
+  startedAt: number;
   /** The start by the manager's clock, or NaN. */
   readonly managerTime: number;
   endedAt: number | null;
@@ -40,6 +40,8 @@ export class Summary {
   readonly warnings: Advice[] = [];
   stack: string | null = null;
   written: Extract<DeployEvent, { kind: "written" }>["result"] | null = null;
+  /** The services of a deployment that was already in progress. */
+  joined: readonly string[] = [];
   outage: string | null = null;
   end: WaitEnd | null = null;
   /** The output of a build after its last line feed. */
@@ -58,7 +60,12 @@ export class Summary {
   /** False for a deployment that has found everything as it should be. */
   get hasChanges(): boolean {
     const steps = this.written?.Steps ?? [];
-    return this.operation !== "deploy" || steps.length === 0 || steps.some(isChange);
+    return (
+      this.operation !== "deploy" ||
+      this.joined.length > 0 ||
+      steps.length === 0 ||
+      steps.some(isChange)
+    );
   }
 
   add(event: DeployEvent, now: number): void {
@@ -67,6 +74,7 @@ export class Summary {
     else if (event.kind === "build") this.#addBuild(event.build, now);
     else if (event.kind === "output") this.#addOutput([`${event.label} | ${event.line}`]);
     else if (event.kind === "warning") this.warnings.push(event.warning);
+    else if (event.kind === "joined") this.joined = event.members;
     else if (event.kind === "outage") this.outage = event.error;
     else if (event.kind === "url") this.urls.push({ url: event.url, service: event.service });
     else if (event.kind === "restoring") this.#setStatus(`to ${event.target}`);
@@ -76,6 +84,7 @@ export class Summary {
       this.services.set(progress.name, { step, progress });
     } else if (event.kind === "written") {
       this.written = event.result;
+      this.close(now, false);
       for (const step of event.result.Steps) {
         if (step.Kind === "service") this.services.set(step.Name, { step, progress: null });
       }
@@ -106,6 +115,7 @@ export class Summary {
     const elapsedMs = Math.max(0, managerTime - (current?.managerTime ?? Number.NaN));
     const startedAt =
       current && !Number.isNaN(elapsedMs) ? Math.min(now, current.startedAt + elapsedMs) : now;
+    if (current && !Number.isNaN(elapsedMs)) current.startedAt = startedAt - elapsedMs;
     this.close(startedAt, false);
     const progress = { status: "", stepCount: 0, cachedCount: 0, output: [] };
     this.phases.push({

@@ -1,8 +1,10 @@
 /** What a deployment leaves on a terminal, whose screen an emulator computes. */
+
 import { PassThrough, Writable } from "node:stream";
 import xterm from "@xterm/xterm";
 import { expect, test } from "vitest";
 import { runShoal } from "../../../../cli/program.ts";
+import { command, say } from "../../../../lib/advice.ts";
 import { openSwarm, type ReleaseSwarm } from "../testing/release-swarm.ts";
 import { Screen } from "./screen.ts";
 import { formatElapsed, Summary } from "./summary.ts";
@@ -103,8 +105,6 @@ test("Ctrl-C says that the managers continue, and the advised commands work", as
   expect(screen).toMatch(
     /· Running release steps Ns\n\nThe deployment continues on the managers.*"shoal stack abort st"$/,
   );
-  const repeated = deploy(swarm, file("app:2", "slow"), options);
-  expect((await repeated).screen).toContain("Running release steps");
   expect(await swarm.stack.outcomes()).toEqual(["deployed", "updating"]);
   expect(await swarm.shoal("abort")).toMatchObject({ code: 0 });
 });
@@ -132,7 +132,7 @@ test.each<Options>([{ env: { TERM: "dumb" } }, { env: { CI: "true" } }, { column
 
 test("a build is one line, unless it fails", () => {
   const summary = new Summary("deploy", 0);
-  const screen = new Screen(summary, { hasColor: false, hasUnicode: true });
+  const screen = new Screen(summary, { hasColor: false, hasUnicode: true, columns: () => 40 });
   for (const build of [
     { kind: "begin", images: ["st_web", "st_worker"], isUpload: false },
     { kind: "step", name: "[1/2] COPY . ." },
@@ -155,6 +155,26 @@ test("a build is one line, unless it fails", () => {
     "  │ compiling",
     "  │ no rule",
   ]);
+});
+
+test("a warning is broken between words, but not within a command", () => {
+  const look = { hasColor: false, hasUnicode: true, columns: () => 40 };
+  const warning = say`service st_web is not ready; see ${command("service explain", "st_web")}`;
+  expect(new Screen(new Summary("deploy", 0), look).warning(warning)).toEqual([
+    "! Warning: service st_web is not ready;",
+    '  see "shoal service explain st_web"',
+  ]);
+});
+
+test("a repeated command follows the deployment that is in progress", async () => {
+  const swarm = await openSwarm();
+  await swarm.stack.deployAtomically(file("app:1", "migrate"));
+  swarm.stack.cluster.plan = { ...swarm.stack.cluster.plan, startMs: () => 10_000 };
+  await deploy(swarm, file("app:2", "migrate"), { interruptAt: "Sent the changes" });
+  const { screen } = await deploy(swarm, file("app:2", "migrate"));
+  expect(screen).toContain(
+    "✓ st_web  1 of 1 running\n  · unchanged: st_db\n\n✓ Deployed revision 2",
+  );
 });
 
 test("a phase that was never seen in progress has the manager's duration", () => {

@@ -24,7 +24,7 @@ export class TerminalRenderer implements Renderer {
     this.#cli = cli;
     this.#summary = summary;
     this.#isFree = isFree;
-    this.#screen = new Screen(summary, readLook(cli.env));
+    this.#screen = new Screen(summary, readLook(cli));
     // A cursor that is never hidden need not be restored, however the command ends.
     this.#region = createLogUpdate(cli.raw.out as NodeJS.WritableStream, { showCursor: true });
     this.#timer = setInterval(() => this.#draw(), frameMs).unref();
@@ -32,7 +32,7 @@ export class TerminalRenderer implements Renderer {
 
   show(event: DeployEvent): void {
     this.#printPhases(false);
-    if (event.kind === "warning") this.#print([this.#screen.warning(event.warning)]);
+    if (event.kind === "warning") this.#print(this.#screen.warning(event.warning));
     else if (event.kind === "remark") this.#print([escapeLine(event.text)]);
     else if (event.kind === "build" && event.build.kind === "notice") {
       this.write("err", `${event.build.text}\n`);
@@ -107,9 +107,10 @@ export class TerminalRenderer implements Renderer {
   }
 }
 
-function readLook(env: Cli["env"]): Look {
+function readLook({ env, out }: Cli): Look {
   const locale = env["LC_ALL"] || env["LC_CTYPE"] || env["LANG"] || "UTF-8";
   return {
+    columns: () => out.columns ?? 80,
     hasColor: !env["NO_COLOR"],
     // The fonts of the Linux console lack the marks.
     hasUnicode: /utf-?8/i.test(locale) && env["TERM"] !== "linux",
