@@ -3,6 +3,7 @@ import { escapeLine } from "../../../cli/output/escape.ts";
 import {
   type Advice,
   command,
+  getText,
   joinAdvice,
   type Message,
   named,
@@ -68,14 +69,15 @@ export async function explainProblems(wait: Wait, problems: Problems): Promise<D
     paused: "deployment-paused",
     timeout: "wait-timeout",
   } as const;
-  const advice = latest?.Advice === undefined ? "" : `. ${latest.Advice}`;
+  const advice =
+    latest?.Advice === undefined ? "" : say`. ${readAdvice(latest.Advice, latest.Diagnosis)}`;
   const message = say`stack ${named("stack", stack)} ${headlines[verdict]}: ${cause}; see ${look}${advice}`;
   const diagnosis = verdict === "failed" ? readDiagnosis(recorded) : "";
   return new DeploymentFailure(
     verdict === "timeout" ? "unavailable" : "failed-precondition",
     withMeaning(message, [diagnosis, withCode(codes[verdict] ?? "deployment-failed", "")]),
     {
-      cause: cause + advice,
+      cause: cause + getText(advice),
       service: culprit?.service ?? first ?? null,
       task: culprit?.task ?? null,
       output: culprit?.output ?? [],
@@ -127,7 +129,9 @@ export async function describeTask(
 
 /** Returns the meaning that the daemon gives a failure, which an earlier release does not. */
 export function readDiagnosis(recorded: DeploymentRecordJson["Failure"]): Advice {
-  return readAdvice("", recorded?.Diagnosis);
+  const advice = readAdvice("", recorded?.Diagnosis);
+  // The task or the phase may tell more than the general code.
+  return advice.code === "deployment-failed" ? { ...advice, code: null } : advice;
 }
 
 /** Adds the first code and all objects and commands of `meanings` to a message, and escapes its text. */

@@ -226,15 +226,16 @@ async function followFailure(wait: Wait, seen: Observation, atomic: RolloutJson)
   const service = record.Failure?.Service || (Task?.Service ?? null);
   const code = phaseCodes[findLastPhase(record) ?? ""] ?? "deployment-failed";
   const hasLogs = Task !== null && (await exists(wait, Task.ID));
+  const diagnosis = readDiagnosis(record.Failure);
+  const actions = diagnosis.actions.filter(({ target }) => hasLogs || target?.kind !== "task");
   const advice = withMeaning(
     say`stack ${named("stack", stack)} failed: ${cause}; ${undoing.text}`,
     [
-      readDiagnosis(record.Failure),
+      { ...diagnosis, actions },
       withCode(
         code === "pull-failed" ? code : (culprit?.code ?? code),
         service === null ? "" : named("service", service),
       ),
-      hasLogs ? command("service logs", { kind: "task", name: Task.ID }) : "",
       command("stack history", stack),
     ],
   );

@@ -203,7 +203,7 @@ test("the advice for a migration that fails after an abort shows its output and 
   await shoal("abort");
   await stack.cluster.clock.advance(700_000);
   const explain = async () => (await runCli(["service", "explain", "st_migrate"], env)).out;
-  const [logs = [], rerun = []] = [...(await explain()).matchAll(/"docker ([^"]+)"/g)].map(
+  const [logs = [], rerun = []] = [...(await explain()).matchAll(/"shoal ([^"]+)"/g)].map(
     ([, command = ""]) => command.split(" "),
   );
   expect(await runCli(logs, env)).toMatchObject({

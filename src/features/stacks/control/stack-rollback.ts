@@ -1,8 +1,8 @@
 /** Selects what the rollback of a stack, or the abort of its deployment, restores. */
 
-import { command, type Message, say } from "../../../lib/advice.ts";
+import { command, getText, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
-import { failure, type ShoalError } from "../../../lib/errors.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
 import { isRolledBack } from "../../../manager/common/dependencies.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { isOnTrial, lacksRollbackTarget } from "../../../manager/control/rollback-target.ts";
@@ -93,8 +93,7 @@ export function planStackRollback(
  */
 export function planStackAbort(view: View, stack: string, now: InstantMs): StackRollback {
   const { revisions, succeeded, getOutcome } = readHistory(view, stack, now);
-  const refuse = (reason: Message) =>
-    failure("failed-precondition", say`cannot abort the deployment of stack ${stack}: ${reason}`);
+  const refuse = (reason: Message) => new AbortRefusal(stack, reason);
   const latest = revisions.at(-1);
   if (latest === undefined || getOutcome(latest) === "deployed") {
     throw refuse(describeNoDeployment(view, stack, latest, succeeded.length > 1));
@@ -143,10 +142,19 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   throw neverRan(stack);
 }
 
+export class AbortRefusal extends ShoalError {
+  /** It also says why the leader cannot undo a deployment, which no user has tried to abort. */
+  readonly reason: string;
+  constructor(stack: string, reason: Message) {
+    super("failed-precondition", say`cannot abort the deployment of stack ${stack}: ${reason}`);
+    this.reason = getText(reason);
+  }
+}
+
 export function neverRan(stack: string): ShoalError {
-  return failure(
-    "failed-precondition",
-    say`cannot abort the deployment of stack ${stack}: the stack did not run before it; deploy a corrected file, or run ${command("stack rm", stack)}`,
+  return new AbortRefusal(
+    stack,
+    say`the stack did not run before it; deploy a corrected file, or run ${command("stack rm", stack)}`,
   );
 }
 

@@ -105,6 +105,30 @@ test("a failure has its phase, its task with its output, and commands that work"
   }
 });
 
+test("a first deployment that fails says why it is not rolled back", async () => {
+  const services = { web: { image: "crash:1" } };
+  const { report } = await run(await openSwarm(), { args, env: {}, services });
+  expect(report).toMatchObject({ Outcome: "failed", Error: { Code: "task-failed" } });
+  expect(report.Error?.Message).toContain(
+    "it was not rolled back: the stack did not run before it",
+  );
+});
+
+test("a failed job is a failed migration", async () => {
+  const services = {
+    web: {
+      image: "app:1",
+      depends_on: { migrate: { condition: "service_completed_successfully" } },
+    },
+    migrate: {
+      image: "broken:1",
+      deploy: { mode: "replicated-job", restart_policy: { condition: "none" } },
+    },
+  };
+  const { report } = await run(await openSwarm(), { args, env: {}, services });
+  expect(report.Error).toMatchObject({ Code: "migration-failed", Service: "st_migrate" });
+});
+
 test("a deployment and its rollback give their revisions and services", async () => {
   const swarm = await openSwarm();
   await swarm.stack.deployAtomically("services: {web: {image: 'app:1'}}");

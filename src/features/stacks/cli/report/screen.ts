@@ -189,7 +189,9 @@ export class Screen {
   }
 
   #commands({ actions }: Advice): string[] {
-    const commands = actions.map((action) => `    ${this.#paint("cyan", formatCommand(action))}`);
+    const commands = actions
+      .filter(({ isForbidden }) => !isForbidden)
+      .map((action) => `    ${this.#paint("cyan", formatCommand(action))}`);
     return commands.length === 0 ? [] : ["", "  Next:", ...commands];
   }
 

@@ -14,7 +14,7 @@ import { type DeploymentStep, findStackService, type StepContext } from "../depl
 import { type RehearsedStep, rehearseSteps, ScratchStore } from "../rehearsal.ts";
 import { restoreFileNames } from "../restored-names.ts";
 import { readArchivedSpec, recordRevisions } from "../service-revisions.ts";
-import { neverRan, planStackAbort, type StackRollback } from "../stack-rollback.ts";
+import { AbortRefusal, neverRan, planStackAbort, type StackRollback } from "../stack-rollback.ts";
 import type { AtomicContext } from "./context.ts";
 import { listRemovedPredecessors } from "./handovers.ts";
 
@@ -65,7 +65,8 @@ export function* beginRestoration(context: AtomicContext): Steps {
     const members = deployment.members.map((member) =>
       member.name === culprit ? ({ ...member, outcome: "failed" } as const) : member,
     );
-    const changes = { atomic: { ...atomic, restoreError: error.message }, members };
+    const restoreError = error instanceof AbortRefusal ? error.reason : error.message;
+    const changes = { atomic: { ...atomic, restoreError }, members };
     builder.add(saveDeployment(view, deployment, { ...changes, ...endWith(view, "failed", now) }));
   }
 }

@@ -177,5 +177,6 @@ function findCode(
   if (findOpenErrors(service) || readRollbackErrors(service.updateStatus)) return "http-errors";
   const task = failed ?? tasks.findLast(({ status }) => status.reason !== undefined);
   const cause = task && findTaskCause(task);
-  return cause === "task-failed" && task?.oneOff ? "migration-failed" : (cause ?? undefined);
+  const isMigration = task?.oneOff !== undefined || isJob(service.spec);
+  return cause === "task-failed" && isMigration ? "migration-failed" : (cause ?? undefined);
 }
