@@ -119,6 +119,14 @@ test("a rollback has the commit that it restores, also through another rollback"
   ]);
 });
 
+test("a deployment without release steps has no phase for them", async () => {
+  const stack = new ReleaseFixture();
+  await stack.deployAtomically(file("app:1"));
+  const revisions = await stack.backend.stacks.history("st");
+  const phases = revisions.flatMap((revision) => listPhases(revision, 0));
+  expect(phases.map(({ text }) => text)).toEqual(["Pulling images", "Updating services"]);
+});
+
 test("a deployment that is not atomic has the time of its update, also while it runs", async () => {
   const stack = new ReleaseFixture();
   await stack.deploy(file("app:1"));

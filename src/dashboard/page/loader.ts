@@ -1,6 +1,7 @@
 /** A component that loads data and renders it. It marks the data as stale if a reload fails. */
 import { Component, type ComponentChild, h } from "preact";
 import { errorText, formatAge } from "./format.ts";
+import { richText } from "./rich-text.ts";
 
 interface Props<T> {
   readonly load: () => Promise<T>;
@@ -92,7 +93,7 @@ class Loader<T> extends Component<Props<T>, State<T>> {
   ): ComponentChild {
     const age = result === null ? "" : `This section is ${formatAge(result.loadedAt)} old: `;
     return [
-      error !== "" && h("p", { class: "error", role: "alert" }, age + error),
+      error !== "" && h("p", { class: "error", role: "alert" }, richText(age + error)),
       error !== "" && isExpensive && h("button", { onClick: this.#reload }, "Try again"),
       result === null
         ? error === "" && !isQuiet && h("p", { class: "empty" }, "Loading…")

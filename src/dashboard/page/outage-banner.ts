@@ -2,6 +2,7 @@
 import { type ComponentChild, h } from "preact";
 import { formatAge } from "./format.ts";
 import type { Outage } from "./overview.ts";
+import { richText } from "./rich-text.ts";
 
 /**
  * `outage` is null if the manager does not respond at all. `currentAt` is the last time at which the
@@ -17,7 +18,8 @@ export function outageBanner(outage: Outage | null, currentAt: number | null): C
       "The dashboard will switch to another manager as soon as one is reachable.",
     );
   }
-  if (!outage.hasNoLeader) return banner("The cluster state cannot be read.", outage.message);
+  if (!outage.hasNoLeader)
+    return banner("The cluster state cannot be read.", richText(outage.message));
   const names = outage.silentManagers.map(({ name }) => name).join(", ");
   return banner("This manager has no quorum.", [
     names !== "" && `These managers do not respond: ${names}. `,

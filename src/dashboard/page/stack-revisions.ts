@@ -74,11 +74,15 @@ export interface Phase {
 }
 
 /** Lists the phases that a deployment has reached, and the update of its services if that is still to come. */
-export function listPhases({ Deployment }: RevisionJson, nowMs: number): readonly Phase[] {
+export function listPhases(
+  { Deployment, HasNoSteps }: RevisionJson,
+  nowMs: number,
+): readonly Phase[] {
   if (Deployment === undefined) return [];
   const { Phases, Result, Failure } = Deployment;
   const last = phaseTexts.findLastIndex(([phase]) => Phases.some(({ Name }) => Name === phase));
   return phaseTexts.flatMap(([phase, text], position): Phase | [] => {
+    if (phase === "steps" && HasNoSteps && position < last) return [];
     const index = Phases.findIndex(({ Name }) => Name === phase);
     const start = Phases[index]?.StartedAt;
     if (start === undefined) {

@@ -50,7 +50,7 @@ export function statePanel(
         ` ${version.subject}`,
         version.revision !== null &&
           latest?.Outcome === "updating" &&
-          h("span", { class: "why" }, " (in progress)"),
+          h("span", { class: "why" }, " (in\u00a0progress)"),
       ],
       Deployment: latest && describe(name, latest),
       Domains: urlList(routes),

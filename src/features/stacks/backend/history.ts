@@ -15,7 +15,7 @@ import {
   describeUndoing,
   isUndoneBy,
 } from "../control/deployment/aftermath.ts";
-import { describeMembers, readServiceOutcome } from "../control/deployment/history.ts";
+import { describeMembers, hasNoSteps, readServiceOutcome } from "../control/deployment/history.ts";
 import { hasRecovered } from "../control/deployment/lifecycle.ts";
 import {
   findStoredDeployment,
@@ -99,6 +99,7 @@ export function writeStackRevision(
     ...writeRevision(revision, number, meta.createdAt, outcome, services ?? []),
     ...own,
     ...writeCommit(view, stack, revision),
+    ...(hasNoSteps(revision, deployment) && { HasNoSteps: true }),
     Details,
     Edited: next === undefined && wasEdited(view, revision),
     ...(isUndone && { UndoneBy: next.number }),

@@ -181,6 +181,8 @@ export interface RevisionJson {
   readonly Rollout?: RolloutJson;
   /** Absent in the history of a service, and while a manager runs an earlier release. */
   readonly Deployment?: DeploymentRecordJson;
+  /** True if no service that it changes is a job or has a release step, so that the phase `steps` only passes. */
+  readonly HasNoSteps?: true;
   /** The rollback or the abort that has left this revision. */
   readonly UndoneBy?: number;
   /** True if only this summary is left, so that the revision cannot be restored. */

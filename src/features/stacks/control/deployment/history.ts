@@ -1,12 +1,13 @@
 /** What the readers of deployments share: the history, `service explain` and the alerts. */
 
 import type { InstantMs } from "../../../../lib/clock.ts";
-import type { Service } from "../../../../model/service.ts";
+import { readLabel, shoalLabels } from "../../../../model/labels.ts";
+import { isJob, type Service } from "../../../../model/service.ts";
 import type { ServiceHealth } from "../../../../model/service-health.ts";
 import type { View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
 import type { RevisionOutcome } from "../../model/deployment.ts";
-import { type Deployment, getOutcome, toDeploymentId } from "../../model/deployment.ts";
+import { type Deployment, getOutcome, isAtomic, toDeploymentId } from "../../model/deployment.ts";
 import type { ServiceRevision, StackRevision } from "../../model/revision.ts";
 import { findSettledOutcome, listServiceRevisions } from "../service-revisions.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
@@ -35,6 +36,17 @@ export function describeMembers({ members, result }: Deployment): string {
     groups.set(outcome ?? rest, [...(groups.get(outcome ?? rest) ?? []), name]);
   }
   return [...groups].map(([outcome, names]) => `${outcome}: ${names.join(", ")}`).join("; ");
+}
+
+/** Returns true if an atomic deployment has nothing to run in its phase `steps`. */
+export function hasNoSteps({ services }: StackRevision, deployment: Deployment): boolean {
+  if (services === null || !isAtomic(deployment)) return false;
+  const members = new Set(deployment.members.map(({ name }) => name));
+  return !services.some(
+    (spec) =>
+      members.has(spec.name) &&
+      (isJob(spec) || readLabel(shoalLabels.preStart, spec.labels) !== null),
+  );
 }
 
 export interface LastAttempt {
