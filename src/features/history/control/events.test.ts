@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
 import { runToCompletion } from "../../../lib/steps.ts";
+import { insertRow } from "../../../store/actions.ts";
+import { createAlert } from "../../alerts/detection/tracker.ts";
 import { ReleaseFixture } from "../../stacks/backend/testing/release-fixture.ts";
 import { describeChange, findOutcome, listStoredEvents } from "./events.ts";
 
@@ -35,4 +37,18 @@ test("the event of a deployment has its outcome, unless a later stack has taken 
     events.map((one) => findOutcome(view, { ...one, Time: one.Time + shiftSeconds }).Outcome);
   expect(read(0)).toEqual(["deployed", "rolled back", "deployed"]);
   expect(read(-60)).toEqual([undefined, undefined, undefined]);
+});
+
+test("the event of a stack's alert does not call the stack a service", () => {
+  const { store, proposer, clock } = new ReleaseFixture().cluster;
+  const texts: string[] = [];
+  store.watch(({ changes }) =>
+    texts.push(...changes.flatMap((change) => describeChange(change, store.view())?.Text ?? [])),
+  );
+  const summary = "The deployment of stack st has failed";
+  const subject = { kind: "stack", id: "", name: "st", stack: "st" } as const;
+  const describe = () => ({ summary });
+  const trouble = { key: "k", rule: "SwarmUpdateRolledBack", subject, describe } as const;
+  proposer.commit([insertRow("alerts", createAlert("a", trouble, clock.now()))]);
+  expect(texts).toEqual([summary]);
 });

@@ -136,10 +136,12 @@ function describeRevision(
   };
 }
 
-function describeAlert({ id, rule, subject, startedAt }: Alert): HistoryEvent {
+function describeAlert({ id, rule, subject, startedAt, summary: own }: Alert): HistoryEvent {
   const summary = Object.hasOwn(alertRules, rule) ? alertRules[rule as RuleName].summary : rule;
   const service = subject.kind === "service" ? subject : { id: "", name: "" };
-  const event = createEvent("alert", `${id} ${rule}`, startedAt, fillName(summary, subject.name));
+  // The alert of a deployment has the rule of a service, whose text does not fit a stack.
+  const text = subject.kind === "stack" ? own : fillName(summary, subject.name);
+  const event = createEvent("alert", `${id} ${rule}`, startedAt, text);
   return { ...event, Stack: subject.stack, Service: service.name, serviceId: service.id };
 }
 
