@@ -22,8 +22,9 @@ const rewrite = (pattern: RegExp, replacement: string) => (site: Site) => {
   };
 };
 
+// The operator must not depend on the words of the advice.
 test.each(disasterVerbs.map(({ name }) => name))("the advice mends %s", async (verb) => {
-  const result = await runDisaster(verb);
+  const result = await runDisaster(verb, (site) => Object.assign(site, { isReworded: true }));
   expect(describeFailure(result, "script/soak --simulator")).toBe("");
   expect(result.transcript.join("\n")).toMatch(/shoal volume (promote|restore) blog_data/);
 });
@@ -34,7 +35,7 @@ test("advice that understates the age of a copy breaks the promise", async () =>
 });
 
 test("advice without a command that helps breaks the promise", async () => {
-  const { broken } = await runDisaster("lose-node", rewrite(/"shoal volume /g, '"'));
+  const { broken } = await runDisaster("lose-node", rewrite(/"shoal","volume"/g, '"shoal","unknown"'));
   expect(broken?.summary).toMatch(/^the advice does not bring a service back/);
 });
 

@@ -12,10 +12,12 @@ export class Inbox {
   readonly entries: ReceivedEntry[] = [];
   /** The receiver and the time of every request, including tests, heartbeats and repeats. */
   readonly requests: { readonly receiver: string; readonly at: number }[] = [];
+  readonly #convert: (body: string) => string;
   readonly #now: () => number;
   readonly #seen = new Set<string>();
 
-  constructor(now: () => number) {
+  constructor(now: () => number, convert: (body: string) => string = (body) => body) {
+ this.#convert = convert;
     this.#now = now;
   }
 
@@ -25,7 +27,7 @@ export class Inbox {
     this.requests.push({ receiver, at: receivedAt });
     if (body === "" || this.#seen.has(messageId)) return;
     this.#seen.add(messageId);
-    const { data } = JSON.parse(body) as { data: { Alerts: MessageEntry[] } };
+    const { data } = JSON.parse(this.#convert(body)) as { data: { Alerts: MessageEntry[] } };
     this.entries.push(
       ...data.Alerts.map((entry) => ({ ...entry, receiver, messageId, receivedAt })),
     );

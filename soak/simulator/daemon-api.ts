@@ -1,5 +1,6 @@
 /** The production API server and backend of a simulated manager, reached without sockets. */
 
+import { rewordResponse } from "../../src/api/testing/reword.ts";
 import { createHash } from "node:crypto";
 import { Agent, type ClientRequest, createServer, type Server } from "node:http";
 import type { Cluster } from "../../sim/cluster.ts";
@@ -172,7 +173,7 @@ export class DaemonApi {
   readonly #callers = new WeakMap<object, Caller>();
   readonly close: () => Promise<void>;
 
-  constructor(options: ApiOptions) {
+  constructor(options: ApiOptions, isReworded: () => boolean) {
     const clock = { now: () => options.cluster.world.now() };
     const api = createApiServer({
       backend: createBackend(options),
@@ -183,6 +184,7 @@ export class DaemonApi {
     this.#server = createServer((request, response) => {
       // Simulated tasks have no logs, and a command would wait for them in real time.
       if (/\/(tasks|services)\/[^/]+\/logs\?/.test(request.url ?? "")) return void response.end();
+      if (isReworded()) rewordResponse(response);
       api.handle(request, response, this.#callers.get(request.socket) ?? { kind: "unix-socket" });
     });
     // The API takes over only connections that it has read from the start, so it gets the request again.

@@ -34,6 +34,7 @@ export async function runSimulatedEpisode(options: EpisodeOptions): Promise<Epis
 
 interface SiteOptions extends Pick<EpisodeOptions, "onLine"> {
   readonly hasImages?: boolean;
+  readonly isReworded?: boolean;
   /** Changes the machines before their daemons start. */
   readonly prepare?: (cluster: Cluster) => void;
 }
@@ -42,7 +43,7 @@ interface SiteOptions extends Pick<EpisodeOptions, "onLine"> {
 export async function runOnSimulatedSite<T>(
   seed: number,
   work: (site: Site, cluster: Cluster) => Promise<T>,
-  { onLine, hasImages = false, prepare }: SiteOptions = {},
+  { onLine, hasImages = false, isReworded = false, prepare }: SiteOptions = {},
 ): Promise<T> {
   const random = createRandom(seed, "soak");
   const mix = {
@@ -60,6 +61,7 @@ export async function runOnSimulatedSite<T>(
       label.startsWith("index") && onLine(`#   ${atMs} ms, ${label}`);
   }
   const site = new SimulatedSite(cluster, hasImages);
+  site.isReworded = isReworded;
   prepare?.(cluster);
   const onUncaught = (error: unknown) =>
     cluster.world.fail(`uncaught exception: ${error instanceof Error ? error.stack : error}`);

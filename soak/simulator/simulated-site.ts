@@ -2,6 +2,7 @@
  * A swarm in the simulator. The `shoal` command, the API, the access rules, the managers and the
  * agents are the production code. Containers, disks, the network and time are simulated.
  */
+import { rewordJson } from "../../src/api/testing/reword.ts";
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import type { Agent } from "node:http";
@@ -60,11 +61,15 @@ const storedLists = ["/services", "/tasks", "/shoal/v1/volumes"];
 export class SimulatedSite implements Site {
   readonly isSimulated = true;
   readonly isEarlierBuild = false;
+  /** While it is true, the API and the alerts say everything in other words. */
+  isReworded = false;
   readonly managers: string[];
   readonly workers: string[];
   readonly hasImages: boolean;
   readonly faults: readonly Fault[];
-  readonly inbox: Inbox = new Inbox(() => this.now());
+  readonly inbox: Inbox = new Inbox(
+() => this.now(),
+(body) => (this.isReworded ? rewordJson(body) : body));
   readonly receiverUrl = "http://receiver.test";
   readonly journal: JournalEntry[] = [];
   readonly #cluster: Cluster;
@@ -157,7 +162,7 @@ export class SimulatedSite implements Site {
       repository: this.#repository,
       findNode: this.#findById,
     };
-    const api = this.#apis.get(name) ?? new DaemonApi(options);
+    const api = this.#apis.get(name) ?? new DaemonApi(options, () => this.isReworded);
     this.#apis.set(name, api);
     return api.connect(caller, (change) => {
       this.#openRequestCount += change;

@@ -3,7 +3,7 @@
  * and the daemon can be dockerd or any release of Shoal. The sentences in this file are therefore
  * frozen, and tidy/message-text.test.ts checks that the daemon still uses them.
  */
-import { errorMessage } from "../lib/errors.ts";
+import { errorAdvice, errorMessage } from "../lib/errors.ts";
 
 export type ApiErrorKind =
   | "no-leader"
@@ -24,7 +24,6 @@ export type ApiErrorKind =
   | "unknown-copy-operation";
 
 const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
-  ["unaccepted-loss", /the change has a loss that was not accepted/],
   ["no-leader", /The swarm does not have a leader/],
   ["worker-node", /Worker nodes can't be used/],
   ["not-a-manager", /swarm manager/],
@@ -35,6 +34,7 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
   // A non-admin user may not send a request that has no route.
   ["unknown-route", /page not found|may not send the unknown request/],
   // The following errors are those of earlier releases, for requests that they do not know.
+  ["unaccepted-loss", /the change has a loss that was not accepted/],
   ["unknown-cluster-route", /no such path/],
   ["unknown-depends-on-field", /ServicesWithDependsOn/],
   ["unknown-atomic-field", /unknown field "Atomic"/],
@@ -46,6 +46,7 @@ const errorPatterns: readonly (readonly [ApiErrorKind, RegExp])[] = [
 
 /** Takes an error or its text. */
 export function classifyApiError(error: unknown): ApiErrorKind | null {
+  if (errorAdvice(error).code === "unconfirmed-loss") return "unaccepted-loss";
   const message = errorMessage(error);
   return errorPatterns.find(([, pattern]) => pattern.test(message))?.[0] ?? null;
 }

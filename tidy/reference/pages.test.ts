@@ -1,4 +1,5 @@
 /** Checks that the generated pages of the reference are current. `npm run reference` rewrites them. */
+import { renderDiagnoses } from "./diagnoses.ts";
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
 import { allLabels } from "../../src/model/labels.ts";
@@ -10,6 +11,7 @@ import { renderLlms } from "./llms.ts";
 
 test.each([
   ["commands.md", renderCommands],
+  ["diagnoses.md", renderDiagnoses],
   ["labels.md", renderLabels],
   ["labels.schema.json", renderLabelSchema],
   ["limits.md", renderLimits],

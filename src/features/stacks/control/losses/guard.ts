@@ -1,5 +1,6 @@
 /** Keeps a deployment from causing a loss that its user has not accepted. */
 
+import { withCode } from "../../../../lib/advice.ts";
 import { failure } from "../../../../lib/errors.ts";
 import { formatRoute } from "../../../../model/http-routes.ts";
 import type { Service } from "../../../../model/service.ts";
@@ -19,7 +20,7 @@ export function requireAccepted(losses: readonly LossJson[], accepted: readonly 
   if (others.length === 0) return;
   throw failure(
     "conflict",
-    `the change has a loss that was not accepted, so nothing was changed; repeat the command to review it: ${others.join("; ")}`,
+    withCode("unconfirmed-loss", `the change has a loss that was not accepted, so nothing was changed; repeat the command to review it: ${others.join("; ")}`),
   );
 }
 
