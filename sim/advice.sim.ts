@@ -15,7 +15,11 @@ async function openShop(site: Site) {
   const run = (line: string, user = "root", input = "") => operator.run(user, line, { input });
   const deploy = (web: object, flags = "") => {
     const file = JSON.stringify({ services: { web: { image: images.server, ...web } } });
-    return run(`shoal stack deploy --resolve-image=never --wait ${flags} -c - shop`, "root", file);
+    return run(
+      `shoal stack deploy --resolve-image=never --wait ${flags} -c - shop`,
+      "deployer",
+      file,
+    );
   };
   for (const role of roles.filter((one) => one !== "admin")) {
     await run(`shoal user create ${role} --role ${role} --stack shop`);
@@ -66,12 +70,9 @@ test("a reader is told which role an advised command needs, and the API agrees",
     const { run, deploy, explain } = await openShop(site);
     await deploy({});
     await deploy(crash);
-    const { Advice, Diagnosis } = await explain("operator");
-    expect(Advice).toMatch(/Ask a user with the role deployer to run stack abort\.$/);
-    expect(Diagnosis?.Actions.map(({ Verb, Allowed }) => [Verb, Allowed])).toEqual([
-      ["stack abort", false],
-      ["service rollback", true],
-    ]);
+    const { Advice, Diagnosis } = await explain("viewer");
+    expect(Advice).toMatch(/Ask a user with the role operator to run service rollback\.$/);
+    expect(Diagnosis?.Actions).toMatchObject([{ Role: "operator", Allowed: false }]);
 
     const lines = [
       "alert explain",
@@ -84,7 +85,7 @@ test("a reader is told which role an advised command needs, and the API agrees",
       "service explain shop_web",
       "service history shop_web",
       "service promote -d shop_web",
-      "service resume -d shop_web",
+      "service resume shop_web",
       "service rollback -d shop_web",
       "service rollback -d --to 1 shop_web",
       "service scale -d shop_web=1",
@@ -96,7 +97,6 @@ test("a reader is told which role an advised command needs, and the API agrees",
       "stack rollback shop",
       "volume forget shop_data",
       "volume ls",
-      "volume promote shop_data",
       "volume restore shop_data",
     ];
     const lowestRoles: Record<string, string> = {};
@@ -113,4 +113,37 @@ test("a reader is told which role an advised command needs, and the API agrees",
       return [line, findActionRole({ verb: words.slice(0, 2).join(" "), words })];
     });
     expect(lowestRoles).toEqual(Object.fromEntries(stated));
+  }));
+
+test("the advice for a dependency that is scaled to 0 starts both services", () =>
+  runOnSimulatedSite(1, async (site) => {
+    const { run, explain } = await openShop(site);
+    const create = `shoal service create -d --no-resolve-image`;
+    await run(`${create} --name shop_db --replicas 0 ${images.server}`);
+    await run(
+      `${create} --name shop_web --label shoal.depends-on=shop_db:healthy ${images.server}`,
+    );
+    await site.sleep(30_000);
+    const { Diagnosis } = await explain("root");
+    expect(Diagnosis?.Code).toBe("dependency-stopped");
+    expect(await run(Diagnosis?.Actions[0]?.Command.join(" ") ?? "")).toMatchObject({ code: 0 });
+    await site.sleep(30_000);
+    expect((await explain("root")).State).toBe("healthy");
+  }));
+
+test("the commands that explain give JSON, also for an error", () =>
+  runOnSimulatedSite(1, async (site) => {
+    const { run } = await openShop(site);
+    const read = async (line: string) => {
+      const { code, out } = await run(`shoal ${line}`);
+      return [code, JSON.parse(out)];
+    };
+    const missing = [1, { Error: { Code: "not-found" } }];
+    expect(await read("service explain --format health none")).toMatchObject(missing);
+    expect(await read("alert explain --format json none")).toMatchObject(missing);
+    expect(await read("simulate --format json --without none")).toMatchObject(missing);
+    expect(await read("alert explain --format json")).toEqual([0, []]);
+    const managers = site.managers.slice(1).join(" ");
+    const withoutQuorum = [1, { KeepsMajority: false }];
+    expect(await read(`simulate --format json --without ${managers}`)).toMatchObject(withoutQuorum);
   }));

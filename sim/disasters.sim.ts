@@ -35,7 +35,10 @@ test("advice that understates the age of a copy breaks the promise", async () =>
 });
 
 test("advice without a command that helps breaks the promise", async () => {
-  const { broken } = await runDisaster("lose-node", rewrite(/"shoal","volume"/g, '"shoal","unknown"'));
+  const { broken } = await runDisaster(
+    "lose-node",
+    rewrite(/(?<=shoal(?:","| ))volume/g, "unknown"),
+  );
   expect(broken?.summary).toMatch(/^the advice does not bring a service back/);
 });
 

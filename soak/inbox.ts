@@ -17,7 +17,7 @@ export class Inbox {
   readonly #seen = new Set<string>();
 
   constructor(now: () => number, convert: (body: string) => string = (body) => body) {
- this.#convert = convert;
+    this.#convert = convert;
     this.#now = now;
   }
 

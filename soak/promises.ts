@@ -13,6 +13,7 @@ export const promises = {
     "Within 2 minutes after the last fault, each service is as specified, or `shoal service explain` names a cause and a command that helps.",
   disasters:
     "After the loss of a node, of the quorum or of all nodes, the advised commands bring each service back with one writer, and lose only the writes that the advice names.",
+  advice: "Each command that a verdict or an alert advises is also an action of its diagnosis.",
   predictions: "What `plan`, `--dry-run` and `simulate` predict is what happens.",
   "exit-code": "A command that exits with 0 has done what it said.",
   "valid-commands": "On a healthy swarm, a valid command succeeds.",

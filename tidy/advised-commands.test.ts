@@ -1,8 +1,8 @@
 /** Checks that the commands which messages advise exist, and so do their flags. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { loadCommandTree } from "../src/cli/program.ts";
 import { listSubcommands } from "../src/cli/command.ts";
+import { loadCommandTree } from "../src/cli/program.ts";
 import { verbsByRole } from "../src/features/access/model/action-roles.ts";
 
 const tree = await loadCommandTree();

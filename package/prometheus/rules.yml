@@ -48,7 +48,7 @@ groups:
           severity: warning
         annotations:
           summary: The update of service {{ $labels.subject }} has failed and was rolled back
-          description: If the failed tasks ran, read their output with "docker service logs --since 1h {{ $labels.subject }}". Otherwise correct what their error names. If requests got a 5xx status, list them with "shoal http logs --filter status=5xx --tail 20 {{ $labels.subject }}".
+          description: If the failed tasks ran, read their output with "shoal service logs --since 1h {{ $labels.subject }}". Otherwise correct what their error names. If requests got a 5xx status, list them with "shoal http logs --filter status=5xx --tail 20 {{ $labels.subject }}".
       - alert: SwarmUpdatePaused
         expr: shoal_service_update_paused == 1 and on (instance) swarm_manager_leader == 1
         labels:
@@ -92,7 +92,7 @@ groups:
           severity: warning
         annotations:
           summary: Node {{ $labels.node_name }} has a condition
-          description: Run "docker info" on a manager.
+          description: Run "shoal info" on a manager.
       - alert: SwarmNodeBlocked
         expr: max without (cause, effect) (shoal_node_condition{effect="block"}) and on (instance) swarm_manager_leader == 1
         for: 1m
@@ -100,7 +100,7 @@ groups:
           severity: critical
         annotations:
           summary: Node {{ $labels.node_name }} cannot start tasks
-          description: Run "docker info" on a manager.
+          description: Run "shoal info" on a manager.
       - alert: SwarmNodeDown
         expr: shoal_node_ready{availability!="drain"} == 0 and on (instance) swarm_manager_leader == 1
         for: 1m
@@ -145,7 +145,7 @@ groups:
           severity: critical
         annotations:
           summary: The managers cannot store changes
-          description: Run "docker info" on each manager, and free or repair the disk that it names.
+          description: Run "shoal info" on each manager, and free or repair the disk that it names.
       - alert: SwarmWithoutLeader
         expr: sum(swarm_manager_leader) == 0
         for: 1m
@@ -255,7 +255,7 @@ groups:
           severity: warning
         annotations:
           summary: Tasks of {{ $labels.service_name }} fail repeatedly
-          description: Run "docker service ps --no-trunc {{ $labels.service_name }}".
+          description: Run "shoal service ps --no-trunc {{ $labels.service_name }}".
       - alert: HttpRouteErrors
         expr: sum by (route) (rate(shoal_http_responses_total{code="5xx"}[5m])) > 0.05 * sum by (route) (rate(shoal_http_responses_total[5m]))
         for: 5m
@@ -271,7 +271,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} containers on {{ $labels.instance }} are unhealthy"
-          description: Run "docker ps --filter health=unhealthy" on that node.
+          description: Run "shoal ps --filter health=unhealthy" on that node.
       - alert: ContainerNearMemoryLimit
         expr: container_memory_working_set_bytes{id!="/"} > 0.9 * (container_spec_memory_limit_bytes > 0)
         for: 5m
@@ -302,4 +302,4 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log"
-          description: Requests continue without being recorded. Run "docker info" on that node.
+          description: Requests continue without being recorded. Run "shoal info" on that node.

@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
-import { readOffers } from "./advice.ts";
+import { command, writesAfter } from "../../src/lib/advice.ts";
+import { toDiagnosisJson } from "../../src/model/diagnosis.ts";
+import { listOffers, readOffers } from "./advice.ts";
 import { RowLedger } from "./rows.ts";
 
 const at = (time: string) => Date.parse(`2027-01-01T${time}Z`);
@@ -28,4 +30,12 @@ test("an announced loss covers neither earlier rows nor those after its command"
   await expect(verify("row-1\nrow-3")).resolves.toBeUndefined();
   await expect(verify("row-1")).rejects.toThrow("row-3");
   await expect(verify("row-3")).rejects.toThrow("row-1");
+});
+
+test("an action has its loss, and a command without an action breaks the promise", () => {
+  const promote = command("volume promote", "db", { loses: writesAfter(at("10:00:01.500")) });
+  const Diagnosis = toDiagnosisJson(promote, "waiting");
+  const offer = { line: "shoal volume promote db", lossAfter: at("10:00:00") };
+  expect(listOffers({ Advice: promote.text, Diagnosis })).toEqual([offer]);
+  expect(() => listOffers({ Advice: 'Run "shoal node ls".', Diagnosis })).toThrow("is only text");
 });

@@ -1,5 +1,8 @@
 /** Reads the commands that Shoal advises, and the loss of data that it announces with them. */
+
 import type { ActionJson, DiagnosisJson } from "../../src/model/diagnosis.ts";
+import { commandName } from "../operator.ts";
+import { BrokenPromise } from "../promises.ts";
 
 export interface Offer {
   readonly line: string;
@@ -12,13 +15,21 @@ const reportMs = 1_000;
 
 /** A verdict or an alert. */
 export interface Explained {
+  readonly Advice: string;
   readonly Diagnosis?: DiagnosisJson;
 }
 
-/** Returns the actions of a verdict or an alert. Only that of an earlier build is read as text. */
+/** Returns the actions of a verdict or an alert, or throws if one is missing. An earlier build has only text. */
 export function listOffers(explained: Explained): readonly Offer[] {
-  const { Diagnosis } = explained;
-  return Diagnosis?.Actions.map(toOffer) ?? readOffers(JSON.stringify(explained));
+  const { Advice, Diagnosis } = explained;
+  if (Diagnosis === undefined) return readOffers(JSON.stringify(explained));
+  const offers = Diagnosis.Actions.map(toOffer);
+  const isAction = (line: string) => offers.some((one) => one.line === line.replaceAll("'", ""));
+  const missing = readOffers(Advice).find(({ line }) => !isAction(line));
+  if (missing !== undefined) {
+    throw new BrokenPromise("advice", `"${commandName(missing.line)}" is only text`, Advice);
+  }
+  return offers;
 }
 
 function toOffer({ Command, Loses }: ActionJson): Offer {

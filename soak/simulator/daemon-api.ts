@@ -1,12 +1,12 @@
 /** The production API server and backend of a simulated manager, reached without sockets. */
 
-import { rewordResponse } from "../../src/api/testing/reword.ts";
 import { createHash } from "node:crypto";
 import { Agent, type ClientRequest, createServer, type Server } from "node:http";
 import type { Cluster } from "../../sim/cluster.ts";
 import { createApiServer } from "../../src/api/server.ts";
 import { fakeBackend } from "../../src/api/testing/fake-backend.ts";
 import { aFakeState } from "../../src/api/testing/fake-state.ts";
+import { rewordResponse } from "../../src/api/testing/reword.ts";
 import type { Backend, ServerBackend } from "../../src/backend/backend.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import type { LocalSwarm } from "../../src/backend/system.ts";

@@ -2,7 +2,7 @@
  * A swarm in the simulator. The `shoal` command, the API, the access rules, the managers and the
  * agents are the production code. Containers, disks, the network and time are simulated.
  */
-import { rewordJson } from "../../src/api/testing/reword.ts";
+
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import type { Agent } from "node:http";
@@ -11,6 +11,7 @@ import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
 import type { Machine } from "../../sim/machine.ts";
 import { drainMicrotasks } from "../../sim/world.ts";
+import { rewordJson } from "../../src/api/testing/reword.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import { createStoreAccess } from "../../src/daemon/backend/store-changes.ts";
 import { addCertificate, findUser } from "../../src/features/access/control/users.ts";
@@ -68,8 +69,9 @@ export class SimulatedSite implements Site {
   readonly hasImages: boolean;
   readonly faults: readonly Fault[];
   readonly inbox: Inbox = new Inbox(
-() => this.now(),
-(body) => (this.isReworded ? rewordJson(body) : body));
+    () => this.now(),
+    (body) => (this.isReworded ? rewordJson(body) : body),
+  );
   readonly receiverUrl = "http://receiver.test";
   readonly journal: JournalEntry[] = [];
   readonly #cluster: Cluster;

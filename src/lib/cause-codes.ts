@@ -10,6 +10,7 @@ export const causeCodes = {
   "build-warning": "A build has succeeded or continues, but something in it needs attention.",
   "connection-lost":
     "The manager stopped answering while the command waited. The deployment continues.",
+  "dependency-stopped": "The service waits for another one that is scaled to 0.",
   "deployment-failed": "A deployment has failed for a reason that has no code of its own.",
   "deployment-paused": "A user has paused the update of a service.",
   "deployment-replaced": "Another change has replaced the revision for which the command waited.",

@@ -99,10 +99,10 @@ export interface PlacementHooks {
   openPass?(view: View, pending: readonly Task[]): Steps<PlacementPass>;
 }
 
-/** Each pending task goes through these steps in order. A string is the reason why it must wait. */
+/** Each pending task goes through these steps in order. A message is the reason why it must wait. */
 export interface PlacementPass {
   /** May bind the task to a node. */
-  prepare?(task: Task): Task | string;
+  prepare?(task: Task): Task | Message;
   /** Called for a task that nothing else holds back, just before it goes to the scheduler. */
   admit?(task: Task): string | null;
   /** Returns what is written together with the assignment, or null to leave it to the next pass. */

@@ -19,7 +19,7 @@ const sources = renderTable(
   ],
 );
 
-const errors = `The \`code\` of an error is \`invalid\`, \`unauthorized\`, \`forbidden\`, \`not-found\`, \`conflict\`, \`out-of-sequence\`, \`failed-precondition\`, \`not-implemented\`, \`unavailable\` or \`internal\`. An error has no \`diagnosis\` if that would only repeat its code.`;
+const errors = `The \`code\` of an error is \`invalid\`, \`unauthorized\`, \`forbidden\`, \`not-found\`, \`conflict\`, \`out-of-sequence\`, \`failed-precondition\`, \`not-implemented\`, \`unavailable\` or \`internal\`. An error has no \`diagnosis\` if that would only repeat its code. If one of the commands above fails, it prints an object whose \`Error\` has \`Code\`, \`Message\` and \`Diagnosis\`.`;
 
 const example = `\`\`\`json
 {

@@ -1,9 +1,10 @@
 /** Checks that the generated pages of the reference are current. `npm run reference` rewrites them. */
-import { renderDiagnoses } from "./diagnoses.ts";
+
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
 import { allLabels } from "../../src/model/labels.ts";
 import { listCommands, renderCommands } from "./commands.ts";
+import { renderDiagnoses } from "./diagnoses.ts";
 import { renderLabelSchema } from "./label-schema.ts";
 import { renderLabels } from "./labels.ts";
 import { findLimits, renderLimits } from "./limits.ts";

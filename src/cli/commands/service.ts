@@ -50,6 +50,7 @@ import type { Flags } from "../flag.ts";
 import { escapeLine, escapeValues } from "../output/escape.ts";
 import { conditionsText, explainText, verdictText } from "../output/explain.ts";
 import { inspectAll } from "../output/inspect.ts";
+import { withJsonError } from "../output/json-error.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { waitForService } from "../output/progress.ts";
 import { writeServiceLogs } from "../output/service-logs.ts";
@@ -401,17 +402,18 @@ const explain: CommandSpec = {
       return await explainPast(cli, args[0] ?? "", flags);
     }
     const path = `/shoal/v1/services/${encodeURIComponent(args[0] ?? "")}/explain`;
+    const format = flags.text("format");
+    const request = cli.engine().unversionedJson<{
+      Tasks: ExplanationJson[];
+      Health?: ServiceHealthJson | null;
+      Scaling?: ScalingJson;
+    }>("GET", path);
     // A manager of an earlier release sends no verdict.
     const {
       Tasks,
       Health = null,
       Scaling,
-    } = await cli.engine().unversionedJson<{
-      Tasks: ExplanationJson[];
-      Health?: ServiceHealthJson | null;
-      Scaling?: ScalingJson;
-    }>("GET", path);
-    const format = flags.text("format");
+    } = await withJsonError(cli, format === "health", request);
     if (format === "json") printLine(cli, goJson(Tasks));
     else if (format === "health") printLine(cli, goJson(Health));
     else if (format !== null) {

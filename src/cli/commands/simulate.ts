@@ -4,6 +4,8 @@ import { failure } from "../../lib/errors.ts";
 import type { NodeJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine, terminalWidth, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { jsonFormatFlag, wantsJson } from "../common-flags.ts";
+import { withJsonError } from "../output/json-error.ts";
 import { renderWrappedTable } from "../output/table.ts";
 import { describeStuckVolumes, listVolumes } from "./drain.ts";
 
@@ -21,17 +23,35 @@ interface ForecastJson {
 
 export const simulate: CommandSpec = {
   name: "simulate",
-  usage: "--without NODE [NODE...]",
+  usage: "[OPTIONS] --without NODE [NODE...]",
   summary: "Show where tasks would move if nodes were lost, without changing anything",
   arguments: [0, null],
-  flags: [{ name: "without", kind: "list", shown: "NODE", help: "Node whose loss to simulate" }],
+  flags: [
+    { name: "without", kind: "list", shown: "NODE", help: "Node whose loss to simulate" },
+    jsonFormatFlag,
+  ],
   run: async ({ cli, args, flags }) => {
     const without = flags.list("without");
     if (without.length === 0)
       throw failure("invalid", "specify the nodes whose loss to simulate with --without NODE");
-    return await showForecast(cli, "without", [...without, ...args]);
+    const names = [...without, ...args];
+    if (!wantsJson(flags)) return await showForecast(cli, "without", names);
+    const forecast = await withJsonError(cli, true, fetchForecast(cli, "without", names));
+    printLine(cli, JSON.stringify(forecast));
+    return forecast.KeepsMajority && forecast.Tasks.every(({ AfterMs }) => AfterMs !== null)
+      ? 0
+      : 1;
   },
 };
+
+async function fetchForecast(
+  cli: Cli,
+  event: string,
+  names: readonly string[],
+): Promise<ForecastJson> {
+  const query = new URLSearchParams(names.map((name) => [event, name]));
+  return await cli.engine().unversionedJson("GET", `/shoal/v1/nodes/forecast?${query}`);
+}
 
 /** Prints what the loss or the drain of the nodes would do, and returns the exit code. */
 export async function showForecast(
@@ -39,9 +59,8 @@ export async function showForecast(
   event: "without" | "drain",
   names: readonly string[],
 ): Promise<number> {
-  const query = new URLSearchParams(names.map((name) => [event, name]));
   const [forecast, nodes] = await Promise.all([
-    cli.engine().unversionedJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
+    fetchForecast(cli, event, names),
     cli.engine().json<readonly NodeJson[]>("GET", "/nodes"),
   ]);
   let isStuck = false;

@@ -214,6 +214,13 @@ export function isOnlyScaled({ spec, previousSpec }: Service): boolean {
   return previousSpec !== null && isEquivalentSpec(withScale(previousSpec, spec), spec);
 }
 
+/** Returns the services that must run before the service's tasks start, and do not. */
+export function listUnmetDependencies({ spec }: Service, view: View): readonly Service[] {
+  return parseDependencies(spec.labels).flatMap((dependency) =>
+    findRunReason(dependency, view) === null ? [] : (resolveDependency(dependency, view) ?? []),
+  );
+}
+
 function findRunReason(dependency: Dependency, view: View): string | null {
   if (dependency.condition === "completed") return null;
   const other = resolveDependency(dependency, view);

@@ -1,4 +1,5 @@
 /** Runs each command that `shoal service explain` advises, in the state that it explains. */
+
 import { describe, expect, test } from "vitest";
 import { withSchedule } from "../../features/volumes/control/backups/controller.ts";
 import {
@@ -22,6 +23,7 @@ import {
   promoteStandby,
 } from "../../features/volumes/control/volumes.ts";
 import type { ManagedVolume } from "../../features/volumes/model/managed-volume.ts";
+import { formatCommand } from "../../lib/advice.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
@@ -61,10 +63,7 @@ async function start(first: ServiceSpec) {
     snapshot,
     explain,
     listCommands() {
-      const { error, advice } = explain();
-      return [...`${error} ${advice}`.matchAll(/"((?:shoal|docker) [^"]+)"/g)].map(
-        ([, one]) => one,
-      );
+      return explain().meaning.actions.map(formatCommand);
     },
     async execute(command: string) {
       proposer.commit(decide(command.replace("NODE", "n2").split(" ")));

@@ -1,7 +1,7 @@
 /** The verdicts on a service whose new version waits, or has failed, before it started a task. */
 
 import { getStack } from "../../features/access/model/user.ts";
-import { command, type Message, say, withCode } from "../../lib/advice.ts";
+import { command, type Message, named, say, withCode } from "../../lib/advice.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -11,6 +11,7 @@ import {
   hasCompleted,
   listAwaitedJobs,
   listDependencies,
+  listUnmetDependencies,
   taskWaitReason,
 } from "../common/dependencies.ts";
 import { dependencyToleranceMs } from "../common/limits.ts";
@@ -70,7 +71,7 @@ export function judgeWaitingUpdate(
   if (failedJob === undefined && (isBusy || isRecent)) return { state: "updating", summary };
   const remedy =
     failedJob === undefined
-      ? "The update continues when that service runs."
+      ? (adviseOnStoppedDependency(service, view) ?? "The update continues when that service runs.")
       : `Job ${failedJob.spec.name} has not succeeded, so correct it and deploy again.`;
   const advice = say`${remedy} The old tasks keep running, and ${command("service rollback", spec.name)} takes the update back.`;
   return { state: "held", summary, advice };
@@ -84,8 +85,20 @@ export function adviseOnDependency(service: Service, task: Task, view: View): Me
   const stuck =
     listAwaitedJobs(service, view).find((job) => hasFailedToComplete(job, view)) ??
     listDependencies(service, view).find(({ release }) => release?.phase === "failed");
-  if (stuck === undefined) return null;
+  if (stuck === undefined) return adviseOnStoppedDependency(service, view);
   return say`The wait does not end by itself. Run ${command("service explain", stuck.spec.name)} for the next step.`;
+}
+
+/** Returns advice if the service waits for one that is scaled to 0, or null. */
+export function adviseOnStoppedDependency(service: Service, view: View): Message | null {
+  const stopped = listUnmetDependencies(service, view).find(
+    ({ spec: { mode } }) => mode.kind === "replicated" && mode.replicas === 0,
+  );
+  if (stopped === undefined) return null;
+  const { name } = stopped.spec;
+  const start = command("service scale", null, { rest: [`${name}=1`] });
+  const advice = say`Service ${named("service", name)} is scaled to 0. Start it with ${start}, or remove it from depends_on.`;
+  return withCode("dependency-stopped", advice);
 }
 
 function hasFailedToComplete(job: Service, view: View): boolean {

@@ -41,6 +41,7 @@ import { describeAbsentData } from "./absent-data.ts";
 import { adviseOnCondition } from "./condition-advice.ts";
 import {
   adviseOnDependency,
+  adviseOnStoppedDependency,
   findBlockedStep,
   judgeFailedRelease,
   judgeWaitingUpdate,
@@ -245,8 +246,10 @@ function judgeService(
     }
     const dependency = dependencyWaitReason(service, view);
     if (dependency !== null) {
-      const summary = `its next task ${dependency}, so no running one is replaced, ${count}`;
-      return { state: "updating", summary, advice: "The update continues when that service runs." };
+      const summary = `the update ${dependency}, and the old tasks keep running, ${count}`;
+      const advice =
+        adviseOnStoppedDependency(service, view) ?? "The update continues when that service runs.";
+      return { state: "updating", summary, advice };
     }
     if (service.canary != null)
       return { state: "updating", summary: `${update.message}, ${count}` };

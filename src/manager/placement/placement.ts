@@ -218,7 +218,7 @@ function prepareTask(
   let prepared = task;
   for (const pass of passes) {
     const result = pass.prepare?.(prepared) ?? prepared;
-    if (typeof result === "string") return taskError(result);
+    if (typeof result === "string" || "text" in result) return taskError(result);
     prepared = result;
   }
   const candidate = toScheduledTask(view, prepared);

@@ -1,6 +1,7 @@
 /** The allow list for the `docker build` of a user who is limited to some stacks. */
-import { say, command, withCode } from "../../../lib/advice.ts";
+
 import type { BuildConfinement, BuildRequest } from "../../../backend/builds.ts";
+import { command, say, withCode } from "../../../lib/advice.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { deny, formatStacks } from "../model/user.ts";
 import { findBuildNamespace } from "./build-namespace.ts";
@@ -17,7 +18,10 @@ export function checkBuilder({ user, view }: ImageViewer): void {
   throw deny(
     user,
     "grant managers",
-    withCode("missing-grants", say`run "docker build" on a manager: this requires the grant managers, because the swarm has workers. ${command("stack deploy")} builds on a worker, and "docker load" accepts an image that was built elsewhere. An admin can add the grant with ${command("user update", user.name, { rest: ["--grant-add", "managers"] })}`),
+    withCode(
+      "missing-grants",
+      say`run "docker build" on a manager: this requires the grant managers, because the swarm has workers. ${command("stack deploy")} builds on a worker, and "docker load" accepts an image that was built elsewhere. An admin can add the grant with ${command("user update", user.name, { rest: ["--grant-add", "managers"] })}`,
+    ),
   );
 }
 

@@ -21,7 +21,6 @@ export const verbsByRole: Readonly<Record<Exclude<Role, "admin">, readonly strin
     "stack history",
     "stack ls",
     "stack ps",
-    "stack services",
     "volume inspect",
     "volume ls",
   ],
@@ -40,7 +39,6 @@ export const verbsByRole: Readonly<Record<Exclude<Role, "admin">, readonly strin
     "stack promote",
   ],
   deployer: [
-    "config create",
     "network create",
     "secret create",
     "service exec",

@@ -3,6 +3,7 @@
 import { type Cli, printLine, warn } from "../../../cli/cli.ts";
 import type { CommandSpec, GroupSpec } from "../../../cli/command.ts";
 import { jsonFormatFlag, listFormatFlag, quietFlag, wantsJson } from "../../../cli/common-flags.ts";
+import { withJsonError } from "../../../cli/output/json-error.ts";
 import { type ListLayout, renderList } from "../../../cli/output/list.ts";
 import { shortId, timeAgo } from "../../../cli/output/units.ts";
 import { command, say } from "../../../lib/advice.ts";
@@ -90,15 +91,7 @@ const explain: CommandSpec = {
   flags: [jsonFormatFlag],
   run: async ({ cli, flags, args: [reference] }) => {
     const isJson = wantsJson(flags);
-    const all = await fetchAlerts(cli, reference !== undefined);
-    const named = all.filter((alert) => listNames(alert).includes(reference ?? ""));
-    const matches =
-      named.length > 0 ? named : all.filter(({ ID }) => ID.startsWith(reference ?? ""));
-    const alerts = reference ? matches : all;
-    if (alerts.length === 0 && reference !== undefined) {
-      const advice = say`${command("alert ls", null, { flags: ["--all"] })} lists the alerts`;
-      throw failure("not-found", say`no alert has the ID or the subject ${reference}; ${advice}`);
-    }
+    const alerts = await withJsonError(cli, isJson, findAlerts(cli, reference));
     if (isJson) {
       printLine(cli, JSON.stringify(alerts));
       return 0;
@@ -111,6 +104,18 @@ const explain: CommandSpec = {
     return 0;
   },
 };
+
+async function findAlerts(cli: Cli, reference: string | undefined): Promise<readonly AlertJson[]> {
+  const all = await fetchAlerts(cli, reference !== undefined);
+  const named = all.filter((alert) => listNames(alert).includes(reference ?? ""));
+  const matches = named.length > 0 ? named : all.filter(({ ID }) => ID.startsWith(reference ?? ""));
+  const alerts = reference ? matches : all;
+  if (alerts.length === 0 && reference !== undefined) {
+    const advice = say`${command("alert ls", null, { flags: ["--all"] })} lists the alerts`;
+    throw failure("not-found", say`no alert has the ID or the subject ${reference}; ${advice}`);
+  }
+  return alerts;
+}
 
 function listNames({
   Subject,

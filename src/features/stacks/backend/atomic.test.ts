@@ -292,7 +292,7 @@ describe("a failed release", () => {
     for (const image of ["app:1", "app:2"]) {
       const { Warnings } = await stack.begin(file(image, { step: "slow-broken", rest }));
       expect(Warnings).toEqual([
-        expect.stringMatching(/^service st_cache is new, and starts only/),
+        expect.stringMatching(/^the new service st_cache starts only after the migration of st_/),
       ]);
       await stack.cluster.clock.advance(700_000);
     }

@@ -1,6 +1,6 @@
 /** Sends each task to the node that has its managed volumes, or explains why it must wait. */
 
-import { getText } from "../../../lib/advice.ts";
+import type { Message } from "../../../lib/advice.ts";
 import { meetsConstraints } from "../../../manager/common/constraints.ts";
 import { hasLease } from "../../../manager/common/exclusive.ts";
 import { managerBelowLevel } from "../../../manager/common/feature-levels.ts";
@@ -26,7 +26,7 @@ import { describeActivation, unavailableReason } from "./status.ts";
 import { nodeProblem } from "./targets.ts";
 
 export type VolumePlacement =
-  | { readonly kind: "wait"; readonly reason: string }
+  | { readonly kind: "wait"; readonly reason: Message }
   /** `task` has its bindings, and its node unless all of `volumes` are still unplaced. */
   | { readonly kind: "bind"; readonly task: Task; readonly volumes: readonly ManagedVolume[] };
 
@@ -44,9 +44,7 @@ export function createVolumePass(view: View): PlacementPass {
       // The initial copy of a linked volume decides the node.
       const copy = linked.find(({ labels, nodeId }) => nodeId === null && readCopySource(labels));
       const reason = copy && unavailableReason(copy, view);
-      return reason
-        ? getText(reason)
-        : { ...plan.task, nodeId: findLinkedNode(task, linked, view) };
+      return reason ?? { ...plan.task, nodeId: findLinkedNode(task, linked, view) };
     },
     assign({ id }, nodeId) {
       const volumes = volumesByTask.get(id) ?? [];
@@ -83,7 +81,7 @@ export function planVolumePlacement(task: Task, view: View): VolumePlacement | n
   if (volumes.length === 0) return null;
   for (const volume of volumes) {
     const reason = unavailableReason(volume, view) ?? describeActivation(volume, view);
-    if (reason !== null) return { kind: "wait", reason: getText(reason) };
+    if (reason !== null) return { kind: "wait", reason };
   }
   const stopping = volumes.find((volume) => isStoppingOnRemovedNode(volume, task, view));
   if (stopping !== undefined) {

@@ -1,8 +1,8 @@
 /** The document of `--format json`. docs/reference/json-output.md describes it. */
+
 import { UnconfirmedLosses } from "../../../../cli/losses.ts";
-import type { Advice } from "../../../../lib/advice.ts";
+import { type MessageJson, toMessageJson } from "../../../../cli/output/json-error.ts";
 import { errorAdvice, ShoalError } from "../../../../lib/errors.ts";
-import { type DiagnosisJson, toDiagnosisJson } from "../../../../model/diagnosis.ts";
 import type { LossJson } from "../../model/loss.ts";
 import type { PlanAction } from "../../model/stack-plan.ts";
 import { DeploymentFailure, type Ending, type PhaseKind } from "./events.ts";
@@ -38,12 +38,6 @@ export interface ReportJson {
   readonly URLs: readonly { readonly URL: string; readonly Service: string }[];
   readonly Warnings: readonly MessageJson[];
   readonly Error: ErrorJson | null;
-}
-
-interface MessageJson {
-  readonly Code: string;
-  readonly Message: string;
-  readonly Diagnosis: DiagnosisJson;
 }
 
 interface ErrorJson extends MessageJson {
@@ -110,9 +104,4 @@ function toErrorJson({ phases }: Summary, ending: Ending): ErrorJson | null {
     Output: details?.output ?? build?.output ?? [],
     Losses: error instanceof UnconfirmedLosses ? error.losses : [],
   };
-}
-
-function toMessageJson(advice: Advice, generalCode: string): MessageJson {
-  const Diagnosis = toDiagnosisJson(advice, generalCode);
-  return { Code: Diagnosis.Code, Message: advice.text, Diagnosis };
 }

@@ -77,6 +77,9 @@ export function planAtomicDeployment(
   return { atomic, warnings };
 }
 
+/** The number of services that a warning names. */
+const namedMax = 3;
+
 /** A new service with an image of its own, such as a database, may be what a step needs. */
 function warnAboutLateServices(view: View, written: View, stack: string): readonly string[] {
   const services = [...written.table("services").by("stack", stack)];
@@ -89,6 +92,11 @@ function warnAboutLateServices(view: View, written: View, stack: string): readon
     const before = view.table("services").get(id);
     return before === undefined || hasNeverStarted(before);
   };
+  const migrations = [...early]
+    .map(({ spec }) => spec.name)
+    .sort()
+    .slice(0, namedMax)
+    .join(" and ");
   const images = new Set([...early].map(({ spec }) => spec.task.container.image));
   for (const one of early) for (const other of listDependencies(one, written)) early.add(other);
   return services
@@ -99,7 +107,7 @@ function warnAboutLateServices(view: View, written: View, stack: string): readon
     )
     .map(
       ({ spec }) =>
-        `service ${spec.name} is new, and starts only after the release steps; if they need it, name it in their service's depends_on`,
+        `the new service ${spec.name} starts only after the migration of ${migrations}; if the migration needs it, add it to the depends_on of ${migrations}`,
     );
 }
 

@@ -20,7 +20,10 @@ export function requireAccepted(losses: readonly LossJson[], accepted: readonly 
   if (others.length === 0) return;
   throw failure(
     "conflict",
-    withCode("unconfirmed-loss", `the change has a loss that was not accepted, so nothing was changed; repeat the command to review it: ${others.join("; ")}`),
+    withCode(
+      "unconfirmed-loss",
+      `the change has a loss that was not accepted, so nothing was changed; repeat the command to review it: ${others.join("; ")}`,
+    ),
   );
 }
 
