@@ -37,6 +37,8 @@ test("a long output keeps its end", () => {
   expect(error.isWellFormed()).toBe(true);
 });
 
-test("the output is not mistaken for a reason", () => {
-  expect(parseTaskReason(describe([1, "the pool cannot start tasks"]))).toBeUndefined();
+test("the output is not mistaken for another reason", () => {
+  expect(parseTaskReason(describe([1, "the pool cannot start tasks"]))).toEqual({
+    kind: "unhealthy",
+  });
 });
