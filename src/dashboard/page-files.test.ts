@@ -3,7 +3,7 @@ import type { ServerResponse } from "node:http";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { servePageFile } from "./page-files.ts";
+import { isPageFileName, servePageFile } from "./page-files.ts";
 
 test("a feature's module is found by its whole path, also if one of the page has its name", async () => {
   const folder = await mkdtemp(join(tmpdir(), "shoal-page-"));
@@ -31,5 +31,6 @@ test("the page imports only modules that a source checkout serves", async () => 
     for (const [, target = ""] of imports) paths.add(join(dirname(path), target));
   }
   expect(paths).toContain("src/features/stacks/model/change-text.ts");
-  expect([...paths].filter((path) => !/^src\/(dashboard\/page|features)\//.test(path))).toEqual([]);
+  const names = [...paths].map((path) => path.replace(/^src\/(dashboard\/page\/)?/, ""));
+  expect(names.filter((name) => !isPageFileName(name))).toEqual([]);
 });

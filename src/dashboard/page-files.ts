@@ -22,8 +22,7 @@ export async function servePageFile(
 ): Promise<void> {
   const name = path === "/" ? "index.html" : path.replace(/^\//, "");
   const type = contentTypes[name.split(".").at(-1) ?? ""];
-  // In a source checkout, the page is not bundled and imports modules of features.
-  if (!/^(features\/([\w-]+\/)+)?[\w-]+(\.[\w-]+)+$/.test(name) || type === undefined) {
+  if (!isPageFileName(name) || type === undefined) {
     throw failure("not-found", `the dashboard has no file ${path}`);
   }
   const content = await readPageFile(name, folders);
@@ -33,6 +32,11 @@ export async function servePageFile(
     "content-security-policy": contentSecurityPolicy(content, managerOrigins),
   });
   response.end(content);
+}
+
+/** In a source checkout, the page is not bundled and imports modules of other directories. */
+export function isPageFileName(name: string): boolean {
+  return /^((features|lib|model)\/([\w-]+\/)*)?[\w-]+(\.[\w-]+)+$/.test(name);
 }
 
 /**
