@@ -88,7 +88,7 @@ export async function toSvg({ columns, rows, chunks }: Recording): Promise<strin
   });
   const width = Math.ceil(columns * cellWidth + 2 * margin);
   const height = (Math.max(...visible.map(({ row }) => row)) + 1) * cellHeight + 2 * margin;
-  return `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="ui-monospace,Menlo,Consolas,'DejaVu Sans Mono',monospace" font-size="14" fill="${palette[7]}" xml:space="preserve">
+  return `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="ui-monospace,Menlo,Consolas,'DejaVu Sans Mono',monospace" font-size="14" fill="${palette[7]}">
 <rect width="100%" height="100%" rx="8" fill="#0d1117"/>
 ${texts.join("\n")}
 </svg>
@@ -109,7 +109,8 @@ function drawLine(line: xterm.IBufferLine | undefined): string {
     .filter(({ text }) => text.trim() !== "")
     .map(({ column, style, text }) => {
       const escaped = text.trimEnd().replaceAll("&", "&amp;").replaceAll("<", "&lt;");
-      return `<tspan x="${(margin + column * cellWidth).toFixed(1)}"${style}>${escaped}</tspan>`;
+      // Browsers collapse ordinary spaces.
+      return `<tspan x="${(margin + column * cellWidth).toFixed(1)}"${style}>${escaped.replaceAll(" ", "\u00a0")}</tspan>`;
     })
     .join("");
 }
