@@ -55,7 +55,15 @@ const stopMsMax = 30_000;
 const bootMs = 8_000;
 const certificateMs = 12 * 3_600_000;
 /** The tables that have rows in an empty swarm. */
-const lastingTables = ["alerts", "clusters", "nodes", "networks", "reboots", "http"];
+const lastingTables = [
+  "alerts",
+  "clusters",
+  "nodes",
+  "networks",
+  "reboots",
+  "http",
+  "swarmBackups",
+];
 /** The lists that depend on the store alone. */
 const storedLists = ["/services", "/tasks", "/shoal/v1/volumes"];
 

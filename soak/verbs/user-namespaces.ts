@@ -33,6 +33,8 @@ const switchNamespace: Verb = {
       ? random.pick(["--label-add shoal.userns=off", "--label-rm shoal.userns"])
       : "--label-add shoal.userns=on";
     await operator.must(user, `${update} ${change} ${service.Spec.Name}`);
+    // No task shows this label, so the service seems settled until the leader has begun its update.
+    await operator.site.sleep(1_000);
     if (operator.faults.size === 0 && random.chance(500)) await settle(operator);
   },
 };
@@ -54,7 +56,7 @@ const requireNamespace: Verb = {
     const added = await operator.must("root", `shoal swarm update --userns-required-add ${entry}`);
     if (added === null) return;
     try {
-      const advice = `docker service update --force ${name}`;
+      const advice = `shoal service update --force ${name}`;
       confirm(added.err.includes(`"${advice}"`), "an uncovered service is not named", added.err);
       if ((await operator.run(user, `${update} --label-add shoal.userns=off ${name}`)).code === 0) {
         throw new BrokenPromise("host-ids", "a service opts out of a required user namespace");
