@@ -55,6 +55,8 @@ test("exit codes, causes and buttons stay the same when every message is reworde
       expect((await explain("root")).Advice).toMatch(/^Eha "fubny /);
       expect(await listButtons("operator")).toEqual(["promote", "abort"]);
       expect(await listButtons("viewer")).toEqual([]);
+      const repeated = await deploy(canary, "--format json --timeout 30s");
+      expect([repeated.code, JSON.parse(repeated.out)]).toMatchObject([0, { Outcome: "held" }]);
       expect(await run("shoal stack promote --wait shop")).toMatchObject({ code: 0 });
 
       expect(await deploy(crash)).toMatchObject({ code: 1 });

@@ -42,6 +42,12 @@ export function parseUpdateReason(message: string): UpdateReason | undefined {
   return isRollback ? { kind: "rolled-back", keepsNewPorts } : undefined;
 }
 
+/** Returns the `Reason` that the API of these releases lacks in the status of an update. */
+export function parseWaitReason(message: string): string | undefined {
+  const isQueued = message.startsWith("update waits for the deployment of stack");
+  return isQueued ? "queued" : parseUpdateReason(message)?.kind;
+}
+
 /** Classifies the error of a task that these releases report only as not ready. */
 export function isWrongPortText(error: string): boolean {
   return /^not ready: it (listens on port \d+ only at one address, such as localhost or its host name; make it listen on 0\.0\.0\.0|does not listen on port \d+ of the label shoal\.http, but on [\d, ]+)$/.test(

@@ -82,8 +82,6 @@ export function pausedByUser(service: string): UpdateMessage {
   return hold(kind, "update held by a user", getText(listHoldCommands({ kind }, service)));
 }
 
-export const waitsForDeployment = "waits for the deployment of stack";
-
 /** `cause` begins with "waits for". */
 export function updateWaits(cause: string): UpdateMessage {
   return updateMessage(`update ${cause}`, { kind: "waiting" });

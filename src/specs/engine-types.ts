@@ -148,6 +148,8 @@ export interface ServiceJson {
     readonly StartedAt?: string;
     readonly CompletedAt?: string;
     readonly Message?: string;
+    /** Shoal sets it while an update waits: `held`, `paused-by-user`, `waiting` or `queued`. */
+    readonly Reason?: string;
   } | null;
   readonly JobStatus?: { readonly JobIteration: { readonly Index?: number } };
   /** A Shoal extension for services that can sleep. */
@@ -179,6 +181,8 @@ export interface TaskJson {
     readonly Timestamp: string;
     readonly Message?: string;
     readonly Err?: string;
+    /** Shoal sets it if the task fails its readiness check. */
+    readonly IsUnready?: boolean;
     /** Shoal sets it if a task has started without a part of its version. */
     readonly Warning?: string;
     readonly ContainerStatus?: {

@@ -65,6 +65,7 @@ export function renderDiagnoses(): string {
     introduction,
     sources,
     errors,
+    "In the Engine API, the `UpdateStatus` of a service that waits has a `Reason`: `held` for canaries, `paused-by-user`, `queued` behind other parts of its deployment, or `waiting` for a release step or a dependency. The `Status` of a task that fails its readiness check has `IsUnready`.",
     `## Fields\n${example}`,
     fields,
     `## Cause codes\n${renderTable(["Code", "Meaning"], rows)}`,

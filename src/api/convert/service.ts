@@ -25,7 +25,8 @@ export function writeService(
     PreviousSpec:
       service.previousSpec === null ? null : writeServiceSpec(service.previousSpec, false),
     Endpoint: writeEndpoint(service, defaults),
-    UpdateStatus: service.updateStatus === null ? null : writeUpdateStatus(service.updateStatus),
+    UpdateStatus:
+      service.updateStatus === null ? null : writeUpdateStatus(service.updateStatus, service),
     JobStatus: service.job === undefined ? null : writeJobStatus(service.job),
     SleepStatus: writeSleepStatus(service),
     ServiceStatus: options.counts
@@ -64,11 +65,15 @@ function writeJobStatus({ iteration, startedAt }: JobStatus): object {
   return { JobIteration: omitEmpty({ Index: iteration }), LastExecution: formatTime(startedAt) };
 }
 
-function writeUpdateStatus(status: UpdateStatus): object {
+function writeUpdateStatus(status: UpdateStatus, { release }: Service): object {
+  // Docker has the states of a rollback, but none for an update that waits.
+  const kind = ["held", "paused-by-user", "waiting"].find((one) => one === status.reason?.kind);
+  const isQueued = kind === "waiting" && release != null && release.phase !== "steps";
   return omitNull({
     State: status.state,
     StartedAt: formatTime(status.startedAt),
     CompletedAt: status.completedAt === null ? null : formatTime(status.completedAt),
     Message: status.message,
+    Reason: isQueued ? "queued" : (kind ?? null),
   });
 }

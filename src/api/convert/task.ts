@@ -98,6 +98,7 @@ function writeTaskStatus(task: Task): object {
     State: status.state,
     Message: status.message,
     Err: errorWithNotice(toGoErrorText(status.error ?? ""), task),
+    IsUnready: ["not-ready", "wrong-port"].includes(status.reason?.kind ?? "") || null,
     Warning: status.warning ?? null,
     ContainerStatus: container,
     PortStatus: omitEmpty({ Ports: status.ports?.map(writePort) }),

@@ -6,7 +6,6 @@ import type { Release } from "../../model/release.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { waitsForDeployment } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
 import { dependencyWaitReason, hasVersionStarted, taskWaitReason } from "./dependencies.ts";
 import { isDirty } from "./dirty.ts";
@@ -53,7 +52,7 @@ export function yieldsVolumeToStep(service: Service, view: View): boolean {
 
 function describeRelease(service: Service, release: Release, view: View): string {
   const { labels } = service.spec;
-  if (release.phase !== "steps") return `${waitsForDeployment} ${getStack(labels)}`;
+  if (release.phase !== "steps") return `waits for the deployment of stack ${getStack(labels)}`;
   const task = view.table("tasks").get(release.task?.id ?? "");
   if (task === undefined && findRunningStep(view, service.id) !== undefined) {
     return "waits for the release step of an earlier deployment to end";

@@ -7,7 +7,7 @@ import { assessService } from "../../../manager/health/service-health.ts";
 import type { Task } from "../../../model/task.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { findServiceTroubles } from "../../alerts/detection/service-troubles.ts";
-import { Findings } from "../../alerts/detection/trouble.ts";
+import { describeTrouble, Findings } from "../../alerts/detection/trouble.ts";
 import { selectRunSpec } from "../../console/control/runs.ts";
 import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { ReleaseFixture } from "./testing/release-fixture.ts";
@@ -56,7 +56,7 @@ async function expectVersion(stack: ReleaseFixture, image: string): Promise<void
 function describeAlerts(stack: ReleaseFixture) {
   const [findings, view] = [new Findings(false), stack.cluster.store.view()];
   runToCompletion(findServiceTroubles(findings, view, stack.cluster.clock.now()));
-  return findings.troubles.map(({ rule, describe }) => ({ rule, ...describe() }));
+  return findings.troubles.map((trouble) => ({ rule: trouble.rule, ...describeTrouble(trouble) }));
 }
 
 describe("a good release", () => {

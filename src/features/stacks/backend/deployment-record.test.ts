@@ -369,7 +369,7 @@ test.each([
   for (const image of [first, "crash:2"]) await stack.deploy(web(image));
   const [health] = (await stack.backend.services.health("st_web")).values();
   expect(health?.state).toBe("update-failed");
-  expect(health?.advice?.includes("docker service rollback")).toBe(isAdvised);
+  expect(health?.advice?.includes("shoal service rollback")).toBe(isAdvised);
 });
 
 test("the summary of a revision lasts for 30 days", async () => {

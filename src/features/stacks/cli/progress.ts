@@ -1,8 +1,7 @@
 /** Computes the progress of a stack's services for `stack deploy --wait`. */
 
 import { scheduleLabel } from "../../../model/schedule.ts";
-import { parseTaskReason, parseUpdateReason } from "../../../model/status-text.ts";
-import { waitsForDeployment } from "../../../model/update-reason.ts";
+import { parseTaskReason, parseWaitReason } from "../../../model/status-text.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 
 export interface ServiceProgress {
@@ -40,7 +39,7 @@ export function computeProgress(
 ): ServiceProgress {
   const name = service.Spec.Name ?? service.ID;
   const { State: updateState = "", Message: message = "" } = service.UpdateStatus ?? {};
-  const updateReason = parseUpdateReason(message)?.kind;
+  const updateReason = service.UpdateStatus?.Reason ?? parseWaitReason(message);
   const isPaused = updateState.endsWith("paused") || updateReason === "paused-by-user";
   if (isPaused || (updateState.startsWith("rollback_") && !acceptsRollback)) {
     return { name, state: "failed", text: message || updateState };
@@ -48,9 +47,9 @@ export function computeProgress(
   if (updateReason === "held") {
     return { name, state: acceptsHold ? "done" : "open", text: message, isHeld: true };
   }
-  if (updateReason === "waiting") {
-    const isQueued = message.includes(waitsForDeployment) && { isQueued: true as const };
-    return { name, state: "open", text: message.slice("update ".length), ...isQueued };
+  if (updateReason === "waiting" || updateReason === "queued") {
+    const isQueued = updateReason === "queued" && { isQueued: true as const };
+    return { name, state: "open", text: message.replace(/^update /, ""), ...isQueued };
   }
   if (service.Spec.Labels?.[scheduleLabel] !== undefined) {
     return { name, state: "done", text: "scheduled" };
@@ -61,15 +60,9 @@ export function computeProgress(
   const mayComplete =
     isJob || ["none", "on-failure"].includes(template.RestartPolicy?.Condition ?? "");
   const newest = newestTasks(service, tasks);
-  const isConverged = ({
-    Status: { State: state, Err: error = "" },
-    DesiredState: desiredState,
-  }: TaskJson): boolean =>
-    (state === "complete" && mayComplete) ||
-    (state === "running" &&
-      desiredState === "running" &&
-      !isJob &&
-      parseTaskReason(error)?.kind !== "not-ready");
+  const isConverged = ({ Status: status, DesiredState: desiredState }: TaskJson): boolean =>
+    (status.State === "complete" && mayComplete) ||
+    (status.State === "running" && desiredState === "running" && !isJob && !isUnready(status));
   const converged = newest.filter(isConverged);
   const desiredCount =
     mode.Replicated === undefined && mode.ReplicatedJob === undefined
@@ -80,7 +73,8 @@ export function computeProgress(
   const outdatedSince = new Map(outdated.map((task) => [slotKey(service, task), task.CreatedAt]));
   const isHistory = (task: TaskJson) =>
     (task.CreatedAt ?? "") < (outdatedSince.get(slotKey(service, task)) ?? "");
-  const reason = unconverged.find((task) => task.Status.Err && !isHistory(task))?.Status.Err ?? "";
+  const cause = unconverged.find((task) => task.Status.Err && !isHistory(task))?.Status;
+  const reason = cause?.Err ?? "";
   const oldCount = outdated.filter(({ Status }) => Status.State === "running").length;
   // Promoted canaries run beside the replicas until these have been replaced.
   const doneCount = Math.min(converged.length, desiredCount);
@@ -90,7 +84,7 @@ export function computeProgress(
       ? describeCount(doneCount, desiredCount, isJob ? null : exitedCount)
       : `${doneCount} of ${desiredCount} updated, ${oldCount} running the previous version`;
   // Without a subject, the reason would seem to be that of the previous version.
-  const isStarting = oldCount > 0 && parseTaskReason(reason)?.kind === "not-ready";
+  const isStarting = oldCount > 0 && cause !== undefined && isUnready(cause);
   const text = reason === "" ? count : `${count}${isStarting ? "; a new task is" : ":"} ${reason}`;
   // If a task will be restarted, its replacement is created as soon as it is marked for shutdown.
   // So if the newest task is marked for shutdown, the restart policy has given up.
@@ -103,6 +97,11 @@ export function computeProgress(
   if (hasGivenUp && outdated.length === 0 && !isActive) return { name, state: "failed", text };
   const isDone = converged.length >= desiredCount && oldCount === 0 && !isActive;
   return { name, state: isDone ? "done" : "open", text };
+}
+
+/** An earlier release says it only in the error. */
+function isUnready({ IsUnready, Err = "" }: TaskJson["Status"]): boolean {
+  return IsUnready ?? parseTaskReason(Err)?.kind === "not-ready";
 }
 
 /** `exited` counts the tasks that are done without running. It is null for a job. */

@@ -363,11 +363,11 @@ function describeNoDeployment(
   latest: StackRevision | undefined,
   canRollBack: boolean,
 ): Message {
-  const held = [...view.table("services").by("stack", stack)]
+  const [held, ...rest] = [...view.table("services").by("stack", stack)]
     .filter(({ canary }) => ["starting", "holding", "switched"].includes(canary?.phase ?? ""))
     .map(({ spec }) => spec.name);
-  if (held.length > 0) {
-    return say`${recordingNotice}, and the current update has none; run ${command("service abort", held.join(" "))}`;
+  if (held !== undefined) {
+    return say`${recordingNotice}, and the current update has none; run ${command("service abort", held, { rest })}`;
   }
   if (latest === undefined) return say`it has no history; ${recordingNotice}`;
   const advice = canRollBack ? say`; to undo it, run ${command("stack rollback", stack)}` : "";
