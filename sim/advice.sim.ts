@@ -1,4 +1,5 @@
 // Shows that programs and pages need only the data of advice, and that its roles are true.
+
 import { expect, test } from "vitest";
 import { Operator } from "../soak/operator.ts";
 import { runOnSimulatedSite } from "../soak/simulator/episode.ts";
@@ -7,6 +8,7 @@ import { images } from "../soak/stack-file.ts";
 import { listPageActions } from "../src/dashboard/page/advice-parts.ts";
 import { findActionRole } from "../src/features/access/model/action-roles.ts";
 import { roles } from "../src/features/access/model/user.ts";
+import type { ReportJson } from "../src/features/stacks/cli/report/json.ts";
 import { readAdvice } from "../src/model/diagnosis.ts";
 import type { ServiceHealthJson } from "../src/specs/engine-types.ts";
 
@@ -148,4 +150,16 @@ test("the commands that explain give JSON, also for an error", () =>
     const managers = site.managers.slice(1).join(" ");
     const withoutQuorum = [1, { KeepsMajority: false }];
     expect(await read(`simulate --format json --without ${managers}`)).toMatchObject(withoutQuorum);
+  }));
+
+test("a constraint that no node meets is quoted before the deployment, and as its cause", () =>
+  runOnSimulatedSite(1, async (site) => {
+    const { deploy } = await openShop(site);
+    await deploy({});
+    const placement = { constraints: ["node.role == wroker"] };
+    const { out } = await deploy({ deploy: { placement } }, "--atomic --format json");
+    const Message = expect.stringContaining('no node meets the constraint "node.role == wroker"');
+    const { Warnings, Error: error } = JSON.parse(out) as ReportJson;
+    expect(Warnings).toContainEqual(expect.objectContaining({ Message }));
+    expect(error).toMatchObject({ Code: "no-suitable-node", Message });
   }));

@@ -79,7 +79,7 @@ export function actualCreation(change: Change, name: string): Facts {
 
 const updateEndings: Readonly<Record<string, RegExp>> = {
   undone: /^the update would be rolled back/,
-  paused: /^the update would be paused/,
+  paused: /^the update would fail/,
   waiting: /^the update would wait/,
 };
 

@@ -21,7 +21,7 @@ export const lossFlags: readonly FlagSpec[] = [
   {
     name: "fail-on-loss",
     kind: "bool",
-    help: "Refuse a change with a loss, such as a volume or a password that a service no longer gets",
+    help: "Refuse a change with a loss, such as a volume, a site or a variable that a service no longer gets",
   },
   { name: "yes", short: "y", kind: "bool", help: "Accept all losses without asking" },
 ];

@@ -43,10 +43,12 @@ export const causeCodes = {
   "route-problem": "A route does not work as it should, or could not be checked.",
   "second-writer": "The task would write to a database that another task uses.",
   "service-not-ready": "A service that the deployment has not changed is not ready.",
+  "start-failed":
+    "The command of a task could not be started, for example because its image lacks it.",
   "task-failed": "A task has exited. Its logs usually say why.",
   "task-killed": "A task did not exit within its stop grace period, and was killed.",
   "task-out-of-memory": "The kernel killed the task at its own memory limit.",
-  "task-rejected": "A node could not start a task.",
+  "task-rejected": "A node could not prepare a task, for example its image or a mount.",
   "task-warning":
     "A task has started without a part of its version, or has failed at its first start.",
   "unconfirmed-loss": "The change has a loss that nobody has accepted. Nothing was changed.",

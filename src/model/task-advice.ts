@@ -18,7 +18,8 @@ export function findTaskCause({ status }: Explained): CauseCode | null {
   const { reason, state, exitCode, error } = status;
   if (reason !== undefined && reason.kind !== "other") return reason.kind;
   if (adviseOnExecError(error ?? "") !== null) return "missing-interpreter";
-  if (state === "rejected" || (state === "failed" && exitCode === null)) return "task-rejected";
+  if (state === "rejected") return "task-rejected";
+  if (state === "failed" && exitCode === null) return "start-failed";
   return state === "failed" || state === "complete" ? "task-failed" : null;
 }
 

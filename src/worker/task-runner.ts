@@ -26,6 +26,7 @@ import {
 } from "../model/task-reason.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
+import { NativeError } from "../wire/native-core.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { TaskHooks } from "./agent-part.ts";
 import type { Executor, TaskExit } from "./executor.ts";
@@ -541,7 +542,8 @@ export class TaskRunner {
 }
 
 function toTaskError(error: unknown): TaskError {
-  return error instanceof WaitError ? error.taskError : taskError(errorMessage(error));
+  if (error instanceof WaitError) return error.taskError;
+  return taskError(error instanceof NativeError ? error.reason : errorMessage(error));
 }
 
 function isAbort(error: unknown): boolean {

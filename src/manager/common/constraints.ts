@@ -1,9 +1,11 @@
 /** Evaluates a placement's constraints, and caches the parsed form. */
+
 import { ShoalError } from "../../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../../model/constraint.ts";
 import type { Node } from "../../model/node.ts";
 import type { Placement } from "../../model/task.ts";
 import { nodeMatches } from "../../scheduler/constraint.ts";
+import type { View } from "../../store/types.ts";
 
 /**
  * Returns whether `node` meets all constraints of `placement`. Malformed constraints, which
@@ -33,4 +35,19 @@ function parse(expressions: readonly string[]): readonly Constraint[] | null {
     if (error instanceof ShoalError && error.code === "invalid") return null;
     throw error;
   }
+}
+
+/** Returns a clause that quotes the first constraint that no node meets, or null if there is none. */
+export function describeImpossibleConstraint(
+  placement: Placement | null,
+  view: View,
+): string | null {
+  const nodes = [...view.table("nodes").all()];
+  const index = (placement && cachedConstraints(placement))?.findIndex(
+    (constraint) => !nodes.some((node) => nodeMatches([constraint], node)),
+  );
+  const expression = placement?.constraints[index ?? -1];
+  return expression === undefined
+    ? null
+    : `no node meets the constraint ${JSON.stringify(expression)}`;
 }

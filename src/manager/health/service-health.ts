@@ -267,7 +267,8 @@ function judgeService(
   if (running < wanted && (lastFailure !== null || survey.hasLostNode)) {
     const cause = survey.hasLostNode ? "a node is down" : "a task has ended";
     const summary = `${cause}${describeNextStart(nextStartAt, now)}, ${count}`;
-    return { state: "restarting", summary, error: describeTask(lastFailure) };
+    const advice = survey.hasLostNode ? null : adviseOnFailure(lastFailure, name);
+    return { state: "restarting", summary, error: describeTask(lastFailure), advice };
   }
   if (running < wanted) return { state: "starting", summary: count };
   if (wanted === 0) return { state: "stopped", summary: describeIdle(service, survey) };

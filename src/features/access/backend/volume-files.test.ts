@@ -111,7 +111,7 @@ test("a deployer reads no volume that it could not mount", async () => {
 test("only an admin reads the errors of a repository", async () => {
   const path = "shop_a/file?path=error&snapshot=00000000";
   expect((await get("admin", path)).text).toContain(marker);
-  expect((await get("deployer", path)).text).toMatch(/failed: the details .* admin"}/);
+  expect((await get("deployer", path)).text).toMatch(/failed: the details .* admin"/);
 });
 
 test.for<[string, Partial<Node>]>([

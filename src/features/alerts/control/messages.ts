@@ -1,4 +1,5 @@
 /** Decides which alerts each receiver is told of, and groups them into messages. */
+import { command, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { Steps } from "../../../lib/steps.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
@@ -11,6 +12,7 @@ import {
   type MessageEntry,
   type Receiver,
   toAlertJson,
+  toNextStep,
 } from "../model/alert.ts";
 import { listAdded, toDownKey } from "../model/down.ts";
 import { alertsPerMessageMax, reminderMs } from "../model/limits.ts";
@@ -109,9 +111,8 @@ export function toEntry(alert: Row, isReminder: boolean): MessageEntry {
   const json = toAlertJson(alert, null);
   if (json.State !== "recovering") return { ...json, IsReminder: isReminder };
   // To a receiver, an alert is open until its recovery is reported.
-  const Advice =
-    'The trouble has stopped for now. Run "shoal alert ls" to see whether it has returned.';
-  return { ...json, State: "firing", Advice, IsReminder: isReminder };
+  const advice = say`The trouble has stopped for now. Run ${command("alert ls")} to see whether it has returned.`;
+  return { ...json, State: "firing", ...toNextStep(json, advice), IsReminder: isReminder };
 }
 
 function withRule(entry: MessageEntry, Rule: string): MessageEntry {

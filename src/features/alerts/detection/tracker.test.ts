@@ -198,7 +198,7 @@ test("the advice to roll a paused update back is withdrawn when the next update 
   swarm.pass(6);
   const listAdvice = () =>
     [...swarm.store.view().table("alerts").all()].map(({ advice }) => advice);
-  expect(listAdvice()).toEqual([expect.stringContaining("docker service rollback web")]);
+  expect(listAdvice()).toEqual([expect.stringContaining("shoal service rollback web")]);
   swarm.set("services", "s", { specVersion: 2, updateStatus: { ...paused, state: "updating" } });
   swarm.pass(0.2);
   expect(listAdvice()).toEqual([expect.stringMatching(/^The service has been changed since/)]);

@@ -1,5 +1,5 @@
 /** The rows of alerts, receivers and silences. */
-import type { Meaning } from "../../../lib/advice.ts";
+import type { Advice, Meaning } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { toDiagnosisJson } from "../../../model/diagnosis.ts";
 import type { Stored } from "../../../model/stored.ts";
@@ -121,6 +121,14 @@ export const swarmSubject: Subject = { kind: "swarm", id: "", name: "", stack: "
 
 export function formatTime(at: InstantMs | null): string {
   return at === null ? "" : new Date(at).toISOString();
+}
+
+/** Returns the fields that replace the advice of an alert, and all that its diagnosis names. */
+export function toNextStep(
+  { Rule }: AlertJson,
+  advice: Advice,
+): Pick<AlertJson, "Advice" | "Diagnosis"> {
+  return { Advice: advice.text, Diagnosis: toDiagnosisJson(advice, Rule) };
 }
 
 export function toAlertJson(

@@ -1,6 +1,7 @@
 /** Why a receiver has not accepted a message, and what follows from that. */
+import { command, say } from "../../../lib/advice.ts";
 import { ShoalError } from "../../../lib/errors.ts";
-import type { AlertMessage, MessageEntry } from "./alert.ts";
+import { type AlertMessage, type MessageEntry, toNextStep } from "./alert.ts";
 import { retryMsMax } from "./limits.ts";
 
 export type RefusalKind =
@@ -84,8 +85,10 @@ export function toSubstitute(message: AlertMessage): AlertMessage {
       Subject: { ...entry.Subject, Name: "", Stack: "" },
       Summary: `The alert ${entry.ID} (${entry.Rule}) ${entry.State === "resolved" ? "has ended" : "is open"}; its full message was refused${others}`,
       Cause: "",
-      Advice:
-        omitted > 0 ? 'Run "shoal alert ls --all".' : `Run "shoal alert explain ${entry.ID}".`,
+      ...toNextStep(
+        entry,
+        say`Run ${omitted > 0 ? command("alert ls", null, { flags: ["--all"] }) : command("alert explain", entry.ID)}.`,
+      ),
       Services: [],
       Down: [],
     }),

@@ -218,12 +218,19 @@ function readOrigin(fields: GoJsonReader | null): Pick<StackDefinition, "origin"
   const git = fields.object("Repository");
   const folder = git?.has("Folder") ? git.text("Folder") : null;
   const repository = git && { remotes: git.strings("Remotes"), folder };
-  const origin = { files: fields.strings("Files"), ...(repository && { repository }) };
+  const names = fields.object("Variables");
+  const variables = names && { set: names.strings("Set"), unset: names.strings("Unset") };
+  const origin = {
+    files: fields.strings("Files"),
+    ...(repository && { repository }),
+    ...(variables && { variables }),
+  };
   const localData = fields.objects("LocalData", (entry) => ({
     volume: entry.text("Volume"),
     path: entry.text("Path"),
   }));
   git?.rejectUnknownFields();
+  names?.rejectUnknownFields();
   fields.rejectUnknownFields();
   if (JSON.stringify(origin).length <= originLengthMax) return { origin, localData };
   throw failure(

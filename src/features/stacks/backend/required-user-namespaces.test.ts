@@ -127,7 +127,7 @@ test("a one-off task is covered before its service, and exec only afterward", as
   };
   await backend.console.createRun("st_web", run);
   expect(swarm.owners().toSorted()).toEqual(["stack:st", "unset"]);
-  expect(enter).toThrow("docker service update --force st_web");
+  expect(enter).toThrow("shoal service update --force st_web");
   await swarm.force();
   expect(enter).not.toThrow();
 });

@@ -201,7 +201,7 @@ describe("a plan", () => {
 
   test.each([
     ["follow", true, ["the managed volume st_data moves with its data from node n1 to node n2"]],
-    ["pinned", false, ["the update would be paused, because a new task does not start"]],
+    ["pinned", false, ["the update would fail, because a new task does not start"]],
   ])("never leaves the data of a managed volume behind: %s", async (mode, Fits, expected) => {
     const swarm = new StackFixture();
     const volume = { id: "v", name: "st_data", labels: { "shoal.volume": mode }, copyId: "c" };

@@ -52,7 +52,7 @@ test.each(["deploy", "force"] as const)("the default waits for a %s", async (act
   await swarm.kill("st_web");
   expect(swarm.owners()).toEqual(["unset", "unset"]);
   for (const text of [swarm.uncovered(), swarm.explain()]) {
-    expect(text).toContain("docker service update --force st_web");
+    expect(text).toContain("shoal service update --force st_web");
   }
   const file = web("deploy: {replicas: 2}");
   expect((await swarm.plan(file)).Services).toMatchObject([

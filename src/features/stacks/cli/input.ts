@@ -25,7 +25,7 @@ import {
 import { isProjectMode, parseStackOptions } from "./flags.ts";
 import { loadStack, type StackInput } from "./load.ts";
 import { loadProject, type ProjectInput } from "./load-project.ts";
-import { findRepository, listRelativeFiles } from "./origin.ts";
+import { findRepository, listRelativeFiles, listVariables } from "./origin.ts";
 import { type BuildJson, prepareImages, toDraft } from "./project-images.ts";
 
 /** What a setting of a project has become. */
@@ -164,11 +164,17 @@ function withBuilds(options: StackOptions, { builds }: ProjectInput): DraftOptio
   return { ...options, builds: builds.map(({ source }) => source) };
 }
 
-async function describeProject({ directory, paths, notes }: ProjectInput): Promise<OriginJson> {
+async function describeProject({
+  directory,
+  paths,
+  notes,
+  variables,
+}: ProjectInput): Promise<OriginJson> {
   const Repository = await findRepository(directory);
   return {
     Files: listRelativeFiles(directory, paths),
     ...(Repository && { Repository }),
+    Variables: listVariables(variables),
     LocalData: notes.flatMap(({ localData }) =>
       localData === undefined ? [] : { Volume: localData.volume, Path: localData.path },
     ),

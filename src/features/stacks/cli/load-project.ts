@@ -29,6 +29,8 @@ export interface ProjectInput extends TranslatedProject {
   readonly privatePaths: readonly string[];
   /** The values of the variables that the files use. */
   readonly interpolated: readonly string[];
+  /** For each variable that is used without a default, whether it is set. */
+  readonly variables: ReadonlyMap<string, boolean>;
   /** Adds the location in the files, and their other problems, to an error from the manager. */
   locate(error: unknown): unknown;
 }
@@ -100,6 +102,7 @@ export async function loadProject(
     return {
       ...translateProject(file, context, mountFileSystem),
       interpolated: loaded.interpolated,
+      variables: loaded.variables,
     };
   };
   const project = problems.all.length === 0 ? problems.collect(translate) : undefined;

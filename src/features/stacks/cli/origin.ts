@@ -2,7 +2,7 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative, resolve, sep } from "node:path";
-import { normalizeRemote, type OriginJson } from "../model/origin.ts";
+import { normalizeRemote, type OriginJson, originLengthMax } from "../model/origin.ts";
 import { runGit } from "./git-commit.ts";
 
 /** `paths` are absolute, or `-` for standard input. */
@@ -10,6 +10,21 @@ export function listRelativeFiles(directory: string, paths: readonly string[]): 
   return paths.map((path) =>
     path === "-" ? path : relative(directory, path).replaceAll(sep, "/"),
   );
+}
+
+/** The names may take half of the room of an origin. A project with more gets no check for the rest. */
+export function listVariables(
+  variables: ReadonlyMap<string, boolean>,
+): NonNullable<OriginJson["Variables"]> {
+  let room = originLengthMax / 2;
+  const names = [...variables.keys()].sort().filter((name) => {
+    room -= JSON.stringify([name]).length;
+    return room >= 0;
+  });
+  return {
+    Set: names.filter((name) => variables.get(name)),
+    Unset: names.filter((name) => !variables.get(name)),
+  };
 }
 
 /** Returns undefined if Git is missing, or refuses to read the repository. */

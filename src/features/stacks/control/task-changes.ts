@@ -1,6 +1,7 @@
 /** Finds the tasks that a deployment changes, by comparing the current rows with a rehearsal. */
 
 import { eachInSteps, type Steps } from "../../../lib/steps.ts";
+import { describeImpossibleConstraint } from "../../../manager/common/constraints.ts";
 import { nodeName } from "../../../manager/common/lookup.ts";
 import { isUnfinishedMigration } from "../../../manager/common/migrations.ts";
 import { groupBySlot, isLive, type Slot } from "../../../manager/common/slots.ts";
@@ -77,6 +78,10 @@ export function* compareTasks(
     if (service === undefined) return { Tasks, Unschedulable: [], Warnings, losses };
     const { Unschedulable, waits } = yield* describePendingTasks(service, created, rehearsal);
     for (const Message of waits) Warnings.push({ Kind: "other", Message });
+    const constraint =
+      Unschedulable.length > 0 &&
+      describeImpossibleConstraint(service.spec.task.placement, rehearsal.view);
+    if (constraint) Warnings.push({ Kind: "other", Message: constraint });
     const stall = describeStall(service, rehearsal);
     if (stall !== null) Warnings.push({ Kind: "other", Message: stall, IsStalled: true });
     for (const Message of describeUpdate(old, service, created, rehearsal)) {
@@ -177,7 +182,7 @@ function describeStall(service: Service, { undone }: Rehearsal): string | null {
     return "the update would stay paused, because its version answers with HTTP errors";
   }
   if (state === "paused" || state === "rollback_paused") {
-    return "the update would be paused, because a new task does not start";
+    return "the update would fail, because a new task does not start";
   }
   if (state !== "updating" && state !== "rollback_started") return null;
   const cause = service.isUpdatePaused

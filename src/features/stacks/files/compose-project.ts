@@ -56,6 +56,8 @@ export interface LoadedProject extends LoadedStack {
   readonly name: string | null;
   /** The absolute paths of the files that the key `env_file` has given to services. */
   readonly serviceEnvFiles: readonly string[];
+  /** For each variable that is used without a default, whether it is set. */
+  readonly variables: ReadonlyMap<string, boolean>;
 }
 
 /** The additional rules for a project that has the meaning of `docker compose up`. */
@@ -108,6 +110,7 @@ class ProjectLoader {
   readonly #ignored = new Set<string>();
   readonly #warnings = new Set<string>();
   readonly #interpolated = new Set<string>();
+  readonly #variables = new Map<string, boolean>();
   readonly #serviceEnvFiles = new Set<string>();
   readonly #warn = (message: string): void => void this.#warnings.add(message);
   #includedCount = 0;
@@ -157,6 +160,7 @@ class ProjectLoader {
       ignored: [...this.#ignored].sort(),
       warnings: [...this.#warnings],
       interpolated: [...this.#interpolated],
+      variables: this.#variables,
       serviceEnvFiles: [...this.#serviceEnvFiles],
     };
   }
@@ -371,6 +375,7 @@ class ProjectLoader {
       ports: { count: 0 },
       ignore,
       interpolated: this.#interpolated,
+      noteVariable: (name, isSet) => void this.#variables.set(name, isSet),
       warn: this.#warn,
       report: this.#reportIn(path),
     };

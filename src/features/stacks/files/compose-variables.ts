@@ -23,11 +23,14 @@ export function substituteCompose(
   environment: Environment,
   path: string,
   warn: (message: string) => void,
+  noteVariable?: (name: string, isSet: boolean) => void,
 ): string {
   const formatError = (problem: string) =>
     failure("invalid", `invalid interpolation format for ${path}: ${problem}`);
   const readVariable = (name: string): string => {
-    if (environment !== null && getVariable(environment, name) === undefined) {
+    const value = getVariable(environment, name);
+    if (value !== "") noteVariable?.(name, value !== undefined);
+    if (environment !== null && value === undefined) {
       warn(`The ${JSON.stringify(name)} variable is not set. Defaulting to a blank string.`);
     }
     return substitute(`$\{${name}}`, environment, path, warn);

@@ -27,6 +27,8 @@ export interface ValidationContext {
   warn(message: string): void;
   /** Receives the value of each variable that the file uses. */
   readonly interpolated: Set<string>;
+  /** Receives the name of each variable that has a value, or that is blank because it has none. */
+  noteVariable?(name: string, isSet: boolean): void;
   readonly report: Report;
 }
 interface Context extends ValidationContext {
@@ -157,8 +159,10 @@ function isKind(value: unknown, kind: ValueKind, schema: Schema): boolean {
 }
 
 function interpolate(text: string, schema: Schema, path: string, context: Context): unknown {
-  const replaceVariables = context.isCompose ? substituteCompose : substitute;
-  const result = replaceVariables(text, context.environment, path, context.warn);
+  const { environment, warn, noteVariable } = context;
+  const result = context.isCompose
+    ? substituteCompose(text, environment, path, warn, noteVariable)
+    : substitute(text, environment, path, warn);
   for (const [, name = ""] of text.matchAll(/\$(?:\$|\{?(\w+))/g)) {
     const value = getVariable(context.environment, name);
     if (value) context.interpolated.add(value);

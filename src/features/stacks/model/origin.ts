@@ -9,6 +9,8 @@ export interface Origin {
   readonly files: readonly string[];
   /** Absent if it is unknown, as for a stack file or without Git. */
   readonly repository?: Repository;
+  /** The names of the variables that a project uses without a default, by whether they are set. */
+  readonly variables?: { readonly set: readonly string[]; readonly unset: readonly string[] };
 }
 
 export interface Repository {
@@ -29,6 +31,7 @@ export interface LocalData {
 export interface OriginJson {
   readonly Files: readonly string[];
   readonly Repository?: { readonly Remotes: readonly string[]; readonly Folder: string | null };
+  readonly Variables?: { readonly Set: readonly string[]; readonly Unset: readonly string[] };
   readonly LocalData: readonly { readonly Volume: string; readonly Path: string }[];
 }
 

@@ -1,6 +1,8 @@
 /** Pulls the new images of an atomic deployment on the nodes that run its services. */
+
 import { after } from "../../../../lib/clock.ts";
 import { isDeepEqual } from "../../../../lib/deep-equal.ts";
+import { describeImpossibleConstraint } from "../../../../manager/common/constraints.ts";
 import { progressDeadlineMs, unplaceableMsMax } from "../../../../manager/common/limits.ts";
 import { nodeName } from "../../../../manager/common/lookup.ts";
 import { setDesiredState } from "../../../../manager/common/rows.ts";
@@ -89,7 +91,7 @@ function pullOn(
   }
   const { state, reason } = task.status;
   const isRejected = state === "rejected" || (state === "failed" && !hasEndedWithNode(task));
-  if (isRejected) return { ...fail("could not be prepared"), code: "task-rejected" };
+  if (isRejected) return { ...fail("could not be prepared"), code: "pull-failed" };
   if (isTerminal(state) || (nodeId === undefined && nodeLossReason(task, view) !== null)) {
     builder.add([setDesiredState(task, "remove", now)]);
   } else if (reason?.kind === "no-suitable-node") {
@@ -97,7 +99,7 @@ function pullOn(
     if (nodeId !== undefined) return "done";
     if (after(task.meta.createdAt, unplaceableMsMax) <= now) {
       return {
-        message: `service ${name} fits on no node: ${task.status.error}`,
+        message: `service ${name} fits on no node: ${describeImpossibleConstraint(task.spec.placement, view) ?? task.status.error}`,
         code: "no-suitable-node",
         serviceName: name,
       };

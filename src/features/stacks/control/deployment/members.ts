@@ -4,6 +4,7 @@ import type { CauseCode } from "../../../../lib/cause-codes.ts";
 import type { InstantMs } from "../../../../lib/clock.ts";
 import type { Steps } from "../../../../lib/steps.ts";
 import { withOneOffTasks } from "../../../../manager/common/all-tasks.ts";
+import { describeImpossibleConstraint } from "../../../../manager/common/constraints.ts";
 import { findOpenErrors, readRollbackErrors } from "../../../../manager/common/update-errors.ts";
 import { isSameVersion } from "../../../../manager/control/rollback-target.ts";
 import { isOwnFailure } from "../../../../manager/orchestrator/restart.ts";
@@ -158,9 +159,26 @@ function describeFailure(
   const detail = error?.startsWith(clause) ? error.slice(`${clause}: `.length) || undefined : error;
   const isCausedByUser =
     isRestored && (updateStatus?.failure === undefined || updateStatus.isCausedByUser === true);
+  const cause = code ?? findCode(service, tasks, failed);
+  const constraint =
+    cause === "no-suitable-node" &&
+    describeImpossibleConstraint(tasks.at(-1)?.spec.placement ?? null, view);
+  // The update's own message is Docker's, which is hard to read.
+  const hasExited =
+    failed?.oneOff === undefined && error !== undefined && error === failed?.status.error;
+  const hasNotStarted =
+    error !== undefined &&
+    detail === error &&
+    updateStatus?.failedTaskId !== undefined &&
+    failed === undefined;
+  const summary = hasExited
+    ? "a new task has failed"
+    : hasNotStarted
+      ? "a new task has not started"
+      : toFailureCause(clause);
   return {
-    message: `service ${spec.name}: ${toFailureCause(clause)}`,
-    code: code ?? findCode(service, tasks, failed),
+    message: `service ${spec.name}: ${constraint ? `${constraint}, so ` : ""}${summary}`,
+    code: cause,
     // The message of a step names its exit code.
     error: failed?.oneOff && failed.status.exitCode ? undefined : (failed?.status.error ?? detail),
     serviceName: spec.name,

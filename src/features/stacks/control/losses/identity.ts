@@ -10,16 +10,44 @@ import type { Origin, Repository } from "../../model/origin.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 import { createLoss } from "./change.ts";
 
+/** The number of variables that a loss names. */
+const namedVariablesMax = 10;
+
 export function findOriginChanges(view: View, stack: string, origin: Origin): readonly LossJson[] {
   const latest = listStackRevisions(view, stack).at(-1);
   if (latest?.origin === undefined || !hasServices(view, stack)) return [];
-  const { files, repository } = latest.origin;
+  return [
+    ...findOtherFiles(view, stack, latest.number, latest.origin, origin),
+    ...findBlankVariables(latest.number, latest.origin, origin),
+  ];
+}
+
+/** A forgotten `.env` file would leave passwords empty. */
+function findBlankVariables(number: number, before: Origin, origin: Origin): readonly LossJson[] {
+  const wasSet = new Set(before.variables?.set);
+  const names = origin.variables?.unset.filter((name) => wasSet.has(name)) ?? [];
+  if (names.length === 0) return [];
+  const more = names.length - namedVariablesMax;
+  const list = names.slice(0, namedVariablesMax).join(", ") + (more > 0 ? ` and ${more} more` : "");
+  const subject = names.length === 1 ? `the variable ${list} is` : `the variables ${list} are`;
+  const message = `${subject} not set, so the services get a blank in place of the value that revision ${number} had`;
+  const remedy = "restore the .env file, or set the value in the environment";
+  return [createLoss("origin", null, names.join(), message, remedy)];
+}
+
+function findOtherFiles(
+  view: View,
+  stack: string,
+  number: number,
+  { files, repository }: Origin,
+  origin: Origin,
+): readonly LossJson[] {
   const report = (before: string, after: string, remedy: string) => [
     createLoss(
       "origin",
       null,
       `${before}:${after}`,
-      `revision ${latest.number} of stack ${stack} was deployed from ${before}, but this deployment comes from ${after}`,
+      `revision ${number} of stack ${stack} was deployed from ${before}, but this deployment comes from ${after}`,
       remedy,
     ),
   ];
@@ -42,8 +70,8 @@ export function findOriginChanges(view: View, stack: string, origin: Origin): re
     files.join(" and "),
     origin.files.join(" and "),
     flag === ""
-      ? "to keep the settings of those files, name them again, in that order"
-      : `to keep the settings of those files, run "shoal stack deploy ${list} ${stack}" in the project's folder`,
+      ? "to use the earlier files instead, name them again, in that order"
+      : `to use the earlier files instead, run "shoal stack deploy ${list} ${stack}" in the project's folder`,
   );
 }
 
