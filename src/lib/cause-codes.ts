@@ -42,7 +42,7 @@ export const causeCodes = {
   "replaces-writer": "The task waits until its predecessor has released a database.",
   "route-problem": "A route does not work as it should, or could not be checked.",
   "second-writer": "The task would write to a database that another task uses.",
-  "service-not-ready": "A service that the deployment has not changed is not ready.",
+  "service-not-ready": "A service is not ready, although the deployment has succeeded.",
   "start-failed":
     "The command of a task could not be started, for example because its image lacks it.",
   "task-failed": "A task has exited. Its logs usually say why.",

@@ -7,6 +7,7 @@
 const controlPattern = /[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 const ansiEscape = "\x1b";
 const colorPattern = new RegExp(`(${ansiEscape}\\[[\\d;]*m)`, "g");
+const stylePattern = new RegExp(`${ansiEscape}\\[[\\d;:]*m`, "g");
 const shortEscapes: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
 function escapeCharacter(char: string): string {
@@ -16,6 +17,11 @@ function escapeCharacter(char: string): string {
 /** Escapes a value that is printed within one line. */
 export function escapeLine(text: string): string {
   return text.replace(controlPattern, escapeCharacter);
+}
+
+/** Removes the sequences that set colors and styles (SGR), and leaves all other controls. */
+export function removeColors(text: string): string {
+  return text.replace(stylePattern, "");
 }
 
 /** Escapes every string and key in JSON data with escapeLine(). */

@@ -17,6 +17,7 @@ import { readAdvice } from "../../../model/diagnosis.ts";
 import { findEndedCanary } from "../../../model/status-text.ts";
 import type { ServiceJson, TaskJson } from "../../../specs/engine-types.ts";
 import { formatUser } from "../../login/model/identity.ts";
+import { stableMsMin } from "../model/deployment.ts";
 import type { DeploymentRecordJson, RevisionJson } from "../model/stack-plan.ts";
 import type { ServiceProgress } from "./progress.ts";
 import { DeploymentFailure, type FailureDetails } from "./report/events.ts";
@@ -42,7 +43,7 @@ export async function explainProblems(wait: Wait, problems: Problems): Promise<D
   // The record names a service even if its tasks look well by now.
   const isListed = recorded === null || services[0]?.name === recorded.Service;
   const states: string[] = isListed ? [] : [recorded.Message];
-  let culprit = recorded?.Task ? await describeTask(wait, state, recorded.Task) : null;
+  let culprit = await findCulprit(wait, state, recorded, since);
   for (const { name, text } of services) {
     const service = findService(state, name);
     const tasks =
@@ -103,10 +104,35 @@ export function describeTimeout({ timeoutMs }: Wait): string {
 export interface Culprit extends Pick<FailureDetails, "service" | "task" | "output"> {
   /** Undefined if the task has not failed, or is gone. */
   readonly code: CauseCode | undefined;
+  /** The task's error, or "". */
+  readonly error: string;
+}
+
+/**
+ * Describes the task that a failure names. The record has none if the service was already crashing
+ * at `since`, so its last crash is taken then, unless the service had recovered from it.
+ */
+export async function findCulprit(
+  wait: Wait,
+  state: StackState,
+  recorded: DeploymentRecordJson["Failure"],
+  since: string | undefined,
+): Promise<Culprit | null> {
+  if (recorded === null) return null;
+  if (recorded.Task !== null) return await describeTask(wait, state, recorded.Task);
+  const service = findService(state, recorded.Service);
+  const { code } = readDiagnosis(recorded);
+  if (service === undefined || (code !== null && code !== "task-failed")) return null;
+  const tasks = await wait.follower.readTasks(service).catch(() => []);
+  const isStable = ({ Status: { State, Timestamp = "" } }: TaskJson) =>
+    State === "running" && Date.parse(Timestamp) <= Date.parse(since ?? "") - stableMsMin;
+  const last = tasks.findLast((task) => task.Status.State === "failed" || isStable(task));
+  if (last?.Status.State !== "failed") return null;
+  return await describeTask(wait, state, { ID: last.ID, Service: recorded.Service });
 }
 
 /** Reads what is known about a task, which a rollback may remove at any time. */
-export async function describeTask(
+async function describeTask(
   { cli, follower }: Wait,
   state: StackState,
   { ID: id, Service: name }: { readonly ID: string; readonly Service: string },
@@ -121,6 +147,7 @@ export async function describeTask(
   };
   return {
     code: codes[task?.Status.State ?? ""],
+    error: task?.Status.Err ?? "",
     service: name,
     task: { id, exitCode: task ? getExitCode(task) : null },
     output: await readLastLines(cli, id, name),
@@ -143,6 +170,7 @@ function findService({ services }: StackState, name: string): ServiceJson | unde
   return services.find(({ Spec }) => Spec.Name === name);
 }
 
+/** The Engine API gives 0 for a task that has never started, so only another code says anything. */
 function getExitCode({ Status }: TaskJson): number | null {
-  return Status.State === "failed" ? (Status.ContainerStatus?.ExitCode ?? null) : null;
+  return Status.State === "failed" ? Status.ContainerStatus?.ExitCode || null : null;
 }

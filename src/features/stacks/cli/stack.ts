@@ -119,7 +119,7 @@ async function runDeployment(
   const notes = (project?.notes ?? []).filter(({ Service }) =>
     changed.some(({ Name }) => Service === null || Name === Service),
   );
-  if (!flags.isEnabled("quiet")) cli.out.write(formatNotes(notes));
+  if (!flags.isEnabled("quiet")) report({ kind: "notes", text: formatNotes(notes) });
   const readRoutes = () => describeRoutes(cli, stack, result?.Warnings ?? []);
   const early = await readRoutes();
   for (const warning of early.warnings) reportWarning(cli, "route-problem", warning);

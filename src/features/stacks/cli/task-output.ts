@@ -1,8 +1,10 @@
 /** Reads the output of release steps while they run, and the last lines of a task that has failed. */
+import { createInterface } from "node:readline";
 import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { readFrames } from "../../../cli/output/stdcopy.ts";
 import { errorMessage } from "../../../lib/errors.ts";
 import type { TaskJson } from "../../../specs/engine-types.ts";
+import { type LogRecord, logsApiPath } from "../../logs/model/search.ts";
 import type { Report } from "./report/events.ts";
 import { lastLinesMax } from "./report/summary.ts";
 
@@ -88,7 +90,7 @@ export async function readLastLines(cli: Cli, taskId: string, service: string): 
     }
     return lines.slice(-lastLinesMax);
   };
-  return await read(`/tasks/${taskId}`, { tail: String(lastLinesMax) }, null)
+  const lines = await read(`/tasks/${taskId}`, { tail: String(lastLinesMax) }, null)
     // The row of a canary is removed at once, but the archive has its lines, which only `since` includes.
     .catch(() =>
       read(
@@ -98,6 +100,25 @@ export async function readLastLines(cli: Cli, taskId: string, service: string): 
       ),
     )
     .catch(() => []);
+  return lines.length > 0 ? lines : await searchLastLines(cli, taskId, service);
+}
+
+/** Like `shoal logs`, also finds the lines of a service that was removed. Returns none after an error. */
+export async function searchLastLines(cli: Cli, task: string, service: string): Promise<string[]> {
+  const lines: string[] = [];
+  try {
+    const input = await cli.engine().stream("GET", logsApiPath, {
+      query: { service, task, tail: String(lastLinesMax) },
+      signal: AbortSignal.any([AbortSignal.timeout(readTimeoutMs), cli.signal]),
+    });
+    for await (const text of createInterface({ input })) {
+      const record = JSON.parse(text) as LogRecord;
+      if (record.Type === "line") lines.push(record.Text.slice(0, lineLengthMax));
+    }
+  } catch {
+    // The output is a convenience, and an earlier release has no search.
+  }
+  return lines.slice(-lastLinesMax);
 }
 
 async function* readLines(

@@ -3,7 +3,7 @@
 import { reportWarning } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { escapeLine } from "../../../cli/output/escape.ts";
-import { command, named, say, withCode } from "../../../lib/advice.ts";
+import { command, type Message, named, say, withCode } from "../../../lib/advice.ts";
 import type { CauseCode } from "../../../lib/cause-codes.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { adviseOnExecError } from "../../../model/exec-advice.ts";
@@ -14,9 +14,10 @@ import { describeSnapshots } from "../model/rollout-text.ts";
 import type { DeploymentRecordJson, RevisionJson, RolloutJson } from "../model/stack-plan.ts";
 import { createRolloutReader } from "./earlier-rollouts.ts";
 import {
-  describeTask,
+  type Culprit,
   describeTimeout,
   explainProblems,
+  findCulprit,
   readDiagnosis,
   replaced,
   withMeaning,
@@ -25,6 +26,7 @@ import type { ServiceProgress } from "./progress.ts";
 import { DeploymentFailure, type FailureDetails, type WaitEnd } from "./report/events.ts";
 import { requireWorkingRoutes } from "./rollback-report.ts";
 import { fetchHistory, type StackState, selectMigrations } from "./stack-state.ts";
+import { searchLastLines } from "./task-output.ts";
 import {
   beginUpdate,
   listProgress,
@@ -122,7 +124,7 @@ async function observe(
     record,
     state,
     members: all.filter(({ name }) => names.has(name)),
-    others: all.filter(({ name, state }) => !names.has(name) && state !== "done"),
+    others: all.filter(({ name }) => !names.has(name)),
     atomic: revision.Rollout?.IsRestoration ? undefined : revision.Rollout,
   };
 }
@@ -161,7 +163,8 @@ async function showProgress(wait: Wait, seen: Observation, goal: StackGoal): Pro
   if (atomic && (record.Failure !== null || !(reached.has("steps") || reached.has("update"))))
     return;
   // An unchanged service does not decide the outcome, but may be the cause of a wait.
-  report.showProgress([...members.filter(({ isQueued }) => !isQueued), ...others]);
+  const shown = others.filter(({ name, state }) => state !== "done" || report.hasShown(name));
+  report.showProgress([...members.filter(({ isQueued }) => !isQueued), ...shown]);
   report.showWarnings(state);
 }
 
@@ -172,12 +175,21 @@ function findLastPhase({ Phases }: DeploymentRecordJson): string | undefined {
 /** Only an atomic deployment ends without waiting for the services that it has not changed. */
 async function waitForOthers(wait: Wait, seen: Observation, goal: StackGoal): Promise<WaitEnd> {
   const { cli } = wait;
-  const { revision, record, others, atomic } = seen;
+  const { revision, record, members, others, atomic } = seen;
+  const isJob = (name: string) =>
+    seen.state.services.some(
+      ({ Spec, JobStatus }) => Spec.Name === name && JobStatus !== undefined,
+    );
+  for (const { name, state, text } of members) {
+    if (state === "done" || isJob(name)) continue;
+    const message = say`service ${named("service", name)} was deployed, but is no longer ready: ${text}; see ${command("service explain", name)}`;
+    reportWarning(cli, "service-not-ready", message, "");
+  }
   if (!atomic || goal.kind !== "deploy") {
     const judged = { number: revision.Revision, names: record.Members.map(({ Name }) => Name) };
     return await waitForServices(wait, goal, judged);
   }
-  for (const { name, text } of others) {
+  for (const { name, text } of others.filter(({ state }) => state !== "done")) {
     const message = say`service ${named("service", name)} was not changed, and is not ready: ${text}; see ${command("service explain", name)}`;
     reportWarning(cli, "service-not-ready", message, "");
   }
@@ -207,7 +219,7 @@ async function followFailure(wait: Wait, seen: Observation, atomic: RolloutJson)
   const { Task, Message: message, Snapshots } = atomic;
   const migrated = await listMigrated(wait, state, CreatedAt);
   report.say("failure", { kind: "failing", message });
-  const culprit = Task && (await describeTask(wait, state, Task));
+  const culprit = await findCulprit(wait, state, record.Failure, CreatedAt);
   const undoing = await followRestoration(wait, number).catch((error: unknown) => {
     if (!(error instanceof ShoalError)) throw error;
     const text = `its return to the last good revision has not finished: ${errorMessage(error)}`;
@@ -222,12 +234,14 @@ async function followFailure(wait: Wait, seen: Observation, atomic: RolloutJson)
   // The commands depend on the services that the rollback has left.
   const history = await fetchHistory(cli, stack).catch(() => []);
   const volumeAdvice = history.find(({ Revision }) => Revision === number)?.VolumeAdvice ?? [];
-  const cause = [message, volumeAdvice].flat().join("; ");
+  const detail =
+    Task === null && culprit && !message.includes(culprit.error) ? `: ${culprit.error}` : "";
+  const cause = [message + detail, volumeAdvice].flat().join("; ");
   const service = record.Failure?.Service || (Task?.Service ?? null);
   const code = phaseCodes[findLastPhase(record) ?? ""] ?? "deployment-failed";
-  const hasLogs = Task !== null && (await exists(wait, Task.ID));
+  const logs = await findLogs(wait, culprit);
   const diagnosis = readDiagnosis(record.Failure);
-  const actions = diagnosis.actions.filter(({ target }) => hasLogs || target?.kind !== "task");
+  const actions = diagnosis.actions.filter(({ target }) => target?.kind !== "task");
   const advice = withMeaning(
     say`stack ${named("stack", stack)} failed: ${cause}; ${undoing.text}`,
     [
@@ -236,18 +250,34 @@ async function followFailure(wait: Wait, seen: Observation, atomic: RolloutJson)
         code === "pull-failed" ? code : (culprit?.code ?? code),
         service === null ? "" : named("service", service),
       ),
+      logs.command,
       command("stack history", stack),
     ],
   );
-  const { task = null, output = [] } = culprit ?? {};
   return new DeploymentFailure("failed-precondition", advice, {
     cause,
     service,
-    task,
-    output,
+    task: culprit?.task ?? null,
+    output: logs.output,
     undoing,
     notes,
   });
+}
+
+/** Returns the last lines of a task after the rollback, and a command that can still print them. */
+async function findLogs(
+  wait: Wait,
+  culprit: Culprit | null,
+): Promise<{ readonly output: readonly string[]; readonly command: Message }> {
+  const { task, service, output = [] } = culprit ?? {};
+  if (!task || !service) return { output, command: "" };
+  if (await exists(wait, task.id)) {
+    return { output, command: command("service logs", { kind: "task", name: task.id }) };
+  }
+  const found = await searchLastLines(wait.cli, task.id, service);
+  if (found.length === 0) return { output, command: "" };
+  const flags = ["--task", task.id];
+  return { output: found, command: command("logs", { kind: "service", name: service }, { flags }) };
 }
 
 function exists({ cli }: Wait, taskId: string): Promise<boolean> {
@@ -270,7 +300,11 @@ async function followRestoration(
     const find = (wanted: number) => history.find(({ Revision }) => Revision === wanted);
     const [failed, next] = [find(number)?.Rollout, find(number + 1)];
     const error = failed?.RestoreError || next?.Rollout?.RestoreError;
-    if (error) return { text: `it was not rolled back: ${toRestoreReason(error)}`, revision: null };
+    if (error) {
+      const hasRun = history.some(({ Outcome }) => Outcome === "deployed");
+      if (!hasRun && next === undefined) report.say("restoring", { kind: "no-target" });
+      return { text: `it was not rolled back: ${toRestoreReason(error)}`, revision: null };
+    }
     if (failed === undefined || (next !== undefined && !next.Rollout?.IsRestoration)) {
       throw replaced(stack, number, next);
     }

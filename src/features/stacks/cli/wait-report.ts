@@ -17,6 +17,7 @@ export class WaitReport {
   readonly #follower: StackFollower;
   readonly #report: Report;
   readonly #lastEvents = new Map<string, string>();
+  readonly #shown = new Set<string>();
   readonly #warnings = new Set<string>();
 
   constructor(cli: Cli, follower: StackFollower, report: Report, isQuiet: boolean) {
@@ -35,7 +36,15 @@ export class WaitReport {
   }
 
   showProgress(all: readonly ServiceProgress[]): void {
-    for (const progress of all) this.#report({ kind: "service", progress });
+    for (const progress of all) {
+      this.#shown.add(progress.name);
+      this.#report({ kind: "service", progress });
+    }
+  }
+
+  /** Returns true if the output has a state of the service, which must then be kept current. */
+  hasShown(service: string): boolean {
+    return this.#shown.has(service);
   }
 
   /** Reports the warnings of the current tasks, each once. */

@@ -34,6 +34,10 @@ export type DeployEvent =
   /** An atomic deployment has failed, and the managers undo it. */
   | { readonly kind: "failing"; readonly message: string }
   | { readonly kind: "restoring"; readonly target: string }
+  /** No revision has succeeded, so the managers cannot undo the deployment. */
+  | { readonly kind: "no-target" }
+  /** Lines that say what the settings of a project have become. */
+  | { readonly kind: "notes"; readonly text: string }
   | { readonly kind: "end"; readonly end: WaitEnd }
   | { readonly kind: "url"; readonly url: string; readonly service: string };
 

@@ -25,7 +25,8 @@ export class PlainRenderer implements Renderer {
       for (const line of event.result.Steps.flatMap(describeStep)) printLine(cli, line);
     } else if (event.kind === "url") {
       printLine(cli, `Routing ${event.url} to service ${event.service}`);
-    } else if (!this.#isQuiet) {
+    } else if (event.kind === "notes") cli.out.write(event.text);
+    else if (!this.#isQuiet) {
       for (const line of this.#describeProgress(event)) printLine(cli, escapeLine(line));
     }
   }

@@ -1,7 +1,9 @@
 /** Formats the state of a deployment as lines for a terminal. */
 import { styleText } from "node:util";
-import { escapeLine } from "../../../../cli/output/escape.ts";
+import sliceAnsi from "slice-ansi";
+import { escapeLine, removeColors } from "../../../../cli/output/escape.ts";
 import { type Advice, formatCommand } from "../../../../lib/advice.ts";
+import { describeCorrection } from "./corrections.ts";
 import type { DeploymentFailure, PhaseKind } from "./events.ts";
 import { formatElapsed, isChange, type Phase, type ServiceState, type Summary } from "./summary.ts";
 
@@ -16,6 +18,8 @@ type Style = Parameters<typeof styleText>[0];
 export const frameMs = 100;
 const liveOutputLines = 5;
 const keptOutputLines = 3;
+/** A longer line of a task or a build would scroll the cause of a failure away. */
+const rowsPerLineMax = 3;
 const titleWidth = 28;
 const listedNamesMax = 8;
 /** A check between other phases gets a line of its own only if it takes this long. */
@@ -84,6 +88,9 @@ export class Screen {
     const { done, failed, idle } = this.#marks;
     const elapsedMs = (phase.endedAt ?? phase.startedAt) - phase.startedAt;
     const showsServices = name === "update" || name === "rollback";
+    if (name === "rollback" && this.#summary.lacksTarget) {
+      return [`${this.#paint("yellow", idle)} Nothing to roll back to`];
+    }
     if (isInterrupted || hasFailed) {
       const mark = hasFailed ? this.#paint("red", failed) : this.#paint("yellow", idle);
       const head = this.#headline(mark, this.#title(phase, false), elapsedMs, "");
@@ -144,7 +151,7 @@ export class Screen {
   }
 
   failure({ details, advice }: DeploymentFailure, now: number): string[] {
-    const { stack, written, startedAt } = this.#summary;
+    const { stack, written, startedAt, operation } = this.#summary;
     const { cause, service, output, undoing, notes } = details;
     const subject = written?.Revision
       ? `Revision ${written.Revision} of stack ${stack}`
@@ -160,6 +167,8 @@ export class Screen {
       undoing === null
         ? "This command has not rolled the stack back."
         : `${capitalize(undoing.text)}.`;
+    const correction =
+      operation === "deploy" ? describeCorrection(advice.code, stack, service) : null;
     const indent = (text: string) => this.#wrap(text).map((line) => `  ${line}`);
     return [
       ...["", this.#paint(["red", "bold"], headline), ...indent(cause)],
@@ -167,6 +176,7 @@ export class Screen {
         ? ["", ...indent(`Last output of ${service}:`), ...this.#quote(output, "reset")]
         : []),
       ...["", ...[undone, ...notes].flatMap(indent)],
+      ...(correction === null ? [] : ["", ...indent(correction)]),
       ...this.#commands(advice),
     ];
   }
@@ -177,7 +187,7 @@ export class Screen {
 
   /** Breaks a sentence between words. A quoted or indented command stays in one piece, to be copied. */
   #wrap(text: string): string[] {
-    const escaped = escapeLine(text);
+    const escaped = escapeLine(removeColors(text));
     if (escaped.startsWith(" ")) return [escaped];
     const lines: string[] = [];
     for (const word of escaped.match(/(?:"[^"]*"|\S)+/g) ?? []) {
@@ -249,7 +259,12 @@ export class Screen {
 
   #quote(lines: readonly string[], style: Style): string[] {
     const bar = this.#paint("dim", this.#marks.bar);
-    return lines.map((line) => `  ${bar} ${this.#paint(style, line.replaceAll("\t", "  "))}`);
+    const width = rowsPerLineMax * this.#columns() - "  | ".length;
+    return lines.map((line) => {
+      const text = escapeLine(removeColors(line).replaceAll("\t", "  "));
+      const fits = sliceAnsi(text, 0, width) === text;
+      return `  ${bar} ${this.#paint(style, fits ? text : `${sliceAnsi(text, 0, width - 3)}...`)}`;
+    });
   }
 
   /** Escapes the text too. */

@@ -44,6 +44,8 @@ export class Summary {
   joined: readonly string[] = [];
   outage: string | null = null;
   end: WaitEnd | null = null;
+  lacksTarget = false;
+  notes = "";
   /** The output of a build after its last line feed. */
   #rest = "";
 
@@ -78,6 +80,8 @@ export class Summary {
     else if (event.kind === "outage") this.outage = event.error;
     else if (event.kind === "url") this.urls.push({ url: event.url, service: event.service });
     else if (event.kind === "restoring") this.#setStatus(`to ${event.target}`);
+    else if (event.kind === "no-target") this.lacksTarget = true;
+    else if (event.kind === "notes") this.notes = event.text;
     else if (event.kind === "service") {
       const { progress } = event;
       const { step = null } = this.services.get(progress.name) ?? {};

@@ -4,8 +4,12 @@ import { PassThrough, Writable } from "node:stream";
 import xterm from "@xterm/xterm";
 import { expect, test } from "vitest";
 import { runShoal } from "../../../../cli/program.ts";
-import { command, say } from "../../../../lib/advice.ts";
+import { runCli } from "../../../../cli/testing/fixture-engine.ts";
+import { command, type Message, say, withCode } from "../../../../lib/advice.ts";
+import { updateRow } from "../../../../store/actions.ts";
+import { writeProject } from "../testing/project-folder.ts";
 import { openSwarm, type ReleaseSwarm } from "../testing/release-swarm.ts";
+import { DeploymentFailure } from "./events.ts";
 import { Screen } from "./screen.ts";
 import { formatElapsed, Summary } from "./summary.ts";
 
@@ -17,12 +21,13 @@ interface Options {
   readonly env?: Record<string, string>;
   readonly columns?: number;
   readonly rows?: number;
+  readonly words?: readonly string[];
   /** The user presses Ctrl-C when the terminal has received this text. */
   readonly interruptAt?: string;
 }
 
 async function deploy(swarm: ReleaseSwarm, text: string, options: Options = {}) {
-  const { env, columns = 100, rows = 24, interruptAt } = options;
+  const { env, columns = 100, rows = 24, words = args, interruptAt } = options;
   const interrupt = new AbortController();
   let raw = "";
   const stream = new Writable({
@@ -35,7 +40,7 @@ async function deploy(swarm: ReleaseSwarm, text: string, options: Options = {}) 
   const out = Object.assign(stream, { isTTY: true, columns, rows });
   const terminal = { out, err: out, input: () => new PassThrough().end(text), now: Date.now };
   const code = await runShoal(
-    args,
+    words,
     { ...terminal, env: { ...swarm.env, ...env } },
     interrupt.signal,
   );
@@ -183,4 +188,82 @@ test("a phase that was never seen in progress has the manager's duration", () =>
   summary.add({ kind: "phase", name: "steps", managerTime: "2030-01-01T00:00:00.200Z" }, 5_000);
   expect(summary.phases.map(({ startedAt }) => startedAt)).toEqual([0, 1_000, 1_200]);
   expect([9_999, 26_400, 185_000].map(formatElapsed)).toEqual(["9.9s", "26s", "3m05s"]);
+});
+
+test("a deployment over a service that already crashes shows the error, the output and the logs", async () => {
+  const swarm = await openSwarm();
+  const crashing = "services: {worker: {image: 'crash:2'}}";
+  await swarm.stack.deployAtomically("services: {worker: {image: 'app:1'}}");
+  await swarm.deploy(crashing);
+  await swarm.stack.settle();
+  const { screen } = await deploy(swarm, crashing, { columns: 200 });
+  expect(screen).toMatch(/st_worker: .*task: non-zero exit \(3\)\n/);
+  expect(screen).toContain("Last output of st_worker:\n  │ crash:2\n");
+  expect(screen).toMatch(/Next:\n {4}shoal service logs \w+\n/);
+});
+
+test("a service that the rollback has removed has its output, and a command for its logs", async () => {
+  const swarm = await openSwarm({ hasArchive: true });
+  await swarm.stack.deployAtomically("services: {web: {image: 'app:1'}}");
+  const words = [...args, "--prune"];
+  const { screen } = await deploy(swarm, "services: {app: {image: 'crash:2'}}", { words });
+  expect(screen).toContain("Last output of st_app:\n  │ crash:2\n");
+  const [, advised = ""] = /Next:\n {4}shoal (logs --task \w+ st_app)\n/.exec(screen) ?? [];
+  const { code, out } = await runCli(advised.split(" "), swarm.env);
+  expect([code, out]).toEqual([0, expect.stringContaining("| crash:2\n")]);
+});
+
+test("a failed first deployment has nothing to roll back to", async () => {
+  const { screen } = await deploy(await openSwarm(), "services: {web: {image: 'crash:1'}}");
+  expect(screen).toContain("✗ Updating services Ns\n· Nothing to roll back to\n\n");
+});
+
+test("an unchanged service that recovers during a deployment is not left as not running", async () => {
+  const swarm = await openSwarm();
+  const { stack } = swarm;
+  await stack.deployAtomically(file("app:1", "migrate"));
+  stack.cluster.plan = { ...stack.cluster.plan, startMs: () => 20_000 };
+  const [task = expect.unreachable()] = stack.cluster.running(stack.service("st_db").id);
+  const status = { ...task.status, state: "failed", at: stack.cluster.clock.now() } as const;
+  stack.cluster.proposer.commit([updateRow("tasks", task, { status })]);
+  const { screen, raw } = await deploy(swarm, file("app:2", "migrate"));
+  expect(raw).toMatch(/st_db +0 of 1 running/);
+  expect(screen).toContain("✓ st_web  1 of 1 running\n  · unchanged: st_db\n\n✓ Deployed");
+}, 30_000);
+
+test("the notes about a project follow the phases", async () => {
+  const text =
+    "services: {job: {image: 'app:1'}, web: {image: 'app:1', depends_on: {job: {condition: service_completed_successfully}}}}";
+  const path = `${writeProject({ "compose.yaml": text })}/compose.yaml`;
+  const words = ["stack", "deploy", "--resolve-image=never", "-f", path, "st"];
+  const { screen } = await deploy(await openSwarm(), "", { words });
+  expect(screen).toMatch(
+    /✓ Updated services[\s\S]*\n\nService st_job:\n {4}it is a job.*\n[\s\S]*✓ Deployed/,
+  );
+});
+
+function showFailure(message: Message, output: readonly string[], columns: number): string[] {
+  const summary = new Summary("deploy", 0);
+  summary.stack = "st";
+  const details = { cause: "", service: "st_web", task: null, output, undoing: null, notes: [] };
+  const screen = new Screen(summary, { hasColor: false, hasUnicode: true, columns: () => columns });
+  return screen.failure(new DeploymentFailure("failed-precondition", message, details), 0);
+}
+
+test("a line of output loses its colors, and takes at most three rows", () => {
+  const output = ["\x1b[1;31merror\x1b[0m\x1b[2J\x07", "x".repeat(4_000), "語".repeat(100)];
+  expect(showFailure("", output, 40).filter((line) => line.includes("│"))).toEqual([
+    "  │ error\\u001b[2J\\u0007",
+    `  │ ${"x".repeat(113)}...`,
+    expect.stringMatching(/^ {2}│ 語{56,57}\.{3}$/),
+  ]);
+});
+
+test.each([
+  ["wrong-port", "services.web.deploy.labels"],
+  ["no-suitable-node", "services.web.deploy.placement"],
+  ["pull-failed", "services.web.image"],
+  ["unhealthy", "services.web.healthcheck"],
+] as const)("a failure with the code %s names the key %s", (code, key) => {
+  expect(showFailure(withCode(code, ""), [], 200).at(-1)).toContain(key);
 });

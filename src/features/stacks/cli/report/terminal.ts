@@ -57,6 +57,8 @@ export class TerminalRenderer implements Renderer {
     clearInterval(this.#timer);
     this.#clear();
     this.#printPhases(ending.kind === "interrupted");
+    const { notes } = this.#summary;
+    if (notes !== "") this.write("out", `\n${notes.trimEnd()}\n`);
     const now = this.#cli.now();
     if (ending.kind === "success") this.#print(this.#screen.success(now));
     else if (ending.kind === "interrupted") this.#print(this.#screen.interruption(ending.advice));
