@@ -8,6 +8,7 @@ const listCommands = {
   stack: "stack ls --format '{{.Name}}'",
   service: "service ls --format '{{.Name}}'",
   node: "node ls --format '{{.Hostname}}'",
+  context: "context ls --quiet",
 };
 type NameKind = keyof typeof listCommands;
 const kinds = Object.keys(listCommands) as NameKind[];
@@ -22,6 +23,12 @@ export interface NamedCommand {
 /** Returns the kind of object that the value of a flag names. */
 export function findFlagKind({ name, kind }: FlagSpec): NameKind | undefined {
   return kind === "bool" ? undefined : kinds.find((one) => name.replace(/-(add|rm)$/, "") === one);
+}
+
+/** Returns true if neither a file nor a command can be the value of a flag. */
+export function takesWord(flag: FlagSpec): boolean {
+  const isWord = flag.kind !== "bool" && ["format", "to"].includes(flag.name);
+  return isWord || findFlagKind(flag) !== undefined;
 }
 
 /**
@@ -42,7 +49,9 @@ export function namesScript(program: string, commands: readonly NamedCommand[]):
   );
   const branches = kinds.map((kind) => {
     const patterns = positions.filter((one) => one.kind === kind).map(({ pattern }) => pattern);
-    return `${patterns.join("|")}) set -- "$@" ${listCommands[kind]} ;;`;
+    // Contexts are local, and the global flags may end with one that still lacks its value.
+    const flags = kind === "context" ? "" : '"$@" ';
+    return `${patterns.join("|")}) set -- ${flags}${listCommands[kind]} ;;`;
   });
   return `program=$(command -v "$1") || program=${program}
 shift

@@ -19,6 +19,7 @@ case "$*" in
 *silent*) exec sleep 600 ;;
 *'stack ls'*) printf '%s\\n' shop blog ;;
 *'service ls'*) printf '%s\\n' shop_web blog_db ;;
+'context ls --quiet') printf '%s\\n' default prod ;;
 *'node ls'*) printf '%s\\n' w1 'w$(touch injected)' 'w;reboot' ;;
 esac
 `;
@@ -37,10 +38,11 @@ beforeAll(async () => {
 const drivers: Readonly<Record<Shell, string>> = {
   bash: `source ./completion.bash; COMP_LINE=$LINE COMP_POINT=\${#LINE}
     read -ra COMP_WORDS <<<"$LINE"; [[ $LINE == *" " ]] && COMP_WORDS+=("")
-    COMP_CWORD=$((\${#COMP_WORDS[@]} - 1)); _shoal; printf '%s\\n' "\${COMPREPLY[@]}"`,
+    COMP_CWORD=$((\${#COMP_WORDS[@]} - 1)); files=FILES; compopt() { files=; }
+    _shoal; printf '%s\\n' "\${COMPREPLY[@]:-$files}"`,
   zsh: `source ./completion.zsh; words=("\${(@s: :)LINE}"); CURRENT=$#words
     compadd() { shift; print -rl -- \${(M)@:#$words[CURRENT]*} }
-    _describe() { compadd -- \${items%%:*} }; _files() { }; _shoal`,
+    _describe() { compadd -- \${items%%:*} }; _files() { print FILES }; _shoal`,
   fish: "source ./completion.fish; complete -C $LINE",
 };
 
@@ -67,6 +69,11 @@ describe.each(shells)("%s", (shell) => {
     ["shoal logs --stack s", ["shop"]],
     ["shoal node drain w", ["w1"]],
     ["shoal volume move data w", ["w1"]],
+    ["shoal -c ", ["default", "prod"]],
+    ["shoal --context p", ["prod"]],
+    ["shoal -c prod stack rollback s", ["shop"]],
+    ["shoal stack rollback --to ", []],
+    ["shoal service explain --format ", []],
     ["shoal stack rollb", ["rollback"]],
     ["shoal service ls --fi", ["--filter"]],
   ])("completes %j", async (line, names) => {

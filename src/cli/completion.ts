@@ -1,7 +1,7 @@
 /** Generates shell completion scripts from the command specs. */
 import { shellQuote } from "../lib/shell-quote.ts";
 import { type CommandSpec, type GroupSpec, listSubcommands, type Shell } from "./command.ts";
-import { findFlagKind, type NamedCommand, namesScript } from "./completion-names.ts";
+import { findFlagKind, type NamedCommand, namesScript, takesWord } from "./completion-names.ts";
 import { type FlagSpec, listCurrent, listSpellings } from "./flag.ts";
 
 /** A command, with the subcommands and flags that can follow it. */
@@ -54,13 +54,17 @@ function collectEntries(
   ];
 }
 
+function listWordFlags({ flags }: CompletionEntry): readonly string[] {
+  return flags.filter(takesWord).flatMap(listSpellings);
+}
+
 function bashScript(program: string, entries: readonly CompletionEntry[]): string {
   const table = (name: string, words: (entry: CompletionEntry) => readonly string[]) =>
     `declare -gA _${program}_${name}=(\n${entries
       .map((entry) => `  ["${entry.path}"]="${words(entry).join(" ")}"\n`)
       .join("")})\n`;
   return `# bash completion for ${program}.
-${table("commands", ({ commands }) => commands.map(({ name }) => name))}${table("flags", ({ flags }) => flags.flatMap(listSpellings))}_${program}_names=${shellQuote(namesScript(program, entries))}
+${table("commands", ({ commands }) => commands.map(({ name }) => name))}${table("flags", ({ flags }) => flags.flatMap(listSpellings))}${table("words", listWordFlags)}_${program}_names=${shellQuote(namesScript(program, entries))}
 
 _${program}() {
   local -a before
@@ -74,7 +78,12 @@ _${program}() {
     # COMP_WORDS splits an address at its colon.
     word=\${COMP_LINE:0:COMP_POINT}
     read -ra before <<<"\${word% *}"
-    word="\${_${program}_commands[$path]} $(sh -c "$_${program}_names" sh "\${before[@]}")"
+    word=$(sh -c "$_${program}_names" sh "\${before[@]}")
+    if [[ " \${_${program}_words[$path]} " == *" \${COMP_WORDS[COMP_CWORD-1]} "* ]]; then
+      compopt +o default 2>/dev/null
+    else
+      word="\${_${program}_commands[$path]} $word"
+    fi
     ;;
   esac
   COMPREPLY=($(compgen -W "$word" -- "$current"))
@@ -95,7 +104,7 @@ function zshScript(program: string, entries: readonly CompletionEntry[]): string
 ${table("commands", ({ commands }) => commands.map((command) => item(command.name, command.summary)))}${table(
   "flags",
   ({ flags }) => flags.flatMap((flag) => listSpellings(flag).map((name) => item(name, flag.help))),
-)}typeset -g _${program}_names=${quoted(namesScript(program, entries))}
+)}${table("words", (entry) => [listWordFlags(entry).join(" ")])}typeset -g _${program}_names=${quoted(namesScript(program, entries))}
 
 _${program}() {
   local place=${program} word
@@ -110,7 +119,9 @@ _${program}() {
   fi
   names=($(sh -c "$_${program}_names" sh "\${(@Q)words[1,CURRENT-1]}"))
   (( $#names )) && compadd -- $names
-  if [[ -n \${_${program}_commands[$place]} ]]; then
+  if [[ " \${_${program}_words[$place]} " == *" \${words[CURRENT-1]} "* ]]; then
+    return 0
+  elif [[ -n \${_${program}_commands[$place]} ]]; then
     items=("\${(@f)_${program}_commands[$place]}")
     _describe command items
   elif (( ! $#names )); then
@@ -134,7 +145,8 @@ function fishScript(program: string, entries: readonly CompletionEntry[]): strin
       ...flags.map((flag) => {
         const short = flag.short === undefined ? "" : ` -s ${flag.short}`;
         const names = ` -x -a '(__${program}_names)'`;
-        const value = flag.kind === "bool" ? "" : findFlagKind(flag) ? names : " -r";
+        const value =
+          flag.kind === "bool" ? "" : findFlagKind(flag) ? names : takesWord(flag) ? " -x" : " -r";
         return `${prefix}${short} -l ${flag.name}${value} -d ${quoted(flag.help)}`;
       }),
     ];
