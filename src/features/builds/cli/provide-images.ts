@@ -4,7 +4,7 @@ import { relative } from "node:path";
 import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { DaemonError } from "../../../cli/client.ts";
 import { registryAuthHeader } from "../../../cli/registry-auth.ts";
-import { say, withCode } from "../../../lib/advice.ts";
+import { joinAdvice, named, say, withCode } from "../../../lib/advice.ts";
 import { errorAdvice, failure, ShoalError } from "../../../lib/errors.ts";
 import { classifyApiError } from "../../../model/api-text.ts";
 import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
@@ -31,7 +31,9 @@ export async function provideImages(
   const reading = { project: options.directory, known: new Map(), signal: cli.signal };
   let waiting: PreparedSource[] = [];
   for (const source of sources) {
-    const prepared = await naming(source, () => prepareSource(source, reading));
+    const prepared = await naming(source, [source.name], options, () =>
+      prepareSource(source, reading),
+    );
     const unknown = [...prepared.dependencies.values()].find(
       (name) => !waiting.some((earlier) => earlier.source.name === name),
     );
@@ -91,7 +93,7 @@ class Provision {
         const sharing = sources.filter((_, other) => lookups[other]?.key === key);
         const images = [...new Set(sharing.map((one) => one.source.name))];
         this.#cli.listener?.build({ kind: "begin", images, isUpload: source.kind === "files" });
-        image = await naming(source, () => this.#make(prepared, images));
+        image = await naming(source, images, this.#options, () => this.#make(prepared, images));
         this.#cli.listener?.build({ kind: "end" });
         this.#made.set(key, image);
       }
@@ -224,8 +226,13 @@ function isAlwaysBuilt({ source, definition }: PreparedSource): boolean {
   return hasUrl || source.alwaysPull || !source.usesCache;
 }
 
-/** Adds the name of the source to an error. */
-async function naming<T>({ kind, name }: ImageSource, work: () => Promise<T>): Promise<T> {
+/** Adds the name of the source to an error, and the services that need `images` to its objects. */
+async function naming<T>(
+  { kind, name }: ImageSource,
+  images: readonly string[],
+  { listServices = () => [] }: ProvideOptions,
+  work: () => Promise<T>,
+): Promise<T> {
   try {
     return await work();
   } catch (error) {
@@ -236,6 +243,10 @@ async function naming<T>({ kind, name }: ImageSource, work: () => Promise<T>): P
     const action = kind === "build" ? "building" : "uploading the files of";
     const advice = error instanceof ChannelClosed ? "; run the command again" : "";
     const message = say`${action} ${name}: ${errorAdvice(error)}${advice}`;
-    throw failure(code, withCode(message.code ?? "build-failed", message), error);
+    const services = images
+      .flatMap((image) => listServices(image))
+      .map((one) => named("service", one));
+    const { objects } = joinAdvice([...services, message], "");
+    throw failure(code, withCode(message.code ?? "build-failed", { ...message, objects }), error);
   }
 }

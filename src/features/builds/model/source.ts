@@ -82,6 +82,8 @@ export interface ProvidedImage {
 }
 
 export interface ProvideOptions {
+  /** Returns the names of the services that need an image. */
+  readonly listServices?: (image: string) => readonly string[];
   readonly stack: string;
   /** The absolute path of the project. No link is followed out of it. */
   readonly directory: string;

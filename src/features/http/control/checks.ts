@@ -1,6 +1,6 @@
 /** Refuses routes that the swarm could not serve, and changes that would break a route. */
 
-import { command, say } from "../../../lib/advice.ts";
+import { command, named, say, withCode } from "../../../lib/advice.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure } from "../../../lib/errors.ts";
 import { findLifetime } from "../../../manager/common/expiring-stacks.ts";
@@ -204,7 +204,10 @@ function checkNeighbor(
         : "; if the service was renamed, deploy the stack with --prune";
     throw refuse(
       spec,
-      `service ${other.name} already has the route ${shared}; remove it there first, or choose another path${renaming}`,
+      withCode(
+        "route-in-use",
+        say`service ${named("service", other.name)} already has the route ${shared}; remove it there first, or choose another path${renaming}`,
+      ),
     );
   }
   const specs = [spec, other];

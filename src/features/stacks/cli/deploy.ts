@@ -229,7 +229,8 @@ async function prepare(cli: Cli, stack: DesiredStack, options: PrepareOptions) {
     request: (method, path, { image = "", ...request } = {}) =>
       cli.engine().json(method, path, { ...request, headers: getHeaders(image) }),
     getStatus: (error) => (error instanceof DaemonError ? error.status : null),
-    createError: (message, cause) => failure("invalid", message, cause),
+    createError: (message, cause) =>
+      failure("invalid", { ...errorAdvice(cause), text: message }, cause),
     async refuse(problems, steps) {
       // A deployer cannot see an object that is not shared, and the manager names all missing rights.
       const request = toStackRequest(stack, steps, options.prune);

@@ -17,6 +17,7 @@ import type { ProjectNote } from "../project/note.ts";
 import { projectSchema } from "../project/schema.ts";
 import { type TranslatedProject, translateProject } from "../project/translate.ts";
 import { type FoundProject, findProject } from "./find-project.ts";
+import { withPruneAction } from "./refusals.ts";
 import { describeRefusal, formatPath, SourceFiles } from "./source-files.ts";
 import { checkStackName } from "./stack-name.ts";
 
@@ -122,7 +123,9 @@ export async function loadProject(
     notes,
     privatePaths,
     locate: (error) =>
-      error instanceof ShoalError ? describeRefusal(error, project.stack, sources) : error,
+      error instanceof ShoalError
+        ? withPruneAction(cli, describeRefusal(error, project.stack, sources), project.stack)
+        : error,
   };
 }
 

@@ -18,6 +18,7 @@ import { attempt, ProblemList, type Report, StopReading } from "../files/problem
 import { createStack } from "../files/stack.ts";
 import { type LoadedStack, readStack } from "../files/stack-file.ts";
 import type { YamlNode } from "../files/yaml-node.ts";
+import { withPruneAction } from "./refusals.ts";
 import { describeRefusal, SourceFiles } from "./source-files.ts";
 import { checkStackName } from "./stack-name.ts";
 
@@ -118,7 +119,9 @@ export async function loadStack(
     interpolated,
     file: hasComposeFlags ? null : sources.findCompleteText(),
     locate: (error) =>
-      error instanceof ShoalError ? describeRefusal(error, stack, sources) : error,
+      error instanceof ShoalError
+        ? withPruneAction(cli, describeRefusal(error, stack, sources), stack)
+        : error,
   };
 }
 

@@ -53,6 +53,7 @@ export async function prepareImages(
           stack: stack.name,
           directory,
           privatePaths,
+          listServices: (image) => listUsers(stack, image),
         });
   const pins = new Map(
     provided.map(({ name, reference, platforms }): [string, Pin] => [
@@ -77,6 +78,18 @@ export async function prepareImages(
     return { Service: toObjectName(stack.name, service), Image: reference, Status };
   });
   return { stack: { ...stack, services, keptImages }, builds };
+}
+
+/** Returns the names of the services that run or mount an image. */
+function listUsers({ services }: DesiredStack, image: string): string[] {
+  const names = [image, normalizeImageReference(image)];
+  return services.flatMap((spec) => {
+    const mounted = (spec.TaskTemplate.ContainerSpec?.Mounts ?? []).flatMap(({ Type, Source }) =>
+      Type === "image" ? (Source ?? []) : [],
+    );
+    const used = [getImage(spec), ...getStepImages(spec), ...mounted];
+    return used.some((one) => names.includes(one)) ? (spec.Name ?? []) : [];
+  });
 }
 
 /** Returns the stack as a plan has it while none of its images is built. */

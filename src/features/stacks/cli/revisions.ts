@@ -29,6 +29,7 @@ import {
   showValuesFlag,
   waitFlags,
 } from "./flags.ts";
+import { withRoleCheck, withStackCheck } from "./refusals.ts";
 import { runReported } from "./report/run.ts";
 import { sendReviewed } from "./review.ts";
 import { describeChangedVariables, fetchVariables } from "./rollback-report.ts";
@@ -80,9 +81,10 @@ export const stackRollback: CommandSpec = {
       to: parseRevisionFlag(flags),
       values: flags.isEnabled("show-values") ? "1" : null,
     };
-    const plan = await cli
+    const request = cli
       .engine()
       .unversionedJson<PlanJson>("POST", stackPath(name, "rollback/plan"), { query });
+    const plan = await withRoleCheck(cli, "stack rollback", withStackCheck(cli, name, request));
     if (isJson) printLines(cli, JSON.stringify(plan));
     else printRollbackPlan(cli, plan);
     return planExitCode(plan);
@@ -135,7 +137,12 @@ function restore(
     const confirmation = new LossConfirmation(cli, flags);
     const [path, body] = [stackPath(stack, operation), { Message: flags.text("message") }];
     const before = await fetchVariables(cli, stack);
-    const result = await sendReviewed(cli, confirmation, { path, query, body }, report);
+    const request = sendReviewed(cli, confirmation, { path, query, body }, report);
+    const result = await withRoleCheck(
+      cli,
+      `stack ${operation}`,
+      withStackCheck(cli, stack, request),
+    );
     const { Revision: revision, Steps, IsRecorded } = result;
     confirmation.warn(result.Warnings);
     report({

@@ -2,7 +2,7 @@
 
 import { type Cli, printLine, printLines, reportWarning } from "../../../cli/cli.ts";
 import { DaemonError, filterQuery } from "../../../cli/client.ts";
-import type { CommandSpec } from "../../../cli/command.ts";
+import type { CommandContext, CommandSpec } from "../../../cli/command.ts";
 import { forEach } from "../../../cli/each.ts";
 import type { Flags } from "../../../cli/flag.ts";
 import { LossConfirmation, lossFlags } from "../../../cli/losses.ts";
@@ -28,6 +28,7 @@ import { describeCommit } from "./git-commit.ts";
 import { readInput } from "./input.ts";
 import { warnAboutKilledTasks } from "./killed-tasks.ts";
 import { describeBuild, formatNotes } from "./project-output.ts";
+import { withRoleCheck } from "./refusals.ts";
 import type { Report } from "./report/events.ts";
 import { runReported } from "./report/run.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
@@ -72,7 +73,9 @@ const deploy: CommandSpec = {
     const isJson = parseFormat(flags) === "json";
     const waits = isWaiting(flags, !flags.has("compose-file"));
     const options = { operation: "deploy", stack, flags, isJson, waits } as const;
-    return runReported(cli, options, (cli, report) => runDeployment(cli, stack, flags, report));
+    return runReported(cli, options, (cli, report) =>
+      withRoleCheck(cli, "stack deploy", runDeployment(cli, stack, flags, report)),
+    );
   },
 };
 
@@ -150,36 +153,38 @@ const plan: CommandSpec = {
   summary: "Show what a deployment would change",
   arguments: [0, 1],
   flags: [...stackFileFlags, planFormatFlag, showValuesFlag],
-  run: async ({ cli, args, flags }) => {
-    const format = parseFormat(flags);
-    const { stack, locate, options, project, warnings, interpolated } = await readInput(
-      cli,
-      args[0] ?? null,
-      flags,
-      null,
-    );
-    const showValues = flags.isEnabled("show-values");
-    const request = { ...options, showValues, isAtomic: project !== null };
-    const planned = await planStack(cli, stack, request).catch((error) => {
-      throw locate(error);
-    });
-    const { builds = [], notes = [] } = project ?? {};
-    // No deployment can match the token of an image that does not exist.
-    const hasToken = builds.every(({ Status }) => Status !== "needed");
-    const result = {
-      ...(showValues ? planned : hideValues(planned, interpolated)),
-      Token: hasToken ? planned.Token : "",
-      Warnings: [...planned.Warnings, ...warnings],
-      ...(project && { Builds: builds, Notes: notes }),
-    };
-    if (format === "json") printLines(cli, JSON.stringify(result));
-    else
-      cli.out.write(
-        formatNotes([...builds.map(describeBuild), ...notes]) + formatPlan(result, hasToken),
-      );
-    return planExitCode(result);
-  },
+  run: (context) => withRoleCheck(context.cli, "stack plan", runPlan(context)),
 };
+
+async function runPlan({ cli, args, flags }: CommandContext): Promise<number> {
+  const format = parseFormat(flags);
+  const { stack, locate, options, project, warnings, interpolated } = await readInput(
+    cli,
+    args[0] ?? null,
+    flags,
+    null,
+  );
+  const showValues = flags.isEnabled("show-values");
+  const request = { ...options, showValues, isAtomic: project !== null };
+  const planned = await planStack(cli, stack, request).catch((error) => {
+    throw locate(error);
+  });
+  const { builds = [], notes = [] } = project ?? {};
+  // No deployment can match the token of an image that does not exist.
+  const hasToken = builds.every(({ Status }) => Status !== "needed");
+  const result = {
+    ...(showValues ? planned : hideValues(planned, interpolated)),
+    Token: hasToken ? planned.Token : "",
+    Warnings: [...planned.Warnings, ...warnings],
+    ...(project && { Builds: builds, Notes: notes }),
+  };
+  if (format === "json") printLines(cli, JSON.stringify(result));
+  else
+    cli.out.write(
+      formatNotes([...builds.map(describeBuild), ...notes]) + formatPlan(result, hasToken),
+    );
+  return planExitCode(result);
+}
 
 const rm: CommandSpec = {
   name: "rm",

@@ -3,7 +3,7 @@
  * keeps their tasks apart (manager/common/succession.ts). This file makes sure that it can.
  */
 
-import { command, say } from "../../../lib/advice.ts";
+import { command, named, say, withCode } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { listDependencies } from "../../../manager/common/dependencies.ts";
 import { findSpecVolumes, firstSlot } from "../../../manager/common/writers.ts";
@@ -81,7 +81,10 @@ export function checkSuccessions(
       const sharing = isHostPath(data) ? readOnlyAdvice : sharingAdvice;
       throw failure(
         "failed-precondition",
-        `service ${successor.name} would write to ${describeData(data)} beside service ${name}, which the file no longer defines but which keeps running; nothing was deployed; if the service was renamed, deploy with --prune, which stops ${name} first; if both must run, ${sharing}`,
+        withCode(
+          "renamed-service",
+          say`service ${named("service", successor.name)} would write to ${describeData(data)} beside service ${named("service", name)}, which the file no longer defines but which keeps running; nothing was deployed; if the service was renamed, deploy with --prune, which stops ${name} first; if both must run, ${sharing}`,
+        ),
       );
     }
     if (fate === "updated" && dependsOn(written, predecessor.id, successor.name)) {

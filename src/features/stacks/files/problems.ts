@@ -2,13 +2,21 @@
 
 import { abbreviate } from "../../../lib/abbreviate.ts";
 import { joinAdvice, named, withCode } from "../../../lib/advice.ts";
-import { failure, ShoalError } from "../../../lib/errors.ts";
+import { type ErrorCode, failure, ShoalError } from "../../../lib/errors.ts";
 import type { YamlNode } from "./yaml-node.ts";
 
 /** @limit Stacks and revisions: Problems of a stack's files that one run reports. */
 export const problemsMax = 50;
 /** The length of each message in a list of problems, in characters. */
 const listedLengthMax = 600;
+const refusalCodes: readonly ErrorCode[] = [
+  "conflict",
+  "failed-precondition",
+  "forbidden",
+  "out-of-sequence",
+  "unauthorized",
+  "unavailable",
+];
 
 export interface Problem {
   readonly error: ShoalError;
@@ -103,11 +111,13 @@ export class ProblemList {
       .map(locate)
       .sort(({ position: a }, { position: b }) => a[0] - b[0] || a[1] - b[1])
       .map(({ error }) => error);
+    const [only] = errors;
+    // A refusal for the swarm's state or the user's rights keeps its general code, also with a line.
+    const isRefusal = errors.length === 1 && refusalCodes.includes(only?.code ?? "invalid");
     const meaning = joinAdvice(
-      [...errors.map(({ advice }) => advice), withCode("invalid-file", "")],
+      [...errors.map(({ advice }) => advice), isRefusal ? "" : withCode("invalid-file", "")],
       "",
     );
-    const [only] = errors;
     if (errors.length === 1 && only !== undefined) return failure(only.code, meaning, only);
     const lines = errors.map(({ message }) =>
       abbreviate(message, listedLengthMax).trim().replace(/\n+/g, " "),

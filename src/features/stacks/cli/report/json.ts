@@ -97,9 +97,10 @@ function toErrorJson({ phases }: Summary, ending: Ending): ErrorJson | null {
   const advice = ending.kind === "error" ? errorAdvice(error) : ending.advice;
   const details = error instanceof DeploymentFailure ? error.details : null;
   const build = phases.findLast(({ name, hasFailed }) => name === "build" && hasFailed);
+  const unbuilt = advice.code === "build-failed" ? advice.objects : [];
   return {
     ...toMessageJson(advice, error instanceof ShoalError ? error.code : "internal"),
-    Service: details?.service ?? null,
+    Service: details?.service ?? unbuilt.find(({ kind }) => kind === "service")?.name ?? null,
     Task: details?.task ? { ID: details.task.id, ExitCode: details.task.exitCode } : null,
     Output: details?.output ?? build?.output ?? [],
     Losses: error instanceof UnconfirmedLosses ? error.losses : [],
