@@ -380,12 +380,12 @@ test("the summary of a revision lasts for 30 days", async () => {
   expect((await stack.backend.stacks.history("st"))[1]).toMatchObject({
     Revision: 2,
     Outcome: "rolled back",
-    Details: expect.stringMatching(/^service st_web: .*; only its summary is stored$/),
+    Details: expect.stringMatching(/^service st_web: .*; too old to restore$/),
     Services: [{ Name: "st_web", Image: "crash:1" }],
     IsSummary: true,
   });
   await expect(stack.backend.stacks.rollBack("st", 1, noOptions)).rejects.toThrow(
-    'only its summary is stored; choose a later revision that "shoal stack history st" shows',
+    'it is too old to restore; choose a later revision that "shoal stack history st" shows',
   );
   await stack.pass(31 * 24 * 60 * minuteMs);
   await stack.deploy(web("app:12"));

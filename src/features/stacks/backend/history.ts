@@ -59,7 +59,7 @@ export function writeStackHistory(reader: Reader, stack: string): RevisionJson[]
       ...own,
       ...writeCommit(reader.view, stack, summary),
       Services,
-      Details: join(own.Details, "only its summary is stored"),
+      Details: join(own.Details, "too old to restore"),
       IsSummary: true,
     };
   });

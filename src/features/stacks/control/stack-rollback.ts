@@ -56,7 +56,7 @@ export function planStackRollback(
   if (listSummaries(view, stack).some((summary) => summary.number === number)) {
     throw failure(
       "not-found",
-      say`cannot roll stack ${stack} back to revision ${String(number)}: only its summary is stored; choose a later revision that ${command("stack history", stack)} shows as deployed`,
+      say`cannot roll stack ${stack} back to revision ${String(number)}: it is too old to restore; choose a later revision that ${command("stack history", stack)} shows as deployed`,
     );
   }
   const target =
