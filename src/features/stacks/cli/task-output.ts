@@ -1,7 +1,7 @@
 /** Reads the output of release steps while they run, and the last lines of a task that has failed. */
-import { createInterface } from "node:readline";
 import { type Cli, reportWarning } from "../../../cli/cli.ts";
 import { readFrames } from "../../../cli/output/stdcopy.ts";
+import { readLines as readStreamLines } from "../../../io/programs/lines.ts";
 import { errorMessage } from "../../../lib/errors.ts";
 import type { TaskJson } from "../../../specs/engine-types.ts";
 import { type LogRecord, logsApiPath } from "../../logs/model/search.ts";
@@ -111,7 +111,9 @@ export async function searchLastLines(cli: Cli, task: string, service: string): 
       query: { service, task, tail: String(lastLinesMax) },
       signal: AbortSignal.any([AbortSignal.timeout(readTimeoutMs), cli.signal]),
     });
-    for await (const text of createInterface({ input })) {
+    const texts: string[] = [];
+    await readStreamLines(input, (text) => texts.push(text));
+    for (const text of texts) {
       const record = JSON.parse(text) as LogRecord;
       if (record.Type === "line") lines.push(record.Text.slice(0, lineLengthMax));
     }
