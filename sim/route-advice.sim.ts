@@ -37,7 +37,7 @@ function openShell(site: Site) {
   };
 }
 
-const findCommand = (text: string) => /`((?:shoal|docker) [^`]+)`/.exec(text)?.[1] ?? text;
+const findCommand = (text: string) => /[`"]((?:shoal|docker) [^`"]+)[`"]/.exec(text)?.[1] ?? text;
 
 test.each([
   ["the proxy is off", "shoal swarm update --http off"],

@@ -40,7 +40,9 @@ test("service logs are framed and prefixed with the timestamp and details", asyn
   const old = await served.call("GET", "/v1.41/services/web/logs?stdout=1");
   expect(old.headers.get("content-type")).toBe("application/vnd.docker.raw-stream");
   const none = await served.call("GET", "/services/web/logs");
-  expect(none.json()).toMatchObject({ message: "Bad parameters: you must choose at least one stream" });
+  expect(none.json()).toMatchObject({
+    message: "Bad parameters: you must choose at least one stream",
+  });
 });
 
 test("logs of a TTY container are not framed", async () => {

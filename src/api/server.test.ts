@@ -28,7 +28,9 @@ test("an error has Docker's format and the exact content type application/json",
   const bytes = await served.raw(`GET /v1.50/services/zzz HTTP/1.1\r\n${close}`);
   expect(bytes).toMatch(/^HTTP\/1\.1 404 Not Found\r\n/);
   expect(bytes).toMatch(/\r\ncontent-type: application\/json\r\n/i);
-  expect(parseResponse(bytes).text).toBe('{"message":"service zzz not found","code":"not-found"}\n');
+  expect(parseResponse(bytes).text).toBe(
+    '{"message":"service zzz not found","code":"not-found"}\n',
+  );
 });
 
 test("HEAD /_ping returns the version, OS and swarm headers without a body", async () => {

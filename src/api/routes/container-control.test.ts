@@ -74,7 +74,10 @@ test.each([
   [{ CpusetCpus: "7" }, "Requested CPUs are not available - requested 7, available: 0-1"],
 ])("an update with %j is rejected with the same error as a create", async (body, message) => {
   const answer = await served.call("POST", "/containers/69bb/update", body);
-  expect(answer).toMatchObject({ status: 400, text: `${JSON.stringify({ message, code: "invalid" })}\n` });
+  expect(answer).toMatchObject({
+    status: 400,
+    text: `${JSON.stringify({ message, code: "invalid" })}\n`,
+  });
 });
 
 test("a WebSocket attach without an upgrade first reports a missing container", async () => {

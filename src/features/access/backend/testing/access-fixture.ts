@@ -110,7 +110,10 @@ export async function openAccessFixture(
   const call: AccessFixture["call"] = async (...input) => {
     const response = await open(...input);
     const isEndless = /\/stacks\/\w+\/events/.test(input[2]) && response.statusCode === 200;
-    return { status: response.statusCode ?? 0, text: await (isEndless ? readFirstBatch : text)(response) };
+    return {
+      status: response.statusCode ?? 0,
+      text: await (isEndless ? readFirstBatch : text)(response),
+    };
   };
   const ingress = aNetwork("ingress");
   proposer.commit([
