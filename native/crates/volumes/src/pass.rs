@@ -174,7 +174,8 @@ impl Pass<'_> {
             })?;
             return Ok(None);
         };
-        let (size, known) = (handle.stat.st_size.cast_unsigned(), take(&mut node.blocks));
+        // A write that was in progress may have extended the file without another ctime.
+        let (size, known) = (file.metadata()?.len(), take(&mut node.blocks));
         Ok(Some(ChangedFile {
             path: path.into(),
             file,

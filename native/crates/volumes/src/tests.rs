@@ -11,7 +11,7 @@ use crate::tree::{Kind, Stamp, measure};
 use changes::{Changes, Mapping, Random};
 use fixture::{Fixture, OnPause, assert_same, describe, paths};
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::process::Command;
@@ -270,6 +270,32 @@ fn a_write_to_a_dirty_mapped_page_is_copied() {
     };
     check(Path::new("/var/tmp"));
     for name in ["xfs", "btrfs", "tmpfs"] {
+        on_file_system(name, check);
+    }
+}
+
+#[test]
+fn the_end_of_a_long_write_is_copied() {
+    require_root!();
+    let check = |parent: &Path| {
+        let fixture = Fixture::inside(parent);
+        let file = File::create(fixture.source.join("file")).unwrap();
+        let block = Random(1).bytes(MIB);
+        thread::scope(|scope| {
+            // This is one system call, which sets the ctime only when it begins.
+            scope.spawn(|| rustix::io::writev(&file, &[IoSlice::new(&block); 128]).unwrap());
+            while file.metadata().unwrap().len() == 0 {
+                thread::yield_now();
+            }
+            fixture.settle();
+            fixture.copy(Mode::Live);
+        });
+        fixture.copy(Mode::Sealed);
+        let copy = fs::metadata(fixture.target.join("file")).unwrap();
+        assert_eq!(copy.len(), 128 * MIB, "{parent:?}");
+    };
+    check(Path::new("/var/tmp"));
+    for name in ["xfs", "btrfs"] {
         on_file_system(name, check);
     }
 }

@@ -1,6 +1,6 @@
 //! Writes the cached pages of a file to its disk.
 
-use rustix::fs::{fstatfs, syncfs};
+use rustix::fs::{fremovexattr, fstatfs, syncfs};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -40,6 +40,7 @@ impl Writeback {
 
     /// Returns true if every later write to the file changes its ctime.
     pub fn clean(self, file: &File) -> io::Result<bool> {
+        wait_for_writes(file);
         match self {
             Self::Pages => sync_range(
                 file,
@@ -57,6 +58,14 @@ impl Writeback {
 /// Starts writing the changed pages of a file, so that a later flush has less to wait for.
 pub fn start(file: &File) -> io::Result<()> {
     sync_range(file, libc::SYNC_FILE_RANGE_WRITE)
+}
+
+/// Waits for the write calls that are in progress, which set the ctime only when they began.
+///
+/// Such a call holds the lock of the inode. The kernel takes that lock to remove an attribute, and
+/// only then refuses a name that has no valid namespace, so nothing is changed.
+fn wait_for_writes(file: &File) {
+    let _ = fremovexattr(file, "no-namespace");
 }
 
 fn sync_range(file: &File, flags: libc::c_uint) -> io::Result<()> {
