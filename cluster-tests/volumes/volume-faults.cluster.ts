@@ -192,11 +192,8 @@ for (const { phase, fault, isSlow } of moveCases) {
     const unblock = () => swarm.docker(target, "rm", "-f", `${name}-blocker`);
     if (phase === "activating" && reason === null) await unblock();
 
-    const ended = await volumes.until(
-      name,
-      ({ Transfer, State }) => Transfer === null && State !== "activating",
-      120_000,
-    );
+    // If the target goes down, the volume is unreachable until the leader has taken it back.
+    const ended = await volumes.until(name, ({ State }) => State === "ready", 120_000);
     if (!hasEitherOutcome(phase, fault))
       expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
     // A cancellation is recorded, but it is no failure that needs an explanation.
