@@ -2,6 +2,7 @@
  * Join tokens have the form `SWMTKN-1-DIGEST-SECRET`. The root CA's digest has 50 base-36 digits,
  * and the secret has 25 (swarmkit ca/config.go).
  */
+import { command, say } from "../../lib/advice.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -59,7 +60,7 @@ export function verifyJoinToken(cluster: Cluster, token: string, now: InstantMs)
   if (invalidReason !== null) {
     throw failure(
       "unauthorized",
-      `joining: the token is ${invalidReason}; create a new one with \`shoal swarm join-token create\` on a manager`,
+      say`joining: the token is ${invalidReason}; create a new one with ${command("swarm join-token create", null, { rest: [{ placeholder: "ROLE" }] })} on a manager`,
     );
   }
   if (customToken !== null) return { role: customToken.role, customToken };

@@ -1,4 +1,5 @@
 /** Creates and removes user-defined join tokens, and counts their uses. */
+import { command, say } from "../../lib/advice.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -40,7 +41,7 @@ export function createJoinToken(
   if (kept.length >= tokensMax) {
     throw failure(
       "invalid",
-      `creating a join token: there are ${kept.length} already; remove some with \`shoal swarm join-token rm\``,
+      say`creating a join token: there are ${kept.length} already; remove some with ${command("swarm join-token rm", null, { rest: [{ placeholder: "TOKEN" }] })}`,
     );
   }
   const token: JoinToken = {

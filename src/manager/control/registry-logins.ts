@@ -2,6 +2,7 @@
 
 import { getStack } from "../../features/access/model/user.ts";
 import { isStandbyNode } from "../../features/volumes/model/copies.ts";
+import { command, say } from "../../lib/advice.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { listImagePulls } from "../../model/image-mounts.ts";
@@ -30,7 +31,7 @@ export function setRegistryLogin(view: View, spec: RegistryLoginSpec, random: Ra
   if ([...view.table("registryLogins").by("stack", `/${spec.stack}`)].length >= stackLoginsMax) {
     throw failure(
       "invalid",
-      `${describeLoginScope(spec)} already has ${stackLoginsMax} registry logins; remove one with \`shoal registry logout\``,
+      say`${describeLoginScope(spec)} already has ${stackLoginsMax} registry logins; remove one with ${command("registry logout", null, { rest: [{ placeholder: "HOST" }] })}`,
     );
   }
   return [insertRow("registryLogins", { id: random.id(), ...spec })];

@@ -4,6 +4,7 @@
  */
 
 import { getStack } from "../../features/access/model/user.ts";
+import { command, say } from "../../lib/advice.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { failure } from "../../lib/errors.ts";
 import { usedLabels } from "../../model/label-effects.ts";
@@ -78,8 +79,8 @@ export function checkUserNamespaceSettings(view: View, before: Labels, labels: L
     if (user !== undefined && user.spec.role !== "admin") continue;
     const reason = user
       ? "an admin is not limited to stacks; name the stacks instead"
-      : 'no such user; see "shoal user ls"';
-    throw failure("invalid", `cannot require user namespaces for user ${name}: ${reason}`);
+      : say`no such user; see ${command("user ls")}`;
+    throw failure("invalid", say`cannot require user namespaces for user ${name}: ${reason}`);
   }
 }
 

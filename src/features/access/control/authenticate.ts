@@ -1,14 +1,15 @@
 /** Finds the user that a credential identifies. A user's rights come only from the user's row. */
 
 import type { Principal, UserCredential } from "../../../backend/requests.ts";
+import { command, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import type { View } from "../../../store/types.ts";
 import { AccessDenied } from "../model/user.ts";
 import { authenticateTask } from "./authenticate-task.ts";
 import { findAdmittedUser } from "./logins.ts";
 
-const adminAdvice = "ask an admin for a new one, which `shoal user context NAME` creates";
-const loginAdvice = "log in again with `shoal login HOST`";
+const adminAdvice = say`ask an admin for a new one, which ${command("user context", null, { rest: [{ placeholder: "NAME" }] })} creates`;
+const loginAdvice = say`log in again with ${command("login", null, { rest: [{ placeholder: "HOST" }] })}`;
 
 /** Throws AccessDenied unless the credential is currently valid. */
 export function authenticate(view: View, credential: UserCredential, now: InstantMs): Principal {
@@ -49,7 +50,7 @@ function expired(userName: string, expiresAt: InstantMs, hasLogins = false): Acc
   return unauthorized(
     "unexpired certificate",
     `the certificate of user ${userName} expired at ${new Date(expiresAt).toISOString()}`,
-    hasLogins ? `${loginAdvice}, or ${adminAdvice}` : adminAdvice,
+    hasLogins ? say`${loginAdvice}, or ${adminAdvice}` : adminAdvice,
   );
 }
 
@@ -58,5 +59,9 @@ function loginEnded(missing: string, reason: string): AccessDenied {
 }
 
 function unauthorized(missing: string, reason: string, advice = adminAdvice): AccessDenied {
-  return new AccessDenied("unauthorized", missing, `authentication failed: ${reason}; ${advice}`);
+  return new AccessDenied(
+    "unauthorized",
+    missing,
+    say`authentication failed: ${reason}; ${advice}`,
+  );
 }

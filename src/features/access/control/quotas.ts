@@ -1,5 +1,6 @@
 /** Sets and removes the quotas of stacks, and enforces them when a service is written. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { closestNames } from "../../../lib/edit-distance.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -119,7 +120,7 @@ function reserveRunQuota(view: View, spec: ServiceSpec): ActionGroup {
         stack,
         resource,
         total,
-        `; use "shoal service exec ${spec.name} COMMAND"`,
+        say`; use ${command("service exec", spec.name, { rest: [{ placeholder: "COMMAND" }] })}`,
       );
     }
     return updateRow("quotas", quota, {});
@@ -132,7 +133,7 @@ function refusal(
   stack: string,
   resource: QuotaResource,
   total: number,
-  advice: string,
+  advice: Message,
 ): AccessDenied {
   const format = formats[resource];
   const excess = isPattern(name)
@@ -141,7 +142,7 @@ function refusal(
   return new AccessDenied(
     "forbidden",
     "quota",
-    `stack ${stack} would exceed ${excess} ${format(total)}, and the quota is ${format(limits[resource] ?? 0)}${advice}, or ask an admin to raise it with \`shoal quota set\``,
+    say`stack ${stack} would exceed ${excess} ${format(total)}, and the quota is ${format(limits[resource] ?? 0)}${advice}, or ask an admin to raise it with ${command("quota set", name, { flags: [{ placeholder: "OPTIONS" }] })}`,
   );
 }
 

@@ -1,6 +1,6 @@
 /** The allow lists for the specs that a user who is limited to some stacks may write. */
 
-import { type Message, say } from "../../../lib/advice.ts";
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { parseCidr } from "../../../lib/ipv4.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { encryptedOption } from "../../../model/encryption.ts";
@@ -326,7 +326,7 @@ function checkPort(
   }
   if (published === 0) {
     throw refuse(
-      `name one of them, as in PORT:${target}; an admin can add ports with \`shoal user update ${user.name} --ports-add PORT\``,
+      say`name one of them, as in PORT:${target}; an admin can add ports with ${command("user update", user.name, { rest: ["--ports-add", { placeholder: "PORT" }] })}`,
     );
   }
   const addition = { port: published };

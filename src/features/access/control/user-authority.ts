@@ -23,7 +23,7 @@ export function requireUserAuthority(view: View): UserAuthority {
   if (userAuthority !== undefined) return userAuthority;
   throw failure(
     "not-found",
-    "this swarm has no certificate authority for users; `shoal user create` creates one with the first user",
+    say`this swarm has no certificate authority for users; ${command("user create", null, { rest: [{ placeholder: "NAME" }] })} creates one with the first user`,
   );
 }
 

@@ -54,7 +54,7 @@ export function createUser(
   for (const _other of view.table("users").by("name", spec.name)) {
     throw failure(
       "conflict",
-      `user ${spec.name} already exists; change its rights with "shoal user update"`,
+      say`user ${spec.name} already exists; change its rights with ${command("user update", spec.name, { flags: [{ placeholder: "OPTIONS" }] })}`,
     );
   }
   const id = random.id();
@@ -110,7 +110,7 @@ export function addCertificate(
   if (unexpired.length >= userCertificatesMax) {
     throw failure(
       "failed-precondition",
-      `user ${user.spec.name} already has ${userCertificatesMax} certificates; revoke some with \`shoal user revoke\``,
+      say`user ${user.spec.name} already has ${userCertificatesMax} certificates; revoke some with ${command("user revoke", user.spec.name, { rest: [{ placeholder: "SERIAL" }] })}`,
     );
   }
   return [

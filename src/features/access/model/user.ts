@@ -143,8 +143,7 @@ export function adviseAdditions(
     if ("port" in addition) return ["--ports-add", String(addition.port)];
     return ["--share-add", `${addition.kind}:${addition.name}`];
   });
-  const advice = command("user update", name, { rest });
-  return { ...advice, text: `\`${advice.text.slice(1, -1)}\`` };
+  return command("user update", name, { rest });
 }
 
 /** Creates the error for a request that needs a grant, with the command that adds it. */

@@ -1,6 +1,7 @@
 /** Decides the platform of an image, the node that builds it and the nodes that hold it. */
 
 import type { BuildUserNamespace } from "../../../backend/builds.ts";
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import { parseConstraints } from "../../../model/constraint.ts";
@@ -78,9 +79,9 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
   const constraints = parseConstraints(expressions);
   const allowed = listAllowed(view, user);
   const kind = allowed.length === view.table("nodes").size ? "node" : "worker";
-  const requirements: readonly (readonly [string, (node: Node) => boolean])[] = [
+  const requirements: readonly (readonly [Message, (node: Node) => boolean])[] = [
     [
-      `meets the build constraints ${expressions.join(", ")}; change them with "shoal swarm update --build-constraint-rm"`,
+      say`meets the build constraints ${expressions.join(", ")}; change them with ${command("swarm update", null, { flags: ["--build-constraint-rm", { placeholder: "CONSTRAINT" }] })}`,
       (node) => nodeMatches(constraints, node),
     ],
     [
@@ -96,7 +97,7 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
       (node) => !(userNamespace?.isRequired && lacksNamespace(node)),
     ],
     [
-      'that may build is ready, active and healthy; see "shoal node ls"',
+      say`that may build is ready, active and healthy; see ${command("node ls")}`,
       (node) =>
         isReady(node) &&
         node.spec.availability === "active" &&
@@ -107,7 +108,7 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
   let nodes = allowed;
   for (const [problem, isMet] of requirements) {
     nodes = nodes.filter(isMet);
-    if (nodes.length === 0) throw failure("unavailable", `no ${kind} ${problem}`);
+    if (nodes.length === 0) throw failure("unavailable", say`no ${kind} ${problem}`);
   }
   // Nodes with about the same memory count as equal, so that the stacks are spread over them.
   const size = ({ description }: Node) =>

@@ -1,5 +1,6 @@
 /** Decides what a deployment means for the end date of its stack. */
 
+import { type Advice, allData, command, say } from "../../../lib/advice.ts";
 import { after, type Clock, type InstantMs, isTrusted } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
@@ -96,23 +97,23 @@ function requireNewStack(view: View, stack: string): void {
   const volumes = listOwnedVolumes(view, stack);
   // Only a preview that was deployed without the flag gets the advice to delete its data.
   const hasOnlyCopies = volumes.length > 0 && volumes.every((name) => isCopy(view, name));
-  const advise = (command: string) =>
+  const advise = (removal: Advice) =>
     hasOnlyCopies
-      ? `. Its data began as a copy; to discard that and start again, run "${command}"`
+      ? say`. Its data began as a copy; to discard that and start again, run ${removal}`
       : "";
   // A deployment may have pruned all services, and be about to create others.
   const revisions = [...view.table("stackRevisions").by("stack", stack)];
   if (hasServices(view, stack) || revisions.some(({ state }) => state === "written")) {
     throw failure(
       "failed-precondition",
-      `stack ${stack} is permanent, and only the first deployment of a stack can make it expire; deploy it without --expires, or use another name${advise(`shoal stack rm --volumes ${stack}`)}`,
+      say`stack ${stack} is permanent, and only the first deployment of a stack can make it expire; deploy it without --expires, or use another name${advise(command("stack rm", stack, { flags: ["--volumes"], loses: allData }))}`,
     );
   }
   const [volume] = volumes;
   if (volume === undefined) return;
   throw failure(
     "failed-precondition",
-    `stack ${stack} cannot expire, because volume ${volume} has the data of an earlier stack of this name; use another name${advise(`shoal volume rm --force ${volumes.join(" ")}`)}`,
+    say`stack ${stack} cannot expire, because volume ${volume} has the data of an earlier stack of this name; use another name${advise(command("volume rm", volume, { flags: ["--force"], rest: volumes.slice(1), loses: allData }))}`,
   );
 }
 

@@ -290,10 +290,10 @@ export function checkNetworkRemoval(view: View, network: Network): void {
   if (!isHttpNetwork(network) || !(hasRoutedServices(view) || isProxyNeeded(view))) return;
   const advice =
     getHttpSettings(view).mode === "on" && !hasRoutedServices(view)
-      ? "run `shoal swarm update --http auto` first"
-      : "`shoal http ls` lists its routes";
+      ? say`run ${command("swarm update", null, { flags: ["--http", "auto"] })} first`
+      : say`${command("http ls")} lists its routes`;
   throw failure(
     "failed-precondition",
-    `network ${network.spec.name} is in use by the HTTP proxy; ${advice}`,
+    say`network ${network.spec.name} is in use by the HTTP proxy; ${advice}`,
   );
 }

@@ -1,8 +1,10 @@
 /** Serves the requests that precede a login, on the listener for users and on the dashboard. */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { GoJsonReader } from "../../../api/convert/go-json-reader.ts";
 import { readJsonBody } from "../../../api/request.ts";
 import { readText } from "../../../io/http-client/read.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { getHost, joinAddress, unmapIpv4Address } from "../../../lib/host-port.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
@@ -117,7 +119,7 @@ export class LoginServer {
     if (localView().table("issuers").size === 0) {
       throw failure(
         "failed-precondition",
-        "this swarm has no issuer to log in with; an admin can add one with `shoal issuer add`",
+        say`this swarm has no issuer to log in with; an admin can add one with ${command("issuer add", null, { rest: [{ placeholder: "NAME" }, { placeholder: "URL" }] })}`,
       );
     }
     const own = await listener.requireAddress().catch(() => null);

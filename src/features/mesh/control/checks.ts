@@ -1,5 +1,6 @@
 /** Refuses the requests that would leave nodes without a network. */
 
+import { command, type Message, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { parseCidr, parseIpv4 } from "../../../lib/ipv4.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
@@ -55,14 +56,14 @@ export function endsMesh(view: View, spec: ClusterSpec): boolean {
 /** Throws `failed-precondition` if a node of this feature level could not enter the swarm's mesh. */
 export function checkMeshJoin(view: View, level: number | undefined): void {
   if (!isMeshRequested(requireCluster(view).spec.labels)) return;
-  const refuse = (reason: string) => failure("failed-precondition", `joining: ${reason}`);
+  const refuse = (reason: Message) => failure("failed-precondition", say`joining: ${reason}`);
   if ((level ?? 0) < featureLevels.mesh)
     throw refuse(
       "the swarm has the mesh, which this node's release lacks; upgrade this node first",
     );
   if (view.table("nodes").size >= meshNodesMax)
     throw refuse(
-      `the mesh supports ${meshNodesMax} nodes; remove a node with "shoal node rm" first`,
+      say`the mesh supports ${meshNodesMax} nodes; remove a node with ${command("node rm", null, { rest: [{ placeholder: "NODE" }] })} first`,
     );
 }
 

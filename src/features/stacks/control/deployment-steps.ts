@@ -4,6 +4,7 @@
  */
 
 import type { StackDefinition } from "../../../backend/stacks.ts";
+import { command, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -129,7 +130,7 @@ export function listSteps(view: View, stack: StackDefinition): readonly Deployme
   if (stack.prune && stack.services.length === 0) {
     throw failure(
       "invalid",
-      `the file defines no services, so pruning would remove all of stack ${stack.name}; use \`shoal stack rm\` for that`,
+      say`the file defines no services, so pruning would remove all of stack ${stack.name}; use ${command("stack rm", stack.name)} for that`,
     );
   }
   const names = new Set(stack.services.map(({ name }) => name));

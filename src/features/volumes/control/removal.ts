@@ -1,6 +1,6 @@
 /** Decides whether `shoal volume rm` may delete a volume, and on which node. */
 
-import { command, say } from "../../../lib/advice.ts";
+import { allData, command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { lookUp, nodeName } from "../../../manager/common/lookup.ts";
 import { findVolume } from "../../../manager/common/task-volumes.ts";
@@ -79,12 +79,12 @@ export function checkLoss(
   }
   if (isForced || probe.result === "none" || probe.result === "empty") return;
   const size = volume?.sizeBytes == null ? "" : ` (${Math.ceil(volume.sizeBytes / 1024 ** 2)} MiB)`;
-  const selector = volume === undefined ? `--node ${location} ` : "";
-  const advice = `to delete it, run "shoal volume rm --force ${selector}${name}"`;
+  const flags = ["--force", ...(volume === undefined ? ["--node", location] : [])];
+  const advice = say`to delete it, run ${command("volume rm", name, { flags, loses: allData })}`;
   throw refusal(
     "remove",
     name,
-    `its data on ${location}${size} ${describeLoss(volume)}; ${advice}`,
+    say`its data on ${location}${size} ${describeLoss(volume)}; ${advice}`,
   );
 }
 

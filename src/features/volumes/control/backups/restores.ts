@@ -1,4 +1,5 @@
 /** Decides which snapshot a user's restore reads, and explains the choices if that is not evident. */
+import { command, joinAdvice, say } from "../../../../lib/advice.ts";
 import type { InstantMs } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
 import { findVolume } from "../../../../manager/common/task-volumes.ts";
@@ -58,22 +59,27 @@ export function chooseSnapshot(
   const mayRead = options.limits?.allowsSnapshot ?? (() => true);
   if (selection.kind === "selected" && mayRead(selection.snapshot)) return selection.snapshot;
   const subject = `cannot ${options.isVerification ? "verify" : "restore"} volume ${name}`;
-  const listCommand = `"shoal volume snapshots ${name}${formatFlags(options, "node", "secret")}"`;
+  const listCommand = command("volume snapshots", name, {
+    rest: listFlags(options, "node", "secret"),
+  });
   const choices = selection.kind === "ambiguous" ? selection.choices.filter(mayRead) : [];
   if (selection.kind !== "ambiguous" || choices.length === 0) {
     const noun = options.limits === undefined ? "snapshot" : "snapshot that the user may read";
     const reason = snapshots.some(mayRead)
-      ? `no ${noun} matches; ${listCommand} lists them`
+      ? say`no ${noun} matches; ${listCommand} lists them`
       : `the repository has no ${noun} under this name`;
-    throw failure("not-found", `${subject}: ${reason}`);
+    throw failure("not-found", say`${subject}: ${reason}`);
   }
-  const flags = formatFlags(options, "as", "node", "secret");
-  const command = `shoal volume restore ${name}${flags}${options.isVerification ? " --verify" : ""}`;
+  const flags = listFlags(options, "as", "node", "secret");
+  if (options.isVerification) flags.push("--verify");
   const commands = choices
     .slice(0, restoreChoicesMax)
-    .map((choice) => `"${command} --at ${shortenId(choice.id)}" for ${describe(choice)}`);
-  const advice = `run ${commands.join(", or ")}; ${listCommand} lists the others`;
-  throw failure("failed-precondition", `${subject}: ${selection.reason}; ${advice}`);
+    .map(
+      (choice) =>
+        say`${command("volume restore", name, { rest: [...flags, "--at", shortenId(choice.id)] })} for ${describe(choice)}`,
+    );
+  const advice = say`run ${joinAdvice(commands, ", or ")}; ${listCommand} lists the others`;
+  throw failure("failed-precondition", say`${subject}: ${selection.reason}; ${advice}`);
 }
 
 /** Returns the lineage of the volume `name` after a restore, or undefined if it keeps its own. */
@@ -95,13 +101,11 @@ export function chooseStack(
   return name === sourceName || (stack && name.startsWith(`${stack}_`)) ? stack : undefined;
 }
 
-function formatFlags(
+function listFlags(
   options: RestoreOptions,
   ...names: readonly ("as" | "node" | "secret")[]
-): string {
-  return names
-    .map((name) => (options[name] === null ? "" : ` --${name} ${options[name]}`))
-    .join("");
+): string[] {
+  return names.flatMap((name) => (options[name] === null ? [] : [`--${name}`, options[name]]));
 }
 
 function shortenId(id: string): string {
