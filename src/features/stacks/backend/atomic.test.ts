@@ -59,6 +59,25 @@ function describeAlerts(stack: ReleaseFixture) {
   return findings.troubles.map((trouble) => ({ rule: trouble.rule, ...describeTrouble(trouble) }));
 }
 
+test("a constraint that no node meets fails a deployment before its step runs", async () => {
+  const stack = await deployed();
+  const constrained = (replicas: number) =>
+    file("app:2").replace(
+      "worker: {image: 'app:2'}",
+      `worker: {image: 'app:1', deploy: {replicas: ${replicas}, placement: {constraints: [node.role==wroker]}}}`,
+    );
+  await stack.deployAtomically(constrained(1));
+  expect(stack.events).toEqual([]);
+  const [, failed] = await stack.backend.stacks.history("st");
+  expect(failed?.Deployment?.Failure).toMatchObject({
+    Message: 'service st_worker fits on no node: no node meets the constraint "node.role==wroker"',
+    Diagnosis: { Code: "no-suitable-node" },
+  });
+
+  await stack.deployAtomically(constrained(0));
+  expect((await stack.outcomes()).at(-1)).toBe("deployed");
+});
+
 describe("a good release", () => {
   test("starts a new database before the step, and the other services after it", async () => {
     const stack = new ReleaseFixture();
@@ -268,7 +287,7 @@ describe("a failed release", () => {
     await stack.deployAtomically(file("app:1", { step: "broken" }));
     await stack.deployAtomically(file("app:2", { step: "broken" }));
     expect(await stack.outcomes()).toEqual(["failed", "failed"]);
-    await expect(stack.backend.stacks.abort("st", noOptions)).rejects.toThrow("did not run before");
+    await expect(stack.backend.stacks.abort("st", noOptions)).rejects.toThrow("no earlier version");
     await stack.backend.stacks.rollBack("st", 1, noOptions);
     await stack.settle();
     expect(stack.images("st_web")).toEqual([]);

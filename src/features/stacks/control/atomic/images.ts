@@ -60,12 +60,23 @@ function listTargets(service: Service, view: View): readonly string[] | "any" {
     ? [...view.table("nodes").all()].filter(isUsable).map(({ id }) => id)
     : placed.flatMap(({ nodeId }) => nodeId ?? []);
   const isUnchanged = previousSpec !== null && hasImages(previousSpec.task);
-  if (isUnchanged && placed.length === 0) return [];
+  // A pull that fits on no node ends the deployment before a step has run or a task has stopped.
+  if (isUnchanged && placed.length === 0 && !gainsImpossibleConstraint(service, view)) return [];
   if (nodeIds.length === 0) return isGlobal ? [] : "any";
   const supplied = new Set(
     placed.flatMap((task) => (task.runningAt != null && hasImages(task.spec) ? task.nodeId : [])),
   );
   return [...new Set(nodeIds)].filter((id) => !supplied.has(id));
+}
+
+function gainsImpossibleConstraint({ spec, previousSpec }: Service, view: View): boolean {
+  const { mode, task } = spec;
+  return (
+    mode.kind === "replicated" &&
+    mode.replicas > 0 &&
+    !isDeepEqual(task.placement?.constraints, previousSpec?.task.placement?.constraints) &&
+    describeImpossibleConstraint(task.placement, view) !== null
+  );
 }
 
 function pullOn(
