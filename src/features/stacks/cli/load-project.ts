@@ -30,7 +30,7 @@ export interface ProjectInput extends TranslatedProject {
   readonly privatePaths: readonly string[];
   /** The values of the variables that the files use. */
   readonly interpolated: readonly string[];
-  /** For each variable that is used without a default, whether it is set. */
+  /** For each variable that is used without a default, whether it has a value. */
   readonly variables: ReadonlyMap<string, boolean>;
   /** Adds the location in the files, and their other problems, to an error from the manager. */
   locate(error: unknown): unknown;

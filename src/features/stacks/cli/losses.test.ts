@@ -159,7 +159,7 @@ test.each([
   expect((await swarm.deploy(database("db"), "--expires", period)).code).toBe(0);
 });
 
-test("a variable that has lost its value is a loss, unless it was emptied or has a default", async () => {
+test("a variable that has lost its value is a loss, unless it has a default", async () => {
   const file = (use: string) => `services: {db: {image: app, command: ["serve", "${use}"]}}`;
   const swarm = await ProjectSwarm.open();
   swarm.env["PASSWORD"] = "secret";
@@ -168,12 +168,13 @@ test("a variable that has lost its value is a loss, unless it was emptied or has
   const rows = swarm.rows();
   const { code, err } = await swarm.deploy(file("$PASSWORD $OPTIONAL"), "--fail-on-loss");
   expect([code, swarm.rows()]).toEqual([1, rows]);
-  expect(err).toContain("the variable PASSWORD is not set, so the services get a blank");
+  expect(err).toContain("the variable PASSWORD has no value, so the services get a blank");
   expect((await swarm.deploy(file("$" + "{PASSWORD:-x}"), "--fail-on-loss")).code).toBe(0);
   swarm.env["PASSWORD"] = "secret";
   await swarm.deploy(file("$PASSWORD"));
   swarm.env["PASSWORD"] = "";
-  expect((await swarm.deploy(file("$PASSWORD"), "--fail-on-loss")).code).toBe(0);
+  expect((await swarm.deploy(file("$PASSWORD"), "--fail-on-loss")).code).toBe(1);
+  expect((await swarm.deploy(file("$PASSWORD"), "--yes")).code).toBe(0);
 });
 
 test("another user's home directory is a loss", async () => {

@@ -56,7 +56,7 @@ export interface LoadedProject extends LoadedStack {
   readonly name: string | null;
   /** The absolute paths of the files that the key `env_file` has given to services. */
   readonly serviceEnvFiles: readonly string[];
-  /** For each variable that is used without a default, whether it is set. */
+  /** For each variable that is used without a default, whether it has a value. */
   readonly variables: ReadonlyMap<string, boolean>;
 }
 

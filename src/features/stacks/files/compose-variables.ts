@@ -29,7 +29,8 @@ export function substituteCompose(
     failure("invalid", `invalid interpolation format for ${path}: ${problem}`);
   const readVariable = (name: string): string => {
     const value = getVariable(environment, name);
-    if (value !== "") noteVariable?.(name, value !== undefined);
+    // A pipeline passes a secret that does not exist as an empty value.
+    noteVariable?.(name, Boolean(value));
     if (environment !== null && value === undefined) {
       warn(`The ${JSON.stringify(name)} variable is not set. Defaulting to a blank string.`);
     }

@@ -9,7 +9,7 @@ export interface Origin {
   readonly files: readonly string[];
   /** Absent if it is unknown, as for a stack file or without Git. */
   readonly repository?: Repository;
-  /** The names of the variables that a project uses without a default, by whether they are set. */
+  /** The names of the variables that a project uses without a default, by whether they have a value. */
   readonly variables?: { readonly set: readonly string[]; readonly unset: readonly string[] };
 }
 

@@ -29,9 +29,9 @@ function findBlankVariables(number: number, before: Origin, origin: Origin): rea
   if (names.length === 0) return [];
   const more = names.length - namedVariablesMax;
   const list = names.slice(0, namedVariablesMax).join(", ") + (more > 0 ? ` and ${more} more` : "");
-  const subject = names.length === 1 ? `the variable ${list} is` : `the variables ${list} are`;
-  const message = `${subject} not set, so the services get a blank in place of the value that revision ${number} had`;
-  const remedy = "restore the .env file, or set the value in the environment";
+  const subject = names.length === 1 ? `the variable ${list} has` : `the variables ${list} have`;
+  const message = `${subject} no value, so the services get a blank in place of the one that revision ${number} had`;
+  const remedy = "set the value in the .env file or in the environment";
   return [createLoss("origin", null, names.join(), message, remedy)];
 }
 
