@@ -120,8 +120,7 @@ const abortRelease: Verb = {
   theme: "releases",
   weight: ({ state, book }) => when(state.servicesOf(book.team.stack).some(findFlaw), 5),
   async run({ operator, stack, user }) {
-    const unless =
-      /did not run before|no (earlier|previous)|revision|already in use|already has the route|admin/;
+    const unless = /no (earlier|previous)|revision|already in use|already has the route|admin/;
     await operator.must(user, `shoal stack abort ${stack}`, { unless });
   },
 };

@@ -68,7 +68,7 @@ const abort: Verb = {
     const service = pickOne(turn, listServers(turn).filter(hasCanaries));
     const { Name: name } = service.Spec;
     const line = random.chance(400) ? `shoal stack abort ${stack}` : `shoal service abort ${name}`;
-    const unless = RegExp(`canar|did not run before|${rollbackExcuses.source}`);
+    const unless = RegExp(`canar|no earlier version|${rollbackExcuses.source}`);
     if ((await operator.must(user, line, { unless })) === null || !isHeld(service)) return;
     const release = releaseOf(service.Spec.TaskTemplate);
     // An update that changed only the config has the release of the tasks that stay.

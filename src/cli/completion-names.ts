@@ -25,9 +25,13 @@ export function findFlagKind({ name, kind }: FlagSpec): NameKind | undefined {
   return kind === "bool" ? undefined : kinds.find((one) => name.replace(/-(add|rm)$/, "") === one);
 }
 
+const wordFlags = "availability format resolve-image role since tail task timeout to until".split(
+  " ",
+);
+
 /** Returns true if neither a file nor a command can be the value of a flag. */
 export function takesWord(flag: FlagSpec): boolean {
-  const isWord = flag.kind !== "bool" && ["format", "to"].includes(flag.name);
+  const isWord = flag.kind !== "bool" && wordFlags.includes(flag.name);
   return isWord || findFlagKind(flag) !== undefined;
 }
 

@@ -74,6 +74,8 @@ describe.each(shells)("%s", (shell) => {
     ["shoal -c prod stack rollback s", ["shop"]],
     ["shoal stack rollback --to ", []],
     ["shoal service explain --format ", []],
+    ["shoal user create --role ", []],
+    ["shoal logs --task ", []],
     ["shoal stack rollb", ["rollback"]],
     ["shoal service ls --fi", ["--filter"]],
   ])("completes %j", async (line, names) => {

@@ -138,3 +138,12 @@ test("a deployment that is not atomic has the time of its update, also while it 
     { text: "Updating services", state: "running", seconds: expect.closeTo(3, 0) },
   ]);
 });
+
+test("the phase of a paused deployment is not shown as running", async () => {
+  const stack = new ReleaseFixture();
+  await stack.deploy(file("app:1"));
+  await stack.deploy(file("crash:2"));
+  const revisions = await stack.backend.stacks.history("st");
+  const phases = revisions.flatMap((revision) => listPhases(revision, 0));
+  expect(phases.map(({ state }) => state)).toEqual(["done", "paused"]);
+});

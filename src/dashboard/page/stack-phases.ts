@@ -8,6 +8,7 @@ import { listPhases, type OutcomeKind, type Phase } from "./stack-revisions.ts";
 const kinds: Readonly<Record<Phase["state"], OutcomeKind>> = {
   done: "good",
   running: "active",
+  paused: "other",
   failed: "failed",
   waiting: "other",
   stopped: "other",

@@ -68,7 +68,7 @@ export function getDuration(revision: RevisionJson): number | null {
 
 export interface Phase {
   readonly text: string;
-  readonly state: "done" | "running" | "waiting" | "failed" | "stopped";
+  readonly state: "done" | "running" | "paused" | "waiting" | "failed" | "stopped";
   /** The time that it took, or has taken so far. It is null for a phase that has not begun. */
   readonly seconds: number | null;
 }
@@ -79,7 +79,7 @@ export function listPhases(
   nowMs: number,
 ): readonly Phase[] {
   if (Deployment === undefined) return [];
-  const { Phases, Result, Failure } = Deployment;
+  const { Phases, Result, Failure, Hold } = Deployment;
   const last = phaseTexts.findLastIndex(([phase]) => Phases.some(({ Name }) => Name === phase));
   return phaseTexts.flatMap(([phase, text], position): Phase | [] => {
     if (phase === "steps" && HasNoSteps && position < last) return [];
@@ -91,7 +91,7 @@ export function listPhases(
     }
     const end = Phases[index + 1]?.StartedAt ?? Result?.EndedAt;
     const seconds = ((end === undefined ? nowMs : Date.parse(end)) - Date.parse(start)) / 1000;
-    if (end === undefined) return { text, state: "running", seconds };
+    if (end === undefined) return { text, state: Hold === null ? "running" : "paused", seconds };
     const isDone = position < last || Result?.Outcome === "deployed";
     return { text, state: isDone ? "done" : Failure === null ? "stopped" : "failed", seconds };
   });

@@ -51,7 +51,7 @@ test("a job gets a context for an hour, and the audit log and the revisions name
   swarm.skip(3_599_000 - 60_000);
   expect(await whoami()).toContain("deployer");
   swarm.skip(62_000);
-  expect(await whoami()).toMatch(/this login expired at .*; log in again with `shoal login HOST`/);
+  expect(await whoami()).toMatch(/this login expired at .*; log in again with "shoal login HOST"/);
 });
 
 test("each bad token is refused, writes no row, and its audit entry says why", async () => {

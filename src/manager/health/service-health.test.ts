@@ -85,6 +85,12 @@ test.for<[string, Partial<ServiceSpec>, Plan, RegExp, number]>([
   expect(assess()).toMatchObject({ state, summary: expect.stringMatching(summary), wanted });
 });
 
+test("the advice quotes a constraint that no node meets", async () => {
+  const { fixture, assess } = start({ task: testTaskSpec({ placement }) }, healthyPlan);
+  await fixture.clock.advance(1_000);
+  expect(assess().advice).toContain(`no node meets the constraint "${placement.constraints[0]}"`);
+});
+
 test.for([5, 0])(
   "with a task history of %i, a crash loop stays visible while its tasks run, and ends when they stay up",
   async (historyLimit) => {

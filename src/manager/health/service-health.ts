@@ -22,6 +22,7 @@ import type { Task } from "../../model/task.ts";
 import { adviseOnFailure, describeTask } from "../../model/task-advice.ts";
 import { findHoldReason, listHoldCommands } from "../../model/update-reason.ts";
 import type { View } from "../../store/types.ts";
+import { describeImpossibleConstraint } from "../common/constraints.ts";
 import { dependencyWaitReason } from "../common/dependencies.ts";
 import {
   adviseOnDiskHold,
@@ -221,7 +222,7 @@ function judgeService(
       advice: say`${adviseOnFailure(abandoned, name)} Then run ${command("service update", name, { flags: ["--force"] })}.`,
     };
   }
-  const trouble = findTrouble(name, survey, count, now);
+  const trouble = findTrouble(name, survey, count, view, now);
   if (trouble !== null) return trouble;
   if (update?.state === "updating" || update?.state === "rollback_started") {
     const hold = findHoldReason(update);
@@ -335,7 +336,7 @@ function judgeJob(
   }
   if (isScheduled && job.startedAt === null) return { state: "scheduled", summary: nextRun };
   if (live > 0 || completed + abandonedSlots < total) {
-    return findTrouble(spec.name, survey, count, now) ?? { state: "running", summary: count };
+    return findTrouble(spec.name, survey, count, view, now) ?? { state: "running", summary: count };
   }
   if (abandoned !== null) {
     return {
@@ -355,6 +356,7 @@ function findTrouble(
   name: string,
   survey: TaskSurvey,
   count: string,
+  view: View,
   now: InstantMs,
 ): Judgement | null {
   const { loopingSlots, lastFailure, blocked, nextStartAt } = survey;
@@ -374,12 +376,14 @@ function findTrouble(
   if (isUnready(blocked)) return judgeReadiness(name, survey, blocked, now);
   const isUnplaceable = blocked.status.reason?.kind === "no-suitable-node";
   if (!isUnplaceable && isRecent(blocked.status, now)) return null;
+  const constraint = isUnplaceable && describeImpossibleConstraint(blocked.spec.placement, view);
+  const remedy = constraint ? `Correct the placement or label a node, because ${constraint}. ` : "";
   return {
     state: "waiting",
     summary: `a task cannot ${blocked.status.state === "pending" ? "be placed" : "start"}, ${count}`,
     error: describeTask(blocked),
     advice: isUnplaceable
-      ? say`Run ${command("service explain", name, { flags: ["--verbose"] })} to see why each node is unsuitable.`
+      ? say`${remedy}Run ${command("service explain", name, { flags: ["--verbose"] })} to see why each node is unsuitable.`
       : "The task continues when the cause of its wait is removed.",
   };
 }

@@ -143,7 +143,9 @@ export function adviseAdditions(
     if ("port" in addition) return ["--ports-add", String(addition.port)];
     return ["--share-add", `${addition.kind}:${addition.name}`];
   });
-  return command("user update", name, { rest });
+  const advice = command("user update", name, { rest });
+  // Scripts for earlier releases, which have no actions, find the command by its backticks.
+  return { ...advice, text: `\`${advice.text.slice(1, -1)}\`` };
 }
 
 /** Creates the error for a request that needs a grant, with the command that adds it. */

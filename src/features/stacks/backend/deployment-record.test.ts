@@ -398,7 +398,7 @@ test("an abort does not return to a first revision whose steps never ran", async
   await stack.deploy(file("app:1", "slow"));
   await stack.deploy(file("app:2", "slow"));
   await expect(stack.backend.stacks.abort("st", noOptions)).rejects.toThrow(
-    "the stack did not run before it",
+    "no earlier version of the stack has run",
   );
 });
 

@@ -96,7 +96,7 @@ test("no rollback starts a service whose migration has never succeeded", async (
   await stack.deploy(file("app:slow"));
   expect(await stack.outcomes()).toEqual(["updating"]);
   await stack.deploy(file("app:2-broken"));
-  await expect(stack.backend.stacks.abort("st", noOptions)).rejects.toThrow("did not run before");
+  await expect(stack.backend.stacks.abort("st", noOptions)).rejects.toThrow("no earlier version");
   await stack.backend.stacks.rollBack("st", 1, noOptions);
   await stack.settle();
   expect(stack.images("st_web")).toEqual([]);

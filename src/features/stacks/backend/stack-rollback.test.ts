@@ -387,7 +387,7 @@ describe("the abort of a deployment", () => {
     const { deploy, abort, abortWeb, rollBack, running, swarm, stacks } = start();
     await expect(abort()).rejects.toThrow("nothing found in stack");
     await deploy("bad");
-    await expect(abort()).rejects.toThrow("the stack did not run before it");
+    await expect(abort()).rejects.toThrow("no earlier version of the stack has run");
     for (const version of ["v1", "v2"]) await deploy(version, "");
     await expect(abort()).rejects.toThrow('run "shoal stack rollback st"');
     await stacks.rollBack("st", null, noOptions);

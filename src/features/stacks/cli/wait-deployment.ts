@@ -239,8 +239,9 @@ async function followFailure(wait: Wait, seen: Observation, atomic: RolloutJson)
   const cause = [message + detail, volumeAdvice].flat().join("; ");
   const service = record.Failure?.Service || (Task?.Service ?? null);
   const code = phaseCodes[findLastPhase(record) ?? ""] ?? "deployment-failed";
-  const logs = await findLogs(wait, culprit);
   const diagnosis = readDiagnosis(record.Failure);
+  // A task that could not be started has written nothing.
+  const logs = await findLogs(wait, diagnosis.code === "start-failed" ? null : culprit);
   const actions = diagnosis.actions.filter(({ target }) => target?.kind !== "task");
   const advice = withMeaning(
     say`stack ${named("stack", stack)} failed: ${cause}; ${undoing.text}`,

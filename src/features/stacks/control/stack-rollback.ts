@@ -154,7 +154,7 @@ export class AbortRefusal extends ShoalError {
 export function neverRan(stack: string): ShoalError {
   return new AbortRefusal(
     stack,
-    say`the stack did not run before it; deploy a corrected file, or run ${command("stack rm", stack)}`,
+    say`no earlier version of the stack has run; deploy a corrected file, or run ${command("stack rm", stack)}`,
   );
 }
 

@@ -9,6 +9,8 @@ const corrections: Partial<Record<CauseCode, (path: string) => string>> = {
     `In the Compose file, check ${path}.deploy.placement and ${path}.deploy.resources.reservations against the nodes of "shoal node ls".`,
   "pull-failed": (path) =>
     `In the Compose file, check the name and the tag in ${path}.image. For a private image, deploy with --with-registry-auth.`,
+  "start-failed": (path) =>
+    `In the Compose file, check the command, the entrypoint, the user and the volumes of ${path}.`,
   unhealthy: (path) =>
     `If the program works, correct ${path}.healthcheck in the Compose file. If it starts slowly, raise start_period there.`,
 };

@@ -100,6 +100,7 @@ test("a failure has its phase, its task with its output, and commands that work"
   expect(report.Error).toMatchObject({ Service: "st_web", Output: ["app:2 broken \x1b[2J"] });
   const actions = report.Error?.Diagnosis.Actions ?? [];
   expect(actions.map(({ Verb }) => Verb)).toContain("stack history");
+  expect(err).toContain(`For the full output, run "shoal service logs ${report.Error?.Task?.ID}"`);
   for (const { Command } of actions) {
     expect(await runCli(Command.slice(1), swarm.env)).toMatchObject({ code: 0 });
   }
@@ -110,7 +111,7 @@ test("a first deployment that fails says why it is not rolled back", async () =>
   const { report } = await run(await openSwarm(), { args, env: {}, services });
   expect(report).toMatchObject({ Outcome: "failed", Error: { Code: "task-failed" } });
   expect(report.Error?.Message).toContain(
-    "it was not rolled back: the stack did not run before it",
+    "it was not rolled back: no earlier version of the stack has run",
   );
 });
 

@@ -1,6 +1,7 @@
 /** Prints a deployment as lines for logs and scripts. Released scripts look for these lines. */
 import { type Cli, printLine, warn } from "../../../../cli/cli.ts";
 import { escapeLine } from "../../../../cli/output/escape.ts";
+import { quoteCommand } from "../../../../lib/advice.ts";
 import { phaseTexts } from "../../model/rollout-text.ts";
 import type { DeploymentJson } from "../../model/stack-plan.ts";
 import { type DeployEvent, DeploymentFailure, type Ending, type Renderer } from "./events.ts";
@@ -46,7 +47,10 @@ export class PlainRenderer implements Renderer {
     const { notes, output, task, service } = ending.error.details;
     const header =
       output.length > 0 ? [`Last output of task ${task?.id} of service ${service}:`] : [];
-    for (const line of [...notes, ...header, ...output.map((text) => `  ${text}`)]) {
+    const hints = ending.error.advice.actions
+      .filter(({ verb, isForbidden }) => verb.endsWith("logs") && !isForbidden)
+      .map((action) => `For the full output, run ${quoteCommand(action)}`);
+    for (const line of [...notes, ...header, ...output.map((text) => `  ${text}`), ...hints]) {
       warn(cli, escapeLine(line));
     }
     return false;

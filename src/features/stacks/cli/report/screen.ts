@@ -106,12 +106,14 @@ export class Screen {
       write: listNames(objects),
       rollback: phase.status,
     };
+    const isHeld = showsServices && end === "held";
     const title =
       name === "update" && !this.#summary.hasChanges
         ? "Checked the services"
-        : this.#title(phase, !(showsServices && end === "held"));
+        : this.#title(phase, !isHeld);
+    const mark = isHeld ? this.#paint("yellow", idle) : this.#paint("green", done);
     return [
-      this.#headline(this.#paint("green", done), title, elapsedMs, details[name] ?? ""),
+      this.#headline(mark, title, elapsedMs, details[name] ?? ""),
       ...(showsServices && end !== null ? this.#services(idle, true) : []),
       ...this.#quote(name === "build" ? [] : output.slice(-keptOutputLines), "dim"),
     ];
