@@ -80,8 +80,9 @@ export function findOutcome(view: View, event: HistoryEvent): Pick<EventJson, "O
 }
 
 function describeStackRevision(row: StackRevision): HistoryEvent {
+  const remark = row.isAbort && row.rollbackTo === null ? ", an abort" : "";
   return {
-    ...describeRevision(row, `Revision ${row.number}`, row.isAbort ? ", an abort" : ""),
+    ...describeRevision(row, `Revision ${row.number}`, remark),
     Stack: row.stack,
     Service: "",
     serviceId: "",
@@ -126,7 +127,7 @@ function describeRevision(
   const details = [
     author && ` by ${author}`,
     remark,
-    rollbackTo !== null && `, back to revision ${rollbackTo}`,
+    rollbackTo !== null && `, rollback to revision ${rollbackTo}`,
     message && `: ${message}`,
   ];
   const text = `${title}${details.filter(Boolean).join("")}`;
