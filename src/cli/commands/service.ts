@@ -19,6 +19,7 @@ import {
 } from "../../features/stacks/cli/revisions.ts";
 import { pinStepImages, warnAboutStepRegistries } from "../../features/stacks/cli/step-images.ts";
 import { getStepImages } from "../../features/stacks/files/deploy/step-images.ts";
+import { command, say } from "../../lib/advice.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type {
@@ -75,13 +76,13 @@ const create: CommandSpec = {
   flagsFirst: true,
   flags: [...serviceCreateFlags, dryRunFlag],
   run: async ({ cli, args, flags }) => {
-    const [image = "", ...command] = args;
+    const [image = "", ...commandLine] = args;
     const context = {
       fileEnv: flags.list("env-file").flatMap(readEnvFile),
       ids: await lookUpIds(cli, flags),
       env: cli.env,
     };
-    const spec = createSpec(image, command, flags, context);
+    const spec = createSpec(image, commandLine, flags, context);
     const headers = authHeaders(cli, flags, spec);
     if (!flags.isEnabled("no-resolve-image")) await pinImage(cli, spec, headers);
     await prepareSteps(cli, flags, spec);
@@ -220,7 +221,12 @@ const logs: CommandSpec = {
         await cli.engine().json<TaskJson>("GET", path);
       } catch (taskError) {
         if (!(taskError instanceof DaemonError) || taskError.status !== 404) throw taskError;
-        throw failure("not-found", `no such task or service: ${args[0] ?? ""}`);
+        const [name = ""] = args;
+        // A crash loop soon replaces the task that a message has named, but its log is archived.
+        const hint = /^[0-9a-z]{25}$/.test(name)
+          ? say`; for a task that was removed, run ${command("logs", null, { flags: ["--task", name] })}`
+          : "";
+        throw failure("not-found", say`no such task or service: ${name}${hint}`);
       }
     }
     const since = flags.text("since");

@@ -211,6 +211,11 @@ test("a service that the rollback has removed has its output, and a command for 
   const [, advised = ""] = /Next:\n {4}shoal (logs --task \w+ st_app)\n/.exec(screen) ?? [];
   const { code, out } = await runCli(advised.split(" "), swarm.env);
   expect([code, out]).toEqual([0, expect.stringContaining("| crash:2\n")]);
+
+  await swarm.stack.settle();
+  const { err } = await runCli(["service", "logs", advised.split(" ")[2] ?? ""], swarm.env);
+  const [, search = ""] = /no such task or service: \w+; .*"shoal (.*)"/.exec(err) ?? [];
+  expect((await runCli(search.split(" "), swarm.env)).out).toContain("| crash:2\n");
 });
 
 test("a failed first deployment has nothing to roll back to", async () => {
