@@ -62,11 +62,14 @@ struct Packet {
 #[derive(Default)]
 pub struct Waiting {
     holds: BTreeMap<String, (Hold, VecDeque<Packet>)>,
+    /// False until the first complete list, before which the rules may have holds of the previous core.
+    knows_all: bool,
 }
 
 impl Waiting {
     /// Replaces the holds, and returns the verdicts for the packets of those that end.
     pub fn replace(&mut self, holds: Vec<Hold>, keeps_others: bool) -> Vec<Verdict> {
+        self.knows_all |= !keeps_others;
         let mut others = std::mem::take(&mut self.holds);
         for hold in holds {
             let packets = others.remove(&hold.id).unwrap_or_default().1;
@@ -90,9 +93,14 @@ impl Waiting {
         let found = syn.and_then(|syn| {
             let mut holds = self.holds.values_mut();
             let (hold, packets) = holds.find(|(hold, _)| hold.has_destination(syn))?;
-            hold.admits(syn).then_some((syn, hold, packets))
+            Some((syn, hold, packets))
         });
-        let Some((syn, hold, packets)) = found else {
+        if found.is_none() && !self.knows_all {
+            // Its service may have no backend yet. The client sends the packet again.
+            verdicts.push(Verdict::Drop(id));
+            return None;
+        }
+        let Some((syn, hold, packets)) = found.filter(|(syn, hold, _)| hold.admits(*syn)) else {
             verdicts.push(Verdict::Release(id));
             return None;
         };

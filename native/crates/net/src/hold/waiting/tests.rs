@@ -85,3 +85,15 @@ fn packets_are_released_only_when_their_hold_ends() {
     assert_eq!(waiting.replace(vec![db], false), [Verdict::Release(1)]);
     assert_eq!(waiting.list().count(), 0);
 }
+
+#[test]
+fn a_packet_for_a_hold_of_the_previous_core_is_dropped_until_that_hold_ends() {
+    let (waiting, db) = (&mut Waiting::default(), hold("db", "10.0.0.3"));
+    waiting.replace(vec![db.clone()], true);
+    let early = add(waiting, 1, "10.0.0.5:1", "10.0.0.2:80", Instant::now());
+    assert_eq!(early, (false, vec![Verdict::Drop(1)]));
+    waiting.replace(vec![db.clone()], false);
+    waiting.replace(vec![db], true);
+    let late = add(waiting, 2, "10.0.0.5:1", "10.0.0.2:80", Instant::now());
+    assert_eq!(late, (false, vec![Verdict::Release(2)]));
+}
