@@ -167,4 +167,11 @@ export const knownSeeds: readonly (Case & { readonly fault: string })[] = [
     seed: 889,
     fault: "a database that was scaled down kept its second replica, whose volume was empty",
   },
+  {
+    simulator: "soak",
+    seed: 365,
+    steps:
+      "deploy:shop_ops:352457,deploy:blog:674395,demote-and-promote:shop:456585,wait:shop:527546,move-volume:shop_ops:266671,move-volume:blog:571123,release:blog:345856,release:blog:290440,drain:shop_ops:187031,settle:blog:587005,deploy:blog:601744,move-volume:blog:437375,copy-volume:blog:907159,roll-back-stack:blog:573656,remove-running-node:blog:619345",
+    fault: "the simulated repository gave a snapshot a time with a fraction of a millisecond",
+  },
 ];

@@ -75,7 +75,8 @@ export class SimRepository {
       `shoal-mode=${mode}`,
       `shoal-size=${measureFiles(files)}`,
     ];
-    const snapshot = readSnapshot(id, now, tags);
+    // A timer can leave the virtual clock between two milliseconds, where no real snapshot's time is.
+    const snapshot = readSnapshot(id, Math.floor(now) as InstantMs, tags);
     this.#entries.push({ volume: volumeName, snapshot, files });
     const own = this.list(volumeName).filter((other) => isRemovableSnapshot(other, owner));
     const expired = retention === null ? [] : findExpiredSnapshots(own, retention, now);
