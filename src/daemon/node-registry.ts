@@ -120,7 +120,12 @@ async function openServer(
     port,
     certificate,
     passwords,
-    users: createRegistryUsers({ ...users, repositories, clock }),
+    users: createRegistryUsers({
+      ...users,
+      repositories,
+      view: () => swarm.managerOrNull()?.store.view() ?? null,
+      clock,
+    }),
     registry,
     clock,
     log,

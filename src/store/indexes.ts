@@ -86,6 +86,12 @@ export const tableIndexes: TableIndexes = {
       unique: null,
       indexValues: (row: Service) => [getStack(row.spec.labels) ?? ""].filter(Boolean),
     },
+    // The image names of the stacks `shop_admin` and `Shop` are also valid names in `shop`.
+    "has-ambiguous-stack": {
+      unique: null,
+      indexValues: ({ spec }: Service) =>
+        /[_A-Z]/.test(getStack(spec.labels) ?? "") ? ["yes"] : [],
+    },
     followsTag: {
       unique: null,
       indexValues: ({ spec }: Service) =>

@@ -103,6 +103,7 @@ export interface Indexes {
     | "name"
     | "mode"
     | "stack"
+    | "has-ambiguous-stack"
     | "network"
     | "secret"
     | "config"

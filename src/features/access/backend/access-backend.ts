@@ -22,7 +22,7 @@ import type { View } from "../../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { authenticate } from "../control/authenticate.ts";
 import { checkActions, checkTaskAccess } from "../control/check.ts";
-import { getImageStack } from "../control/image-names.ts";
+import { findNameOwner } from "../control/image-names.ts";
 import { restrictView } from "../control/visibility.ts";
 import {
   AccessDenied,
@@ -137,7 +137,7 @@ export class AccessControl implements AccessBackend<Backend> {
     try {
       if (kind === "image" || kind === "build") {
         const hosts = this.#options.imageHost?.listRegistryHosts(view);
-        return { name: reference, stack: getImageStack(reference, hosts) ?? "" };
+        return { name: reference, stack: findNameOwner(view, reference, hosts) ?? "" };
       }
       if (kind === "service" || kind === "network" || kind === "secret" || kind === "config") {
         const { name, labels } = lookUp(view, `${kind}s`, reference).spec;

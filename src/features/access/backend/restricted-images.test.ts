@@ -11,17 +11,21 @@ import { fakeBackend } from "../../../api/testing/fake-backend.ts";
 import { aFakeState } from "../../../api/testing/fake-state.ts";
 import type { Backend } from "../../../backend/backend.ts";
 import type { BuildRequest, BuiltImage } from "../../../backend/builds.ts";
+import { PeerBlobs } from "../../../image/store/content/peer-blobs.ts";
 import { openImageStore } from "../../../image/store/store.ts";
 import { systemClock } from "../../../io/host/system-clock.ts";
+import { present } from "../../../lib/assert.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
 import { createTestClock } from "../../../manager/testing/clock.ts";
 import { createTestProposer, type TestProposer } from "../../../manager/testing/proposer.ts";
+import { projectLabel } from "../../../model/image.ts";
 import { aNode } from "../../../model/testing/rows.ts";
 import type { ImageStore } from "../../../specs/image/image-store.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
 import { controlFeatures } from "../../control-features.ts";
+import { insertStackService } from "../control/testing/stack-rows.ts";
 import type { UserSpec } from "../model/user.ts";
 import { restrictBackend } from "./restricted-backend.ts";
 
@@ -51,14 +55,20 @@ const toLayer = (text: string) =>
   packTar([{ ...toFile("a", text), header: { ...toFile("a", text).header, mtime: new Date(0) } }]);
 
 /** Each image has one layer with its `text`. `sent` replaces the content of that layer's file. */
-async function toArchive(...images: { tags: string[]; text: string; sent?: Uint8Array }[]) {
+async function toArchive(
+  ...images: { tags: string[]; text: string; sent?: Uint8Array; project?: string }[]
+) {
   const files = [];
   const manifest = [];
-  for (const [index, { tags, text, sent }] of images.entries()) {
+  for (const [index, { tags, text, sent, project }] of images.entries()) {
     const layer = await toLayer(text);
     const rootfs = { type: "layers", diff_ids: [sum(layer)] };
+    const config = project && { Labels: { [projectLabel]: project } };
     files.push(
-      toFile(`${index}.json`, JSON.stringify({ os: "linux", architecture: "amd64", rootfs })),
+      toFile(
+        `${index}.json`,
+        JSON.stringify({ os: "linux", architecture: "amd64", rootfs, config }),
+      ),
     );
     files.push(toFile(`${index}.tar`, sent ?? layer));
     manifest.push({ Config: `${index}.json`, RepoTags: tags, Layers: [`${index}.tar`] });
@@ -272,6 +282,95 @@ test("a lookup reveals no ID of a stack that supplies its own images", async () 
   proposer.commit([insertRow("users", { id: "crm", spec, certificates: [] })]);
   for (const name of ["crm_web:1", "sha256:a"])
     await expect(find(name)).rejects.toThrow("No such image");
+});
+
+describe("an image that the swarm has built", () => {
+  /** Stores it without a name, as a restore does, and then names it as a copy between nodes does. */
+  async function addBuilt(stack: string, repository: string) {
+    const [line] = await load(
+      store,
+      await toArchive({ tags: [], text: repository, project: stack }),
+    );
+    const id = line?.split(" ").at(-1) ?? "";
+    const peers = new PeerBlobs(store, createTestClock());
+    const { digest, source } = present(await peers.openLocally(id), "the image is stored");
+    const name = `${repository}@${digest}`;
+    await collect(store.pull(name, source, { platform: null, signal, isOwn: true }));
+    await peers.release(id);
+    return { id, name, pin: `${repository}@${id}` };
+  }
+  const listNames = async () => (await user.images.list()).flatMap(({ digests }) => digests);
+
+  test.each([
+    ["shop_admin", "shop_admin_a", true],
+    ["shop_admin", "shop_admin_files.conf", false],
+    ["shop_admin", "shop_alias", true],
+    ["Shop", "shop_files.conf", false],
+    ["library", "library_web", false],
+  ])("for %s is hidden as %s (the stack exists: %s)", async (stack, repository, exists) => {
+    const { id, name, pin } = await addBuilt(stack, repository);
+    if (exists) proposer.commit([insertStackService(stack, "a", "busybox")]);
+    const query = readBuildQuery(parseQuery("/build?t=shop_x"), "", {
+      cpus: 2,
+      cgroupVersion: "2",
+    });
+    await user.builds.build({ ...query, context: Readable.from([]), signal }, async () => {});
+    expect(await user.images.list()).toEqual([]);
+    for (const reference of [name, pin, id]) {
+      const attempts = [
+        () => user.images.get(reference),
+        () => user.images.history(reference, null),
+        () => user.images.tag(reference, "shop_copy:1"),
+        () => collect(user.images.save([reference], null)),
+        () => user.images.remove(reference, { force: true, prune: true }),
+        () => calls.builds[0]?.resolveImage?.(reference, null, signal),
+      ];
+      for (const attempt of attempts)
+        await expect(attempt(), reference).rejects.toThrow("No such image");
+    }
+  });
+
+  test("for shop stays its own, unless shop_admin uses the repository", async () => {
+    const [own, labelled] = [
+      await addBuilt("shop", "shop_admin_panel"),
+      await addBuilt("shop", "shop_admin_a"),
+    ];
+    proposer.commit([insertStackService("shop_admin", "a", labelled.pin)]);
+    expect(await listNames()).toEqual([own.name]);
+  });
+
+  test("can be shared by an admin's tag", async () => {
+    const { id } = await addBuilt("shop_admin", "shop_admin_a");
+    proposer.commit([insertStackService("shop_admin", "a", "busybox")]);
+    for (const tag of ["shop_admin_a:kept", "shop_base:1"]) await store.tag(id, tag);
+    expect(await listTags(user.images)).toEqual(["shop_base:1"]);
+    expect((await user.images.get("shop_base:1")).digests).toEqual([]);
+  });
+
+  test("cannot be shadowed by a name that its stack may use", async () => {
+    await add(user.images, "shop_web:1");
+    proposer.commit([insertStackService("shop_admin", "a", "busybox")]);
+    const name = "shop_admin_a";
+    for (const attempt of [
+      () => add(user.images, `${name}:1`),
+      () => user.images.tag("shop_web:1", name),
+      () => collect(user.registry.push({ name, tag: "1", credentials: null, signal })),
+    ])
+      await expect(attempt()).rejects.toThrow("its name belongs to another stack");
+  });
+
+  test("is not imitated by a label, which neither gives an image away nor hides it", async () => {
+    const other = connect({ ...ci, name: "other", stacks: ["blog"] });
+    proposer.commit([insertStackService("blog", "a", "busybox")]);
+    for (const project of ["blog", "shop_api"])
+      await load(
+        user.images,
+        await toArchive({ tags: [`shop_api_web:${project}`], text: "", project }),
+      );
+    await addBuilt("blog", "shop_copy");
+    expect(await listTags(user.images)).toEqual(["shop_api_web:blog", "shop_api_web:shop_api"]);
+    expect(await other.images.list()).toEqual([]);
+  });
 });
 
 describe("a build", () => {

@@ -8,12 +8,17 @@ import type { RegistryCredentials } from "../../../model/registry.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import { isShortImageId } from "../../../specs/image/retention.ts";
 import type { View } from "../../../store/types.ts";
-import { ownsImageName, requireBuildGrant, requireOwnImageName } from "../control/image-names.ts";
+import {
+  type ImageViewer,
+  ownsImageName,
+  requireBuildGrant,
+  requireOwnImageName,
+} from "../control/image-names.ts";
 import {
   findSelectedName,
-  type ImageViewer,
   isReservedImageName,
   mayReadImage,
+  ownsImage,
   toOwnImage,
 } from "../control/image-rights.ts";
 import { deny, notFoundError, type UserSpec } from "../model/user.ts";
@@ -65,18 +70,18 @@ export class UserImages {
     const image = await this.find(reference, platform);
     if (image !== null && mayReadImage(this.viewer(), reference, image)) {
       const name = findSelectedName(image, reference);
-      if (!isOwn || name === null || this.ownsName(name)) return image;
+      if (!isOwn || name === null || ownsImage(this.viewer(), image, name)) return image;
     }
     throw notFoundError(this.user, `No such image: ${reference}`, image !== null);
   }
 
   ownsName(name: string): boolean {
-    return ownsImageName(this.user, name, this.viewer().registryHosts);
+    return ownsImageName(this.viewer(), name);
   }
 
   requireName(verb: string, name: string): void {
     requireBuildGrant(this.user, `${verb} images`);
-    requireOwnImageName(this.user, verb, name, this.viewer().registryHosts);
+    requireOwnImageName(this.viewer(), verb, name);
   }
 
   async requireShare(): Promise<void> {
@@ -136,7 +141,7 @@ export function restrictImages(
       const image = isUsed ? found : await own.require(reference, false, platform);
       const { parentId: _parent, ...rest } = image;
       const selected = findSelectedName(image, reference);
-      const isShown = (name: string) => name === selected || own.ownsName(name);
+      const isShown = (name: string) => name === selected || ownsImage(own.viewer(), image, name);
       return { ...rest, tags: image.tags.filter(isShown), digests: image.digests.filter(isShown) };
     },
     async usage() {

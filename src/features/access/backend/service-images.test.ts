@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { insertRow } from "../../../store/actions.ts";
+import { insertStackService } from "../control/testing/stack-rows.ts";
 import { type AccessFixture, aServiceBody, openAccessFixture } from "./testing/access-fixture.ts";
 
 let fixture: AccessFixture;
@@ -61,4 +62,21 @@ test("a service keeps the image of another stack that it already runs", async ()
     body,
   );
   expect(reply.status).toBe(200);
+});
+
+const [builtId, otherId] = ["a", "b"].map((digit) => `sha256:${digit.repeat(64)}`);
+
+test.each([
+  [{ Image: `shop_admin_a@${builtId}` }, 403],
+  [{ Image: `shop_admin_a@${otherId}` }, 403],
+  [{ Image: `shop_web:1@${builtId}` }, 403],
+  [{ Image: builtId }, 403],
+  [{ Image: "a".repeat(12) }, 403],
+  [{ Image: "shop_admin_tool:1" }, 403],
+  [{ Image: "busybox", Mounts: [{ Type: "image", Source: builtId, Target: "/a" }] }, 403],
+  [{ Image: `shop_admin_panel@${otherId}` }, 201],
+  [{ Image: "shop_web:1" }, 201],
+])("beside the admin's stack shop_admin, %j gets status %d", async (container, status) => {
+  fixture.proposer.commit([insertStackService("shop_admin", "a", `shop_admin_a@${builtId}`)]);
+  expect(await create("new", container)).toBe(status);
 });

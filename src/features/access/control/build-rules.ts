@@ -5,8 +5,7 @@ import { command, say, withCode } from "../../../lib/advice.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { deny, formatStacks } from "../model/user.ts";
 import { findBuildNamespace } from "./build-namespace.ts";
-import { requireBuildGrant, requireOwnImageName } from "./image-names.ts";
-import type { ImageViewer } from "./image-rights.ts";
+import { type ImageViewer, requireBuildGrant, requireOwnImageName } from "./image-names.ts";
 import { mayUseManagers } from "./managers.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { containerRules } from "./spec-rules.ts";
@@ -27,9 +26,9 @@ export function checkBuilder({ user, view }: ImageViewer): void {
 
 /** Confines the build to the stack of its name. Throws AccessDenied unless the user may run it. */
 export function checkBuild(viewer: ImageViewer, request: BuildRequest): BuildConfinement {
-  const { user, view, registryHosts } = viewer;
+  const { user, view } = viewer;
   checkBuilder(viewer);
-  const stacks = request.tags.map((tag) => requireOwnImageName(user, "build", tag, registryHosts));
+  const stacks = request.tags.map((tag) => requireOwnImageName(viewer, "build", tag));
   const [stack] = stacks;
   if (stack === undefined) {
     throw deny(

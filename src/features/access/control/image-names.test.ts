@@ -1,6 +1,8 @@
 import { expect, test } from "vitest";
+import { createClusterFixture } from "../../../manager/testing/cluster-fixture.ts";
 import { type UserSpec, validateUserSpec } from "../model/user.ts";
 import { ownsImageName, requireBuildGrant, requireOwnImageName } from "./image-names.ts";
+import { insertStackService } from "./testing/stack-rows.ts";
 
 const user: UserSpec = {
   name: "ci",
@@ -10,7 +12,9 @@ const user: UserSpec = {
   ports: [],
   grants: [],
 };
-const hosts = ["registry.test"];
+const { store, proposer } = createClusterFixture([]);
+proposer.commit([insertStackService("shop_admin", "a", "busybox")]);
+const viewer = { user, view: store.view(), registryHosts: ["registry.test"] };
 
 test.each([
   "shop_web",
@@ -22,9 +26,13 @@ test.each([
   "registry.test/shop_web:1",
   "registry.test/shop/web",
   "lab_web",
+  "library_web",
+  "shop_admin",
+  "shop_admins_web",
+  "shop/admin_web",
   "a.b_web",
 ])("%s belongs to the user's stacks", (name) => {
-  expect(ownsImageName(user, name, hosts)).toBe(true);
+  expect(ownsImageName(viewer, name)).toBe(true);
 });
 
 test.each([
@@ -40,9 +48,16 @@ test.each([
   "a.b/web",
   "localhost/web",
 ])("%s does not belong to the user's stacks", (name) => {
-  expect(ownsImageName(user, name, hosts)).toBe(false);
-  expect(() => requireOwnImageName(user, "tag", name, hosts)).toThrow("STACK_NAME or STACK/NAME");
+  expect(ownsImageName(viewer, name)).toBe(false);
+  expect(() => requireOwnImageName(viewer, "tag", name)).toThrow("STACK_NAME or STACK/NAME");
 });
+
+test.each(["shop_admin_a", "shop_admin_b:1", "shop_admin/a", "registry.test/shop_admin_a"])(
+  "%s belongs to the stack with the longer name",
+  (name) => {
+    expect(() => requireOwnImageName(viewer, "tag", name)).toThrow("of the form shop/NAME");
+  },
+);
 
 test("a refusal names the missing grant, which is valid", () => {
   expect(() => requireBuildGrant(user, "build an image")).toThrow(

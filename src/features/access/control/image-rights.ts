@@ -14,19 +14,21 @@ import {
 import { sourceRepository } from "../../../specs/image/retention.ts";
 import type { View } from "../../../store/types.ts";
 import { deny, ownsStack, type UserSpec } from "../model/user.ts";
-import { getImageStack, ownsImageName } from "./image-names.ts";
+import { findNameOwner, type ImageViewer, ownsImageName } from "./image-names.ts";
+import { findBuildingStack, findReferenceOwner, selectsForeignBuild } from "./image-owners.ts";
 import type { RuleContext } from "./rule.ts";
 
-export interface ImageViewer {
-  readonly user: UserSpec;
-  readonly view: View;
-  /** The names under which this node reaches the built-in registry. */
-  readonly registryHosts: readonly string[];
+/** Returns whether the image belongs to one of the user's stacks under `name`, which is one of its names. */
+export function ownsImage(viewer: ImageViewer, image: Image, name: string): boolean {
+  const { user, view, registryHosts } = viewer;
+  const builder = findBuildingStack(view, image, name);
+  if (builder === undefined) return ownsImageName(viewer, name);
+  return ownsStack(user, builder) && ownsStack(user, findReferenceOwner(view, name, registryHosts));
 }
 
 /** Returns the image with only the names of the user's stacks, or null if it has none. */
-export function toOwnImage({ user, registryHosts }: ImageViewer, image: Image): Image | null {
-  const isOwn = (name: string) => ownsImageName(user, name, registryHosts);
+export function toOwnImage(viewer: ImageViewer, image: Image): Image | null {
+  const isOwn = (name: string) => ownsImage(viewer, image, name);
   const [tags, digests] = [image.tags.filter(isOwn), image.digests.filter(isOwn)];
   if (tags.length + digests.length === 0) return null;
   const { parentId: _parent, localDigests = [], ...rest } = image;
@@ -51,18 +53,29 @@ export function findSelectedName({ tags, digests }: Image, reference: string): s
 export function mayReadImage(viewer: ImageViewer, reference: string, image: Image): boolean {
   const name = findSelectedName(image, reference);
   if (name === null) return toOwnImage(viewer, image) !== null;
+  if (ownsImage(viewer, image, name)) return true;
+  const { view, registryHosts } = viewer;
+  if (findBuildingStack(view, image, name) !== undefined) return false;
   const parsed = parseReference(name);
-  return mayUseOwnImage(viewer, name) || (isHubRepository(parsed) && isFromRegistry(image, parsed));
+  if (isHubRepository(parsed) && isFromRegistry(image, parsed)) return true;
+  return isSharedName(viewer, parsed, findNameOwner(view, name, registryHosts));
 }
 
 /** Returns false if an image that was built or loaded under this name belongs to another stack. */
-export function mayUseOwnImage({ user, view, registryHosts }: ImageViewer, name: string): boolean {
-  const parsed = parseReference(name);
-  const stack = getImageStack(name, registryHosts);
+export function mayUseOwnImage(viewer: ImageViewer, name: string): boolean {
+  const stack = findReferenceOwner(viewer.view, name, viewer.registryHosts);
+  return ownsStack(viewer.user, stack) || isSharedName(viewer, parseReference(name), stack);
+}
+
+/** Returns whether the name is one that admins supply to all. `stack` is the one that it stands for. */
+function isSharedName(
+  { view, registryHosts }: ImageViewer,
+  parsed: Reference,
+  stack: string | undefined,
+): boolean {
   if (stack === undefined) {
     return familiarName(parsed) !== sourceRepository && !registryHosts.includes(parsed.domain);
   }
-  if (ownsStack(user, stack)) return true;
   // A name such as `example/base` is an admin's, unless `example` is a stack.
   if (!isHubRepository(parsed) || view.table("services").count("stack", stack) > 0) return false;
   return ![...view.table("users").all()].some(({ spec }) => ownsStack(spec, stack));
@@ -70,14 +83,16 @@ export function mayUseOwnImage({ user, view, registryHosts }: ImageViewer, name:
 
 /**
  * Returns whether the name is reserved for another stack. That requires a user of that stack with the
- * grant build, because deployers have always been allowed to run the images that admins supply.
+ * grant build, because deployers have always been allowed to run the images that admins supply. A
+ * stack with an underscore cannot have a user, and needs none.
  */
 export function isReservedImageName(user: UserSpec, view: View, name: string): boolean {
   const parsed = parseName(name);
   if (parsed === null || isHubRepository(parsed)) return false;
   const isHosted = view.table("hostedManifests").count("repository", parsed.path) > 0;
-  const stack = getImageStack(name, isHosted ? [parsed.domain] : []);
-  return stack !== undefined && !ownsStack(user, stack) && hasBuilder(view, stack);
+  const stack = findReferenceOwner(view, name, isHosted ? [parsed.domain] : []);
+  if (stack === undefined || ownsStack(user, stack)) return false;
+  return stack.includes("_") || hasBuilder(view, stack);
 }
 
 /** A service keeps the repositories that it already uses, which an admin may have chosen. */
@@ -90,8 +105,17 @@ export function checkServiceImages(
     const parsed = parseName(image);
     return parsed && familiarName(parsed);
   };
-  const used = new Set(earlier.flatMap(listServiceImages).map(toRepository));
+  const earlierImages = earlier.flatMap(listServiceImages);
+  const used = new Set(earlierImages.map(toRepository));
   for (const image of listServiceImages(spec)) {
+    if (earlierImages.includes(image)) continue;
+    if (selectsForeignBuild(user, view, image)) {
+      throw deny(
+        user,
+        "stack",
+        `use the image ${image} in ${name}: it was built for another stack`,
+      );
+    }
     if (used.has(toRepository(image)) || !isReservedImageName(user, view, image)) continue;
     throw deny(
       user,

@@ -18,14 +18,16 @@ import { after } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog as log } from "../../../lib/log.ts";
 import { createTestClock, type TestClock } from "../../../manager/testing/clock.ts";
-import { createTestProposer } from "../../../manager/testing/proposer.ts";
+import { createTestProposer, type TestProposer } from "../../../manager/testing/proposer.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
 import { aCluster } from "../../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
+import type { Store } from "../../../store/types.ts";
 import { controlFeatures } from "../../control-features.ts";
 import { AccessControl } from "../backend/access-backend.ts";
 import { registryTokenLifetimeMs } from "../backend/registry-tokens.ts";
+import { insertStackService } from "../control/testing/stack-rows.ts";
 import { findUser } from "../control/users.ts";
 import type { AuditEntry } from "../model/audit.ts";
 import { createRegistryUsers } from "./registry-users.ts";
@@ -42,6 +44,8 @@ const manifest = JSON.stringify({ schemaVersion: 2, mediaType, config, layers: [
 let dataRoot: string;
 let server: RegistryServer;
 let port: number;
+let store: Store;
+let proposer: TestProposer;
 let clock: TestClock;
 let audit: Omit<AuditEntry, "Node">[];
 let availableBytes: number;
@@ -52,8 +56,8 @@ let revoke: (name: string) => void;
 beforeEach(async () => {
   dataRoot = await mkdtemp("/tmp/shoal-registry-users-");
   [clock, audit, availableBytes, logins] = [createTestClock(), [], 1e9, { file: "file:secret" }];
-  const store = createStore(controlFeatures);
-  const proposer = createTestProposer(store, clock);
+  store = createStore(controlFeatures);
+  proposer = createTestProposer(store, clock);
   const manager = { store, raft: { linearize: async () => {} } };
   const swarm = { manager: () => manager, managerOrNull: () => manager, onManager: () => {} };
   const createBackend = () => fakeBackend(aFakeState());
@@ -114,6 +118,7 @@ async function openServer(access: AccessControl): Promise<void> {
       audit: { write: (entry) => void audit.push(entry) },
       host: { readSpace: async () => ({ sizeBytes: 1e9, availableBytes }) },
       repositories,
+      view: () => store.view(),
       clock,
     }),
     registry,
@@ -158,6 +163,14 @@ test("a user pushes, pulls and lists only the repositories of its stacks", async
   expect((await send("ci", "DELETE", "crm/web/manifests/1")).status).toBe(403);
   const catalog = JSON.parse((await send("ci", "GET", "_catalog")).text);
   expect(catalog.repositories).toEqual(["shop/web", "shop_db"]);
+});
+
+test("the repositories of stack shop_admin are not those of shop", async () => {
+  proposer.commit([insertStackService("shop_admin", "a", "busybox")]);
+  await push("file", "shop_admin_a");
+  expect((await push("ci", "shop_admin_a")).text).toContain("belongs to another stack");
+  expect((await send("ci", "GET", "shop_admin_a/manifests/1")).status).toBe(403);
+  expect(JSON.parse((await send("ci", "GET", "_catalog")).text).repositories).toEqual([]);
 });
 
 test("a user mounts blobs only from its own repositories", async () => {

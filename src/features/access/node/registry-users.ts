@@ -11,18 +11,12 @@ import {
 } from "../../../image/registry-server/users.ts";
 import { withRoomChecks } from "../../../image/store/guarded-archive.ts";
 import type { Clock } from "../../../lib/clock.ts";
+import type { View } from "../../../store/types.ts";
 import { writeIdentity } from "../../login/model/identity.ts";
 import { type ImageHost, requireRoom, requireShare } from "../backend/image-host.ts";
 import { isRegistryToken } from "../backend/registry-tokens.ts";
-import { getImageStack, requireBuildGrant } from "../control/image-names.ts";
-import {
-  AccessDenied,
-  deny,
-  formatStacks,
-  hasRole,
-  ownsStack,
-  requireRole,
-} from "../model/user.ts";
+import { explainForeignName, listNamedStacks, requireBuildGrant } from "../control/image-names.ts";
+import { AccessDenied, deny, hasRole, ownsStack, requireRole } from "../model/user.ts";
 
 /** The maximum length of a path in the audit log. */
 const pathLengthMax = 512;
@@ -34,6 +28,8 @@ export interface RegistryUserOptions {
   readonly audit: Pick<AuditBackend, "write">;
   readonly host: Pick<ImageHost, "readSpace">;
   readonly repositories: Pick<Repositories, "all">;
+  /** Returns null on a node that is not a manager, which authenticates no user. */
+  readonly view: () => View | null;
   readonly clock: Pick<Clock, "now">;
 }
 
@@ -78,7 +74,7 @@ export function createRegistryUsers(options: RegistryUserOptions): RegistryUsers
 }
 
 function toRegistryUser(
-  { host, repositories }: RegistryUserOptions,
+  { host, repositories, view }: RegistryUserOptions,
   { user: { spec: user } }: Principal,
   method: string,
 ): RegistryUser {
@@ -86,7 +82,7 @@ function toRegistryUser(
     return { mayRead: () => true, admit: async () => {}, limitUpload: (bytes) => bytes };
   }
   const mayRead = (repository: string) =>
-    hasRole(user, "deployer") && ownsStack(user, getRepositoryStack(repository));
+    hasRole(user, "deployer") && ownsStack(user, listStacks(view(), repository).at(-1));
   const measure = () => {
     const own = repositories.all().filter(({ name, isCopy }) => !isCopy && mayRead(name));
     const parts = own.flatMap(({ blobs, manifests }) => [...blobs.values(), ...manifests.values()]);
@@ -100,11 +96,8 @@ function toRegistryUser(
       const isRead = method === "GET" || method === "HEAD";
       if (!isRead) requireBuildGrant(user, "push or remove images");
       if (!mayRead(repository)) {
-        throw deny(
-          user,
-          "stack",
-          `use the repository ${repository}: its name must be STACK_NAME or STACK/NAME, where STACK is one of the user's stacks (${formatStacks(user)})`,
-        );
+        const reason = explainForeignName(user, listStacks(view(), repository));
+        throw deny(user, "stack", `use the repository ${repository}: ${reason}`);
       }
       if (method !== "POST" && method !== "PUT") return;
       await requireShare(
@@ -118,13 +111,14 @@ function toRegistryUser(
   };
 }
 
-function getRepositoryStack(repository: string): string | undefined {
-  return getImageStack(`${anyHost}/${repository}`, [anyHost]);
+/** Lists the stacks that the name of a repository can stand for. It belongs to the last one. */
+function listStacks(view: View | null, repository: string): readonly string[] {
+  return view === null ? [] : listNamedStacks(view, `${anyHost}/${repository}`, [anyHost]);
 }
 
 /** Records refusals, and the requests that push, pull or remove a manifest. Blobs are only its parts. */
 function writeEntry(
-  { audit, clock }: RegistryUserOptions,
+  { audit, clock, view }: RegistryUserOptions,
   { method = "GET", url = "" }: IncomingMessage,
   { statusCode, headersSent }: ServerResponse,
   source: string,
@@ -145,7 +139,7 @@ function writeEntry(
     Verb: method === "DELETE" ? "delete" : ["GET", "HEAD"].includes(method) ? "pull" : "push",
     Kind: "image",
     Object: repository,
-    Stack: (repository && getRepositoryStack(repository)) ?? "",
+    Stack: (repository && listStacks(view(), repository).at(-1)) ?? "",
     Result: missing !== null ? "denied" : headersSent ? outcome : "unknown",
     ...(headersSent && { Status: statusCode }),
     ...(missing !== null && { Missing: missing }),

@@ -55,7 +55,7 @@ export function createSourceImageBackend(
   return {
     async find(stack, queries, signal) {
       checkStack(user, stack);
-      for (const query of queries) checkSource(user, query);
+      for (const query of queries) checkSource(user, stack, query);
       const { nodes } = await open(stack);
       const sources = queries.map((query) => {
         const { name, kind, digest } = query;
@@ -92,7 +92,7 @@ export function createSourceImageBackend(
         try {
           const job = readJob(await client.receiveMessage().finally(cancelDeadline));
           // The record stores the name of the image.
-          checkSource(user, { name: job.name, kind: job.definition.kind });
+          checkSource(user, stack, { name: job.name, kind: job.definition.kind });
           const run = (print: (text: string) => void) =>
             coordinateBuild({ stack, user, job, client, nodes, host, print });
           const result = await (job.definition.kind === "build"

@@ -2,13 +2,21 @@
 
 import { failure } from "../../../lib/errors.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
-import { parseReference } from "../../../specs/image/reference.ts";
+import { type Image, projectLabel } from "../../../model/image.ts";
+import { familiarName, parseReference } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
 import { requireBuildGrant } from "../../access/control/image-names.ts";
+import { isBuiltName } from "../../access/control/image-owners.ts";
 import { requireGrant } from "../../access/control/rule.ts";
 import { checkUlimits } from "../../access/control/spec-rules.ts";
 import { findGrantTime } from "../../access/control/visibility.ts";
-import { listPatterns, notFoundError, ownsStack, type UserSpec } from "../../access/model/user.ts";
+import {
+  deny,
+  listPatterns,
+  notFoundError,
+  ownsStack,
+  type UserSpec,
+} from "../../access/model/user.ts";
 import { type BuildJson, isImageOf } from "../model/build-log.ts";
 import type { BuildJob, ImageDefinition } from "../model/messages.ts";
 import type { PlannedBuild } from "../model/source.ts";
@@ -25,16 +33,20 @@ export function checkStack(user: UserSpec | null, stack: string): void {
 
 export function checkSource(
   user: UserSpec | null,
+  stack: string,
   { name, kind }: { readonly name: string; readonly kind: ImageDefinition["kind"] },
 ): void {
   requireRepositoryName(name);
-  if (user !== null && kind === "build") requireBuildGrant(user, `build the image ${name}`);
+  if (user === null) return;
+  if (kind === "build") requireBuildGrant(user, `build the image ${name}`);
+  if (isBuiltName(stack, name) && !name.includes("/")) return;
+  throw deny(user, "stack", `build the image ${name}: its name must be ${stack}_NAME`);
 }
 
 export function checkJob(view: View, user: UserSpec | null, stack: string, job: BuildJob): void {
   const { name, definition } = job;
   const { kind, network, ulimits } = definition;
-  checkSource(user, { name, kind });
+  checkSource(user, stack, { name, kind });
   if (user !== null) checkBuildSettings(view, user, stack, { name, network, ulimits });
 }
 
@@ -45,7 +57,7 @@ export function checkBuildRights(
   stack: string,
   build: PlannedBuild,
 ): void {
-  checkSource(user, { name: build.name, kind: "build" });
+  checkSource(user, stack, { name: build.name, kind: "build" });
   checkBuildSettings(view, user, stack, build);
 }
 
@@ -58,6 +70,22 @@ function checkBuildSettings(
   const context = { user, view, stack, name: `the build of ${name}` };
   if (network === "host") requireGrant(context, "host-network", "use the host's network");
   checkUlimits(ulimits, context);
+}
+
+/** Returns whether the record of a base image forbids a deployer's build to use it under `name`. */
+export function isForeignBase(
+  stack: string,
+  name: string,
+  { id, config }: Pick<Image, "id" | "config">,
+): boolean {
+  const builder = config.labels[projectLabel] ?? "";
+  if (builder === stack) return false;
+  // A reference that has an ID selects the image whatever its name.
+  if (name.endsWith(id)) return true;
+  // The manager has judged the name, which can look like one of this stack.
+  const reference = parseReference(name);
+  const isPinnedOnly = reference.tag === null && reference.digest !== null;
+  return isPinnedOnly && /[_A-Z]/.test(builder) && isBuiltName(builder, familiarName(reference));
 }
 
 export function mayUseHostNetwork(user: UserSpec | null): boolean {

@@ -9,8 +9,8 @@ import { present } from "../../../lib/assert.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
-import { projectLabel } from "../../../model/image.ts";
 import { type Channel, RetryableFailure } from "../channel.ts";
+import { isForeignBase } from "../control/rights.ts";
 import type { BaseImageReply, FileEntry, NodeReply, NodeRequest } from "../model/messages.ts";
 import { toWarning } from "../model/messages.ts";
 import { describeBuild, type SourceFiles } from "./build-request.ts";
@@ -89,8 +89,7 @@ export async function runJob(
           const context = { job, ask, print, signal };
           const id = await abortable(resolveBaseImage(options, context, name, wanted), signal);
           const { diffIds, config } = await images.get(id);
-          // A reference that has an ID selects the image whatever its name.
-          if (!isAdmin && name.endsWith(id) && config.labels[projectLabel] !== stack) {
+          if (!isAdmin && isForeignBase(stack, name, { id, config })) {
             throw failure("forbidden", `base image ${name}: it was not built for stack ${stack}`);
           }
           for (const diffId of diffIds) baseLayers.add(diffId);

@@ -10,7 +10,7 @@ import {
   withDefaultTag,
 } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
-import { getImageStack } from "../../access/control/image-names.ts";
+import { findNameOwner } from "../../access/control/image-names.ts";
 import { getStack } from "../../access/model/user.ts";
 import { isRollingOut } from "../../stacks/control/deployment/judge.ts";
 import { readDeployment } from "../../stacks/control/deployment/records.ts";
@@ -100,7 +100,7 @@ export function findHostedDigest(
 ): string | null {
   const reference = parseReference(tag);
   if (!registryHosts.includes(reference.domain)) return null;
-  if (getImageStack(tag, registryHosts) !== stack) return null;
+  if (findNameOwner(view, tag, registryHosts) !== stack) return null;
   const [row] = view.table("hostedManifests").by("tag", `${reference.path}:${reference.tag}`);
   return row?.digest ?? null;
 }
