@@ -73,6 +73,7 @@ export async function openImageDaemon(
     client,
     clock,
     log,
+    superseded: new Map<string, string>(),
     pinned: (name: string) => machine.manager && pinnedImage(machine.manager.store.view(), name),
     named: (name: string, _signal: AbortSignal, wanted = platform) =>
       peers.findByName(name, wanted),

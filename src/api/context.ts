@@ -5,6 +5,7 @@ import type { OffloadCopy } from "../backend/containers.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import type { FailedLookups } from "./failed-lookups.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
 
 export interface ApiContext {
@@ -13,6 +14,7 @@ export interface ApiContext {
   /** Aborted when the server closes, which ends streaming responses. */
   readonly closing: AbortSignal;
   readonly acceptWebSocket: AcceptWebSocket;
+  readonly failedLookups: FailedLookups;
   readonly offloadCopy?: OffloadCopy | undefined;
 }
 

@@ -37,6 +37,7 @@ import { ApiRequest } from "./api-request.ts";
 import type { ApiServer } from "./api-server.ts";
 import type { ApiContext } from "./context.ts";
 import { RequestEntry } from "./entry.ts";
+import { FailedLookups } from "./failed-lookups.ts";
 import { closeGraceMs } from "./limits.ts";
 import { openListener, openUserListener } from "./listen.ts";
 import { jsonType, sendFailure } from "./reply.ts";
@@ -149,9 +150,16 @@ export function createApiServer(options: {
   const clock = options.clock ?? { now: () => Date.now() as InstantMs };
   const app = createApplication(log);
   const routes = new RouteTable(app);
-  for (const register of routeGroups) {
-    register(routes, { log, clock, closing: closing.signal, acceptWebSocket, offloadCopy });
-  }
+  const failedLookups = new FailedLookups(clock);
+  const context = {
+    log,
+    clock,
+    closing: closing.signal,
+    acceptWebSocket,
+    offloadCopy,
+    failedLookups,
+  };
+  for (const register of routeGroups) register(routes, context);
   const { onResponse = null } = options;
   if (onResponse !== null) {
     app.addHook("onResponse", async ({ method, routeOptions }, reply) => {

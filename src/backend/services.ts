@@ -82,6 +82,8 @@ export interface ServiceBackend {
       readonly registryAuthFrom: "spec" | "previous-spec";
       /** True if the spec's replica count is only the default, which the client did not ask for. */
       readonly omitsReplicas?: true;
+      /** Set if the spec's image has no digest only because the client's lookup has failed. */
+      readonly lookupError?: string;
     },
   ): Promise<{ readonly warnings: readonly string[] }>;
   remove(reference: string): Promise<void>;

@@ -2,7 +2,7 @@
 import { errorMessage } from "../lib/errors.ts";
 import type { NetworkJson, ServiceSpecJson } from "../specs/engine-types.ts";
 import { omitEmpty } from "../specs/service-values.ts";
-import { type Cli, warn } from "./cli.ts";
+import type { Cli } from "./cli.ts";
 import { DaemonError, filterQuery } from "./client.ts";
 import type { Flags } from "./flag.ts";
 import type { ObjectIds } from "./service-spec.ts";
@@ -35,17 +35,18 @@ export async function lookUpIds(cli: Cli, flags: Flags): Promise<ObjectIds> {
 
 /**
  * Pins the image of the spec to the digest that its tag has now, and limits the service to the
- * platforms of that image. If the image cannot be resolved, it warns and leaves the spec unchanged.
+ * platforms of that image. If the image cannot be resolved, it leaves the spec unchanged.
  */
 export async function pinImage(
   cli: Cli,
   { TaskTemplate: task }: ServiceSpecJson,
   headers: Readonly<Record<string, string>>,
+  failures: Map<string, string>,
 ): Promise<void> {
   const container = task.ContainerSpec;
   const image = container?.Image ?? "";
   if (container === undefined || /^((sha256:)?[0-9a-f]{64})?$/.test(image)) return;
-  const found = await lookUpImage(cli, image, headers);
+  const found = await lookUpImage(cli, image, headers, failures);
   if (found === null) return;
   if (!image.includes("@")) container.Image = `${image}@${found.Descriptor.digest}`;
   // Nodes report 32-bit Arm under several names, so Docker does not constrain that architecture.
@@ -55,21 +56,19 @@ export async function pinImage(
   if (platforms.length > 0) task.Placement = { ...task.Placement, Platforms: platforms };
 }
 
-/** Warns and returns null if the image cannot be resolved. */
+/** Returns null if the image cannot be resolved, and adds the reason to `failures`. */
 export async function lookUpImage(
   cli: Cli,
   image: string,
   headers: Readonly<Record<string, string>>,
+  failures: Map<string, string>,
 ): Promise<DistributionJson | null> {
   try {
     const path = `/distribution/${encodeURI(image).replace(/[?#]/g, encodeURIComponent)}/json`;
     return await cli.engine().json("GET", path, { headers, signal: cli.signal });
   } catch (error) {
     if (!(error instanceof DaemonError)) throw error;
-    warn(
-      cli,
-      `image ${image} could not be accessed on a registry to record its digest, so nodes may run different versions of it. ${errorMessage(error)}`,
-    );
+    failures.set(image, errorMessage(error));
     return null;
   }
 }

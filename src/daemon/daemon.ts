@@ -27,6 +27,7 @@ import { serveAccessLog } from "../features/http/node/adapters/access-log.ts";
 import { openHost } from "../features/maintenance/node/adapters/host.ts";
 import { Rebooter } from "../features/maintenance/node/rebooter.ts";
 import { createVolumeEvents } from "../features/volumes/backend/volume-events.ts";
+import { withPinnedCopies } from "../image/distribution/pinned-copies.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
 import { acceptsTls } from "../io/cluster/client.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
@@ -34,6 +35,7 @@ import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
 import { makeDirectories } from "../io/files/make-directories.ts";
+import { openSavedMap } from "../io/files/saved-map.ts";
 import { keepSpareFiles } from "../io/files/spare-files.ts";
 import { type HostInfo, hostInfo } from "../io/host/info.ts";
 import { systemClock } from "../io/host/system-clock.ts";
@@ -249,8 +251,10 @@ async function openNode(
     () => swarm,
     host.architecture,
     () => worker.meshAddress(),
+    await openSavedMap(join(config.dataRoot, "lookups", "superseded.json"), log),
     log,
   );
+  const pins = await openSavedMap(join(config.dataRoot, "lookups", "pins.json"), log);
   const logs = await openLogs({
     dataRoot: config.dataRoot,
     engine,
@@ -327,7 +331,7 @@ async function openNode(
     }),
     beforeStop: (container) => taskObserver.beforeStop(container),
     hasFilledDisk: (taskId) => housekeeping.layers.hasFilledDisk(taskId),
-    images: housekeeping.withCollection(sources.forTasks),
+    images: withPinnedCopies(housekeeping.withCollection(sources.forTasks), images, pins),
     findImageId: (reference) => images.find(reference)?.id ?? null,
     roots: config,
     corePath: config.coreBinary,

@@ -16,6 +16,7 @@ import { PeerBlobs } from "../image/store/content/peer-blobs.ts";
 import { findImageByName, findPeers } from "../image/store/content/peer-images.ts";
 import { type FindImage, ImageNameClient } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
+import type { Hints } from "../io/files/saved-map.ts";
 import { systemClock as clock } from "../io/host/system-clock.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
@@ -52,6 +53,7 @@ export function imageSources(
   swarm: () => SwarmNode,
   architecture: string,
   meshAddress: () => string | null,
+  superseded: Hints,
   log: Log,
 ): ImageSources {
   const platform = `linux/${architecture}`;
@@ -63,6 +65,7 @@ export function imageSources(
   const relay = new PullRelay({ client, clock, manager: () => swarm().manager() });
   const resolver: ImageResolverOptions = {
     ...common,
+    superseded,
     pinned(name) {
       const manager = swarm().managerOrNull();
       return manager === null ? null : pinnedImage(manager.store.view(), name);

@@ -83,6 +83,11 @@ export interface EngineExecutorOptions {
 /** Creates an executor that runs tasks on the engine. */
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
   const { engine, images, sockets, clock, waitForDrain, corePath } = options;
+  const toRequest: typeof toContainerRequest = (task, ...rest) => {
+    const request = toContainerRequest(task, ...rest);
+    const image = images.findCopy?.(request.spec.image, getStack(task.serviceLabels) ?? "");
+    return image ? { ...request, spec: { ...request.spec, image } } : request;
+  };
   return {
     ...(options.hasFilledDisk && { hasFilledDisk: options.hasFilledDisk }),
     leases: {
@@ -102,10 +107,10 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async prepare(task, signal) {
       signal.throwIfAborted();
-      await engine.check(toContainerRequest(task, noNetworking, () => []));
+      await engine.check(toRequest(task, noNetworking, () => []));
     },
     async create(task, networking, files) {
-      const request = await withSocket(toContainerRequest(task, networking, files), task, sockets);
+      const request = await withSocket(toRequest(task, networking, files), task, sockets);
       const spec = withHealthProbe(request.spec, task.serviceLabels, corePath);
       const oomScoreAdj = oomScore(task, options.memoryBytes);
       const logArchiveDirectory = await options.logArchive?.register(task);

@@ -1,7 +1,7 @@
 /** Routes that access registries: pull, login, search, and image name resolution. */
 
 import type { FastifyReply, FastifyRequest } from "fastify";
-import { failure } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Platform, RegistryCredentials } from "../../model/registry.ts";
 import { readCredentials, readRegistryAuth } from "../../model/registry-auth.ts";
 import type { ApiContext } from "../context.ts";
@@ -43,9 +43,14 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
       const { registry, registryLogins } = getBackend(request);
       const scope = readLocalScope(getQuery(request).get("local"));
       const found = await (scope === null
-        ? registry.distribution(name, getCredentials(request), signal, (domain) =>
-            registryLogins.findForRegistry(domain),
-          )
+        ? registry
+            .distribution(name, getCredentials(request), signal, (domain) =>
+              registryLogins.findForRegistry(domain),
+            )
+            .catch((error: unknown) => {
+              if (!signal.aborted) context.failedLookups.add(request, name, errorMessage(error));
+              throw error;
+            })
         : registry.findLocal(name, scope, signal));
       if (found === null) {
         const ways = scope === "own" ? "built, loaded or imported" : "built, loaded or pulled";

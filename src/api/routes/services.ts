@@ -39,7 +39,7 @@ import { parseApiVersion } from "../version.ts";
 
 const serviceFilters = ["id", "name", "label", "mode", "runtime"];
 
-export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void {
+export function serviceRoutes(routes: RouteTable, { closing, failedLookups }: ApiContext): void {
   routes.get(
     "/services",
     { action: "list", resource: "service", role: "viewer", discovery: "manager" },
@@ -72,6 +72,8 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
       const backend = getBackend(request);
       const spec = readServiceSpec(await readJson(request), "service create");
       getScope(request).audit.noteTarget(spec);
+      // A new service has no digest to keep, and the failure must not count for a later update.
+      failedLookups.take(request, spec.task.container.image);
       await checkLogPatterns(spec.task.logDriver);
       const { id, warnings } = await backend.services.create(withRegistryAuth(spec, request));
       return sendJson(reply, { ID: id, Warnings: nullIfEmpty(warnings) }, 201);
@@ -105,10 +107,12 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
         await checkLogPatterns(spec.task.logDriver, stored.spec.task.logDriver);
       }
       const newSpec = spec === null ? null : withRegistryAuth(spec, request);
+      const lookupError = spec && failedLookups.take(request, spec.task.container.image);
       const result = await backend.services.update(pathParameter(request, "id"), version, newSpec, {
         rollback,
         registryAuthFrom: readAuthFrom(query.get("registryAuthFrom")),
         ...(spec !== null && omitsReplicas(body) && { omitsReplicas: true }),
+        ...(typeof lookupError === "string" && { lookupError }),
       });
       return sendJson(reply, { Warnings: nullIfEmpty(result.warnings) });
     },

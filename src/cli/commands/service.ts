@@ -18,6 +18,7 @@ import {
   serviceHistory,
 } from "../../features/stacks/cli/revisions.ts";
 import { pinStepImages, warnAboutStepRegistries } from "../../features/stacks/cli/step-images.ts";
+import { describeFailedLookups, keepPins } from "../../features/stacks/files/deploy/kept-pins.ts";
 import { getStepImages } from "../../features/stacks/files/deploy/step-images.ts";
 import { command, say } from "../../lib/advice.ts";
 import { isDeepEqual } from "../../lib/deep-equal.ts";
@@ -84,8 +85,10 @@ const create: CommandSpec = {
     };
     const spec = createSpec(image, commandLine, flags, context);
     const headers = authHeaders(cli, flags, spec);
-    if (!flags.isEnabled("no-resolve-image")) await pinImage(cli, spec, headers);
-    await prepareSteps(cli, flags, spec);
+    const failures = new Map<string, string>();
+    if (!flags.isEnabled("no-resolve-image")) await pinImage(cli, spec, headers, failures);
+    await prepareSteps(cli, flags, spec, failures);
+    printWarnings(cli, describeFailedLookups([spec], failures));
     if (flags.isEnabled("dry-run")) return await showDryRun(cli, spec);
     const created = await cli
       .engine()
@@ -314,17 +317,22 @@ const update: CommandSpec = {
       if (conflictingFlags.length > 0)
         throw failure("invalid", "other flags may not be combined with --rollback");
     }
-    const storedStepImages = getStepImages(service.Spec);
-    const spec = updateSpec(service.Spec, flags, {
+    const stored = structuredClone(service.Spec);
+    const requested = updateSpec(service.Spec, flags, {
       ids: await lookUpIds(cli, flags),
       env: cli.env,
     });
-    const headers = authHeaders(cli, flags, spec);
+    const headers = authHeaders(cli, flags, requested);
+    const failures = new Map<string, string>();
     if (flags.has("image") && !flags.isEnabled("no-resolve-image")) {
-      await pinImage(cli, spec, headers);
+      await pinImage(cli, requested, headers, failures);
     }
     // A digest would change the label, and so run steps that the command has not changed.
-    if (!isDeepEqual(getStepImages(spec), storedStepImages)) await prepareSteps(cli, flags, spec);
+    if (!isDeepEqual(getStepImages(requested), getStepImages(stored))) {
+      await prepareSteps(cli, flags, requested, failures);
+    }
+    const spec = keepPins(requested, stored, failures);
+    printWarnings(cli, describeFailedLookups([spec], failures));
     if (flags.isEnabled("dry-run")) {
       return await showUpdatePlan(cli, service, spec, flags.isEnabled("rollback"));
     }
@@ -527,10 +535,16 @@ function authHeaders(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Record<
   return registryAuthHeader(cli.env, spec.TaskTemplate.ContainerSpec?.Image ?? "");
 }
 
-async function prepareSteps(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Promise<void> {
+async function prepareSteps(
+  cli: Cli,
+  flags: Flags,
+  spec: ServiceJson["Spec"],
+  failures: Map<string, string>,
+): Promise<void> {
   const withRegistryAuth = flags.isEnabled("with-registry-auth");
   if (withRegistryAuth) warnAboutStepRegistries(cli, spec);
-  if (!flags.isEnabled("no-resolve-image")) await pinStepImages(cli, spec, withRegistryAuth);
+  if (flags.isEnabled("no-resolve-image")) return;
+  await pinStepImages(cli, spec, withRegistryAuth, failures);
 }
 
 function printWarnings(cli: Cli, warnings: readonly string[] | null | undefined): void {

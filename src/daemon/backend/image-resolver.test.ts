@@ -78,6 +78,7 @@ function createSwarm(origin: Origin) {
     pinned: () => ({ digest: old, platforms: [] }),
     named: async () =>
       origin === "built on another manager" ? { id: old, createdAt: 1, isOwn: true } : null,
+    superseded: new Map<string, string>(),
     clock,
     log: { ...silentLog, warn: (_fields: object, message: string) => warnings.push(message) },
   };
@@ -153,4 +154,41 @@ test("a followed tag falls back to the swarm's own image, but never to a copy", 
   expect(await follow("built on another manager")).toBe(old);
   behavior = 200;
   expect(await follow("pulled")).not.toBe(old);
+});
+
+test.each(["built", "loaded", "pulled"] as const)(
+  "a failed lookup does not return a service to an image %s that the registry has superseded",
+  async (origin) => {
+    const { options: swarm, reference } = createSwarm(origin);
+    const logins = { credentials: null, findLogins: async () => [], signal };
+    behavior = 200;
+    const { digest } = (await resolveImage(swarm, reference, null, signal)).descriptor;
+    const options = { ...swarm, pinned: () => ({ digest, platforms: [] }) };
+    for (behavior of [404, 503]) {
+      await expect(resolveImage(options, reference, null, signal)).rejects.toThrow();
+      await expect(lookUpTag(options, reference, logins)).rejects.toThrow();
+    }
+    // An image that is built during the outage is a deliberate change.
+    const id = `sha256:${"b".repeat(64)}`;
+    const images = { ...options.images, find: () => ({ id, digests: [] }) as unknown as Image };
+    const found = await resolveImage({ ...options, images }, reference, null, signal);
+    expect(found.descriptor.digest).toBe(id);
+  },
+);
+
+test("a tag that the registry has lost gets no digest if the services pin several", async () => {
+  const { options, reference } = createSwarm("pinned by a service");
+  const pinned = () => ({ digest: old, platforms: [], isAmbiguous: true }) as const;
+  behavior = 404;
+  await expect(resolveImage({ ...options, pinned }, reference, null, signal)).rejects.toThrow();
+});
+
+test("a tag that the registry has lost keeps the platforms of its services", async () => {
+  const { options, reference } = createSwarm("pulled");
+  const platforms = ["amd64", "arm64"].map((architecture) => ({ os: "linux", architecture }));
+  const pinned = () => ({ digest: old, platforms });
+  behavior = 404;
+  expect(await resolveImage({ ...options, pinned }, reference, null, signal)).toMatchObject({
+    platforms,
+  });
 });

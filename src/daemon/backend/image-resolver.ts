@@ -7,6 +7,7 @@ import { UnknownImage } from "../../image/registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
 import { type LoginOptions, tryLogins } from "../../image/registry-client/logins.ts";
 import { type LocalBlobs, Repository } from "../../image/registry-client/repository.ts";
+import type { Hints } from "../../io/files/saved-map.ts";
 import { abortable } from "../../lib/abortable.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -40,6 +41,8 @@ export interface ImageResolverOptions {
     digest: string,
     signal: AbortSignal,
   ) => AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
+  /** Maps `NAME:TAG@DIGEST` of an image on the managers to the digest that the registry had instead. */
+  readonly superseded: Hints;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -54,7 +57,7 @@ interface Fallback {
 /**
  * Resolves the image in its registry. Falls back to the swarm's copy only if that is independent of
  * the registry, or if the registry does not know the name. Any other error is thrown, so that the
- * client prints a warning and the nodes pull by tag.
+ * client prints a warning, and each service keeps its digest or else pulls by tag.
  */
 export async function resolveImage(
   options: ImageResolverOptions,
@@ -64,13 +67,17 @@ export async function resolveImage(
   findLogins: (domain: string) => Promise<readonly RegistryLoginSpec[]> = async () => [],
 ): ReturnType<RegistryBackend["distribution"]> {
   const { client, log } = options;
-  const fallback = await findFallback(options, reference, signal);
+  const copy = await findFallback(options, reference, signal);
+  const copyDigest = copy?.distribution.descriptor.digest;
+  const fallback = isSuperseded(options, reference, copyDigest) ? null : copy;
   const isIndependent = fallback?.isIndependent === true;
   if (fallback?.isIndependent && client.isUnreachable(reference.domain))
     return fallback.distribution;
   const logins = { credentials, findLogins: () => findLogins(reference.domain), signal };
   try {
-    return await askRegistry(options, reference, logins, isIndependent);
+    const found = await askRegistry(options, reference, logins, isIndependent);
+    await noteAnswer(options, reference, copyDigest, found.descriptor.digest);
+    return found;
   } catch (error) {
     signal.throwIfAborted();
     const fields = { image: familiarReference(reference), error: errorMessage(error) };
@@ -93,15 +100,44 @@ export async function lookUpTag(
   reference: Reference,
   logins: Omit<LoginOptions, "openRepository">,
 ): Promise<string> {
-  const own = await findLocalImage(options, reference, "own", logins.signal);
-  if (own !== null && isSwarmOnlyName(reference)) return own.descriptor.digest;
+  const own = (await findLocalImage(options, reference, "own", logins.signal))?.descriptor.digest;
+  if (own !== undefined && isSwarmOnlyName(reference)) return own;
+  const fallback = isSuperseded(options, reference, own) ? undefined : own;
   try {
-    return (await askRegistry(options, reference, logins, own !== null)).descriptor.digest;
+    const { descriptor } = await askRegistry(options, reference, logins, fallback !== undefined);
+    await noteAnswer(options, reference, own, descriptor.digest);
+    return descriptor.digest;
   } catch (error) {
     logins.signal.throwIfAborted();
-    if (own === null) throw error;
-    return own.descriptor.digest;
+    if (fallback === undefined) throw error;
+    return fallback;
   }
+}
+
+/** Records that the registry's image has taken precedence over the swarm's copy. */
+async function noteAnswer(
+  { superseded }: ImageResolverOptions,
+  reference: Reference,
+  copyDigest: string | undefined,
+  answer: string,
+): Promise<void> {
+  if (copyDigest === undefined || copyDigest === answer) return;
+  await superseded.set(familiarReference({ ...reference, digest: copyDigest }), answer);
+}
+
+/**
+ * Returns true if a fallback to the copy would move a service back from the registry's image. An
+ * image that has got the name since the registry's last answer is a deliberate change.
+ */
+function isSuperseded(
+  { superseded, pinned }: ImageResolverOptions,
+  reference: Reference,
+  digest: string | undefined,
+): boolean {
+  if (digest === undefined) return false;
+  if (superseded.get(familiarReference({ ...reference, digest })) === undefined) return false;
+  const pin = pinned(familiarReference(reference));
+  return pin !== null && (pin.digest !== digest || pin.isAmbiguous === true);
 }
 
 /** The wait is short if the swarm has an image of its own under the name. */
@@ -138,7 +174,14 @@ async function findFallback(
   const image = images.find(name);
   if (image !== null) {
     const isIndependent = reference.digest !== null || !isFromRegistry(image, reference);
-    return { distribution: toDistribution(image, reference), isIndependent };
+    const distribution = toDistribution(image, reference);
+    const pin = isIndependent ? null : pinned(name);
+    // The copy has only this node's platform, and the services know the others.
+    const isPin = pin?.digest === distribution.descriptor.digest && pin.platforms.length > 0;
+    return {
+      distribution: isPin ? describePin(pin.digest, pin.platforms) : distribution,
+      isIndependent,
+    };
   }
   // If only another manager has the image, its digest can be found in the services that use it.
   const pinnedImage = reference.digest === null ? pinned(name) : null;
@@ -154,7 +197,9 @@ async function findFallback(
     // If the managers do not respond, assume that the image came from the registry.
     () => null,
   );
-  return { distribution, isIndependent: found?.isOwn === true };
+  if (found?.isOwn === true) return { distribution, isIndependent: true };
+  // One digest for all would change some of the services.
+  return pinnedImage.isAmbiguous ? null : { distribution, isIndependent: false };
 }
 
 /**
@@ -162,7 +207,7 @@ async function findFallback(
  * loaded or imported counts. With `any`, so does a pulled copy and the digest that a service pins.
  */
 export async function findLocalImage(
-  { images, pinned, named, clock }: Omit<ImageResolverOptions, "client" | "log">,
+  { images, pinned, named, clock }: Omit<ImageResolverOptions, "client" | "log" | "superseded">,
   reference: Reference,
   scope: "own" | "any",
   signal: AbortSignal,

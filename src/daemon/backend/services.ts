@@ -6,6 +6,7 @@ import { policyWarnings } from "../../features/policy/control/refused-clients.ts
 import { ignoredCountWarnings } from "../../features/scaling/model/count.ts";
 import { requestWake } from "../../features/sleep/control/wake.ts";
 import { describeLastDeployment } from "../../features/stacks/control/deployment/history.ts";
+import { describeKeptPin, findPin } from "../../features/stacks/files/deploy/kept-pins.ts";
 import { describeInitialCopies } from "../../features/volumes/control/initial-copies/admission.ts";
 import {
   labelChangeWarnings,
@@ -86,18 +87,21 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       );
       return { id, warnings };
     },
-    async update(reference, version, requested, { rollback, registryAuthFrom, omitsReplicas }) {
+    async update(reference, version, requested, updateOptions) {
+      const { rollback, registryAuthFrom, omitsReplicas, lookupError } = updateOptions;
       const { warnings } = await change(reference, (view) => {
         const now = clock.now();
         if (rollback) return { ...rollBackService(view, reference, version, now), warnings: [] };
         if (requested === null) throw failure("invalid", "service update: the spec is missing");
         const named = withNodeNetworkNames(options.localNetworks, requested);
         refuseLocalNetworks(options.localNetworks, view, named);
-        const spec = keepDefaultOrder(named, lookUp(view, "services", reference).spec);
+        const stored = lookUp(view, "services", reference).spec;
+        const { spec, warnings } = keepPin(keepDefaultOrder(named, stored), stored, lookupError);
         const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
         return {
           ...updated,
           warnings: [
+            ...warnings,
             ...(omitsReplicas ? [] : ignoredCountWarnings(spec, updated.service)),
             ...collectWarnings(view, spec, updated.group),
             ...describeInitialCopies(spec, view, clock.now()),
@@ -166,6 +170,26 @@ export function decideCreation(
     ...describeInitialCopies(spec, view, clock.now()),
   ];
   return { ...created, warnings };
+}
+
+/** Does for Docker's client what `keepPins` does in Shoal's own clients. */
+function keepPin(
+  spec: ServiceSpec,
+  { task: stored }: ServiceSpec,
+  lookupError: string | undefined,
+): { readonly spec: ServiceSpec; readonly warnings: readonly string[] } {
+  const { container, placement: requested } = spec.task;
+  const image = findPin(container.image, [stored.container.image]);
+  if (lookupError === undefined || image === undefined) return { spec, warnings: [] };
+  const platforms = stored.placement?.platforms ?? [];
+  const keepsPlatforms = platforms.length > 0 && !requested?.platforms.length;
+  const placement = keepsPlatforms
+    ? { constraints: [], spreadOver: [], maxReplicas: 0, ...requested, platforms }
+    : requested;
+  return {
+    spec: { ...spec, task: { ...spec.task, container: { ...container, image }, placement } },
+    warnings: [describeKeptPin(container.image, [spec.name], lookupError)],
+  };
 }
 
 function* assessWithDeployment(

@@ -18,6 +18,7 @@ import type { TaskImages } from "../../specs/image/task-images.ts";
 import type { NamedImage } from "../../wire/session.ts";
 import { RegistryClient } from "../registry-client/client.ts";
 import { sendJson, serveRegistry, type TestServer } from "../registry-client/testing/server.ts";
+import { withPinnedCopies } from "./pinned-copies.ts";
 import { createTaskImages } from "./task-images.ts";
 
 const digest = `sha256:${"a".repeat(64)}`;
@@ -307,4 +308,32 @@ test("a registry that accepts connections but never responds delays a task only 
   const startedAt = performance.now();
   await fetch(image);
   expect(performance.now() - startedAt).toBeLessThan(connectMs / 2);
+});
+
+test("a tag that cannot be pulled runs the copy that the same stack has pinned", async () => {
+  const tag = `${registry.host}/a:1`;
+  const pin = `${tag}@${digest}`;
+  const find = (name: string) => (here.has(name) ? ({} as Image) : null);
+  const copies = withPinnedCopies(images, { find }, new Map());
+  const fetchFor = (scope: string, image: string) =>
+    copies.fetch({ image, registryAuth: null }, (message) => told.push(message), signal, {
+      kind: "task",
+      id: "t",
+      scope,
+    });
+  await fetchFor("shop", pin);
+  for (refusal of [401, 503]) {
+    await fetchFor("shop", tag);
+    expect(told.at(-1)).toContain(`using the node's copy ${pin}`);
+    await expect(fetchFor("blog", tag)).rejects.toThrow("No such image");
+    await expect(fetchFor("shop", `${registry.host}/a:2`)).rejects.toThrow("No such image");
+  }
+  expect([copies.findCopy(tag, "shop"), copies.findCopy(tag, "blog")]).toEqual([pin, null]);
+  here.delete(pin);
+  await expect(fetchFor("shop", tag)).rejects.toThrow("No such image");
+  here.add(pin);
+  // The registry's image takes precedence again when it can be pulled.
+  refusal = null;
+  await fetchFor("shop", tag);
+  expect(copies.findCopy(tag, "shop")).toBeNull();
 });

@@ -21,8 +21,16 @@ test("a tag resolves to the digest of the most recently updated service", () => 
   put(2, "b", "shop:1@sha256:new");
   put(3, "c", "shop:1");
   put(4, "d", "shop:10@sha256:other");
-  expect(pinnedImage(store.view(), "shop:1")).toEqual({ digest: "sha256:new", platforms: [] });
+  expect(pinnedImage(store.view(), "shop:1")).toEqual({
+    digest: "sha256:new",
+    platforms: [],
+    isAmbiguous: true,
+  });
   expect(pinnedImage(store.view(), "shop:2")).toBeNull();
   put(5, "e", "other", { "shoal.pre_start": '[{"image":"shop:1@sha256:step"}]' });
-  expect(pinnedImage(store.view(), "shop:1")).toEqual({ digest: "sha256:step", platforms: [] });
+  expect(pinnedImage(store.view(), "shop:1")).toMatchObject({
+    digest: "sha256:step",
+    platforms: [],
+  });
+  expect(pinnedImage(store.view(), "shop:10")).toEqual({ digest: "sha256:other", platforms: [] });
 });

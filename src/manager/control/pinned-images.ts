@@ -9,6 +9,8 @@ import type { View } from "../../store/types.ts";
 export interface PinnedImage {
   readonly digest: string;
   readonly platforms: readonly { readonly os: string; readonly architecture: string }[];
+  /** Set if other services or steps pin the tag to another digest. */
+  readonly isAmbiguous?: true;
 }
 
 /**
@@ -18,15 +20,20 @@ export interface PinnedImage {
 export function pinnedImage(view: View, name: string): PinnedImage | null {
   const prefix = `${name}@`;
   let newest: { readonly service: Service; readonly image: string } | null = null;
+  const pins = new Set<string>();
   for (const service of view.table("services").all()) {
-    if (newest !== null && service.specVersion <= newest.service.specVersion) continue;
-    const images = [service.spec.task.container.image, ...listStepImages(service.spec)];
-    const image = images.find((candidate) => candidate.startsWith(prefix));
-    if (image !== undefined) newest = { service, image };
+    for (const image of [service.spec.task.container.image, ...listStepImages(service.spec)]) {
+      if (!image.startsWith(prefix)) continue;
+      pins.add(image);
+      if (newest === null || service.specVersion > newest.service.specVersion) {
+        newest = { service, image };
+      }
+    }
   }
   if (newest === null) return null;
   const { container, placement } = newest.service.spec.task;
   // A service records only the platforms of its own image.
   const platforms = newest.image === container.image ? (placement?.platforms ?? []) : [];
-  return { digest: newest.image.slice(prefix.length), platforms };
+  const digest = newest.image.slice(prefix.length);
+  return { digest, platforms, ...(pins.size > 1 && { isAmbiguous: true }) };
 }

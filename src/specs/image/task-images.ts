@@ -21,4 +21,6 @@ export interface TaskImages {
     signal: AbortSignal,
     owner?: PullOwner,
   ): Promise<void>;
+  /** Returns the pin under which the node has a tag that `fetch` could not pull, or null. */
+  findCopy?(image: string, scope: string): string | null;
 }

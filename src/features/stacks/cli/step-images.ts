@@ -12,11 +12,12 @@ export async function pinStepImages(
   cli: Cli,
   spec: ServiceSpecJson,
   withRegistryAuth: boolean,
+  failures: Map<string, string>,
 ): Promise<void> {
   const pinned = new Map<string, string>();
   for (const image of new Set(getStepImages(spec).filter(isTag))) {
     const headers = withRegistryAuth ? registryAuthHeader(cli.env, image) : {};
-    const found = await lookUpImage(cli, image, headers);
+    const found = await lookUpImage(cli, image, headers, failures);
     if (found === null) continue;
     pinned.set(image, `${normalizeImageReference(image)}@${found.Descriptor.digest}`);
   }

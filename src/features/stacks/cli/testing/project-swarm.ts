@@ -4,6 +4,8 @@ import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
 import { serve } from "../../../../api/testing/serve.ts";
 import { type CliResult, runCli } from "../../../../cli/testing/fixture-engine.ts";
+import { failure } from "../../../../lib/errors.ts";
+import type { Platform } from "../../../../model/registry.ts";
 import { tableNames } from "../../../../store/definitions.ts";
 import { DataFixture } from "../../backend/testing/data-fixture.ts";
 import { writeProject } from "./project-folder.ts";
@@ -17,6 +19,11 @@ export class ProjectSwarm {
   readonly env: Record<string, string> = {};
   /** What the user types. With null, the commands have no terminal. */
   answer: string | null = null;
+  /** How the lookups of images end. */
+  readonly registry: { isDown: boolean; platforms: readonly Platform[] } = {
+    isDown: false,
+    platforms: [],
+  };
 
   static async open(): Promise<ProjectSwarm> {
     const swarm = new ProjectSwarm();
@@ -32,7 +39,10 @@ export class ProjectSwarm {
       nodes,
       registry: {
         ...backend.registry,
-        distribution: async () => ({ descriptor, platforms: [] }),
+        async distribution() {
+          if (swarm.registry.isDown) throw failure("unavailable", "the registry is down");
+          return { descriptor, platforms: swarm.registry.platforms };
+        },
         findLocal: async () => null,
       },
     }));

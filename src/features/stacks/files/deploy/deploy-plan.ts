@@ -10,6 +10,7 @@ import type {
   Version,
 } from "../../../../specs/engine-types.ts";
 import type { DesiredStack } from "../desired-stack.ts";
+import { type FailedLookups, keepPins } from "./kept-pins.ts";
 import { getStepImages, isTag, withStepImages } from "./step-images.ts";
 
 /** The values of `--resolve-image`, which controls when an image's digest is looked up. */
@@ -46,6 +47,7 @@ export interface ClusterState {
   readonly files: Readonly<Record<SecretOrConfig, readonly ExistingSecretOrConfig[]>>;
   /** The lookup results for the images that `listImagesToResolve` returns. */
   readonly images: ReadonlyMap<string, PinnedImage>;
+  readonly failedLookups?: FailedLookups;
 }
 
 export type DeployStep =
@@ -117,7 +119,8 @@ export function listDeploySteps(
   }
   for (const desired of stack.services) {
     const existing = findService(state.services, desired);
-    const spec = completeSpec(desired, existing, state, selectOptions(stack, desired, options));
+    const complete = completeSpec(desired, existing, state, selectOptions(stack, desired, options));
+    const spec = keepPins(complete, existing?.Spec, state.failedLookups ?? new Map());
     steps.push({ kind: "write-service", name: desired.Name ?? "", spec, existing });
   }
   return steps;

@@ -14,6 +14,7 @@ import {
   planDeploy,
   type SecretOrConfig,
 } from "./deploy-plan.ts";
+import { describeFailedLookups } from "./kept-pins.ts";
 
 /** The maximum number of concurrent registry lookups. */
 const lookupsMax = 8;
@@ -72,8 +73,13 @@ export class Deployment {
       throw this.#createRefusal(problems);
     }
     const images = listImagesToResolve(this.#stack, objects.services, this.#options);
-    const state = { ...objects, images: await this.#resolveImages(images) };
-    return { state, steps: this.#plan(state) };
+    const state = { ...objects, ...(await this.#resolveImages(images)) };
+    const steps = this.#plan(state);
+    const specs = steps.flatMap((step) => (step.kind === "write-service" ? [step.spec] : []));
+    for (const warning of describeFailedLookups(specs, state.failedLookups)) {
+      this.#client.warn(warning);
+    }
+    return { state, steps };
   }
 
   /** Executes the plan for the state that `prepare` returned, and stops at the first error. */
@@ -177,36 +183,36 @@ export class Deployment {
     });
   }
 
-  async #resolveImages(images: readonly string[]): Promise<ClusterState["images"]> {
-    const resolved = new Map<string, PinnedImage>();
+  async #resolveImages(
+    names: readonly string[],
+  ): Promise<Required<Pick<ClusterState, "images" | "failedLookups">>> {
+    const images = new Map<string, PinnedImage>();
+    const failedLookups = new Map<string, string>();
     // The workers share one iterator, so each image is looked up once.
-    const queue = images.values();
+    const queue = names.values();
     const runWorker = async () => {
-      for (const image of queue) resolved.set(image, await this.#resolveImage(image));
+      for (const image of queue) {
+        try {
+          images.set(image, await this.#resolveImage(image));
+        } catch (error) {
+          if (this.#client.getStatus(error) === null) throw error;
+          failedLookups.set(image, (error as Error).message);
+        }
+      }
     };
     await Promise.all(Array.from({ length: lookupsMax }, runWorker));
-    return resolved;
+    return { images, failedLookups };
   }
 
   async #resolveImage(image: string): Promise<PinnedImage> {
-    try {
-      const { Descriptor, Platforms } = await this.#client.request<{
-        readonly Descriptor: { readonly digest: string };
-        readonly Platforms?:
-          | readonly { readonly architecture: string; readonly os: string }[]
-          | null;
-      }>("GET", `/distribution/${image}/json`, { image });
-      const platforms = (Platforms ?? []).map(({ architecture, os }) => ({
-        ...(architecture && { Architecture: architecture }),
-        ...(os && { OS: os }),
-      }));
-      return { image: `${image}@${Descriptor.digest}`, platforms };
-    } catch (error) {
-      if (this.#client.getStatus(error) === null) throw error;
-      this.#client.warn(
-        `image ${image} could not be accessed on a registry to record its digest, so nodes may run different versions of it. ${(error as Error).message}`,
-      );
-      return { image, platforms: [] };
-    }
+    const { Descriptor, Platforms } = await this.#client.request<{
+      readonly Descriptor: { readonly digest: string };
+      readonly Platforms?: readonly { readonly architecture: string; readonly os: string }[] | null;
+    }>("GET", `/distribution/${image}/json`, { image });
+    const platforms = (Platforms ?? []).map(({ architecture, os }) => ({
+      ...(architecture && { Architecture: architecture }),
+      ...(os && { OS: os }),
+    }));
+    return { image: `${image}@${Descriptor.digest}`, platforms };
   }
 }
