@@ -32,7 +32,7 @@ export function createBuilder({ store, clock, random }: ImageDaemon): Pick<Build
           if (keyword === "FROM" && first === "scratch") continue;
           if (keyword === "FROM") {
             base = await store.get(await present(resolveImage, "a resolver")(first, null, signal));
-            workspace.retainImage(base.id);
+            await workspace.useImage(base.id);
           } else if (keyword === "COPY") Object.assign(layer, copy(context, first, second));
           else if (keyword === "ENTRYPOINT") entrypoint = JSON.parse(line.slice(keyword.length));
           else if (keyword === "RUN" && first === "sh") {
@@ -57,7 +57,7 @@ export function createBuilder({ store, clock, random }: ImageDaemon): Pick<Build
               createdBy: "",
               run: { ...base.config, entrypoint, labels: { ...base.config.labels, ...labels } },
             }));
-        workspace.retainImage(id);
+        await workspace.useImage(id);
         const inputs = JSON.stringify([base?.id, instructions, context, labels]);
         const contentKey = computeDigest(Buffer.from(inputs));
         await take?.(partly<BuiltImage>({ id, contentKey, keep: () => workspace.keepImage(id) }));

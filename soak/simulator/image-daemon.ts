@@ -79,14 +79,12 @@ export async function openImageDaemon(
       peers.findByName(name, wanted),
     peers: peers.on(() => peers.listManagers()),
   };
-  const releaseBlobs = (id: string) => blobs.release(id);
   // Its own collector would measure the real disk, and open real connections.
   const housekeeping = new Housekeeping({
     config: { dataRoot, execRoot: dataRoot, collectsGarbage: false },
     nodeEngine: partly({ images: store }),
     logArchive: partly(),
     swarm: () => partly(),
-    releaseBlobs,
     clock,
     log,
   });
@@ -94,7 +92,6 @@ export async function openImageDaemon(
     images: store.collection,
     isManager: () => machine.manager !== null,
     askForNeeds: (keys) => peers.askForNeeds(keys),
-    releaseBlobs,
     clock,
   });
   const collector = new GarbageCollector({

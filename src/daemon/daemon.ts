@@ -267,7 +267,6 @@ async function openNode(
     logArchive: logs.sweeper,
     config,
     nodeEngine,
-    releaseBlobs: (imageId) => sources.blobs.release(imageId),
     swarm: () => swarm,
     clock,
     log,

@@ -7,7 +7,7 @@ import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
 import type { Clock } from "../lib/clock.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import type { Container, ContainerHealth } from "../model/container.ts";
+import { type Container, type ContainerHealth, isFinishedTask } from "../model/container.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { imageActor } from "../specs/image/image-event.ts";
 import type { ImageStore } from "../specs/image/image-store.ts";
@@ -297,7 +297,8 @@ class NativeEngine implements Engine {
       this.#table.containers().flatMap((container) => {
         const reference = findImageUse(container, imageId);
         if (reference === null) return [];
-        return { containerId: container.id, running: container.state === "running", reference };
+        const use = { containerId: container.id, running: container.state === "running" };
+        return { ...use, isFinishedTask: isFinishedTask(container), reference };
       }),
     );
     this.#options.images.setListener((event) =>

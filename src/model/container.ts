@@ -189,3 +189,8 @@ export function isOwnedByBuilder({ spec, state }: Pick<Container, "spec" | "stat
   const value = spec.labels[buildLabel];
   return value !== undefined && !(value === keepableLabelValue && state === "exited");
 }
+
+/** Returns true for the container of a task that has ended. It never runs again. */
+export function isFinishedTask({ host, state }: Pick<Container, "host" | "state">): boolean {
+  return host === undefined && state === "exited";
+}

@@ -1,7 +1,14 @@
 /** What garbage collection removes from a node. */
 
 export interface Garbage {
-  readonly kind: "image" | "download" | "build cache" | "log" | "writable layer";
+  readonly kind:
+    | "image"
+    | "image of old revisions"
+    | "unpacked layer"
+    | "download"
+    | "build cache"
+    | "log"
+    | "writable layer";
   readonly name: string;
   readonly bytes: number;
   /** Why it is safe to remove. */

@@ -43,7 +43,6 @@ function createNode(freeMegabytes: number, isEnabled = true) {
       if (node.needed === null) throw failure("unavailable", "no leader");
       return node.needed.map((key) => ({ key, reference: key }));
     },
-    releaseBlobs: async () => {},
     clock,
   });
   const collector = new GarbageCollector({

@@ -3,14 +3,22 @@ import { after, type Clock, type InstantMs, policyClock } from "../../lib/clock.
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
-import { type DiskLevel, type DiskSpace, diskLevel } from "../../model/disk-level.ts";
+import {
+  type DiskLevel,
+  type DiskSpace,
+  diskLevel,
+  diskThresholds,
+} from "../../model/disk-level.ts";
+import { spaceAboveReserve } from "../../model/disk-reserve.ts";
 import type { Garbage, GarbageReport } from "../../model/garbage.ts";
-import type { GarbageScope, GarbageSource } from "./garbage-source.ts";
+import type { GarbageScope, GarbageSource, Shortage } from "./garbage-source.ts";
 
 const checkIntervalMs = 15_000;
 /** The pause after a collection that left the disk low, unless an image arrives. */
 const retryIntervalMs = 60_000;
 const expiryIntervalMs = 3_600_000;
+/** Old revisions keep their images on a low disk if they would free less than this share of it. */
+const worthwhileShare = 0.01;
 
 export interface CollectorOptions {
   /** The sources, with the garbage that is the least valuable first. */
@@ -31,6 +39,7 @@ interface Round {
   /** Replaces the usual sources. */
   readonly sources?: readonly GarbageSource[];
   readonly isDone?: () => Promise<boolean>;
+  readonly shortage?: Shortage;
 }
 
 export class GarbageCollector {
@@ -43,6 +52,7 @@ export class GarbageCollector {
   #retryAt = 0 as InstantMs;
   #hasWarned = false;
   #isStopped = false;
+  readonly #listeners = new Set<(removed: readonly Garbage[]) => void>();
   readonly #cancelTimers = new Map<number, () => void>();
 
   constructor(options: CollectorOptions) {
@@ -77,6 +87,26 @@ export class GarbageCollector {
     return this.#queuedCheck;
   }
 
+  /** Removes images and build cache until `bytes` fit above the disk's reserve. It never rejects. */
+  async makeRoom(bytes: number): Promise<void> {
+    const readMissingBytes = async () => bytes - spaceAboveReserve(await this.#options.readSpace());
+    const isDone = async () => (await readMissingBytes()) <= 0;
+    const shortage = { readWorthwhileBytes: readMissingBytes };
+    const round = { scope: "images", cause: "an image did not fit", isDone, shortage } as const;
+    try {
+      if (!this.#options.isEnabled || (await isDone())) return;
+      await this.#rounds.run(async () => (await isDone()) || this.#collect(round));
+    } catch (error) {
+      this.#logFailure(error);
+    }
+  }
+
+  /** Calls `listener` after each round that has freed space in a shortage, until the result is called. */
+  watch(listener: (removed: readonly Garbage[]) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
   /** Removes all image garbage after an image did not fit. Returns true if that freed any space. */
   async makeRoomForImage(): Promise<boolean> {
     if (!this.#options.isEnabled) return false;
@@ -102,7 +132,13 @@ export class GarbageCollector {
       return this.#level === "enough";
     };
     if (await isDone()) return;
-    const { problems } = await this.#collect({ scope: "all", cause: "low disk space", isDone });
+    const readWorthwhileBytes = async () => {
+      const { sizeBytes, availableBytes } = await this.#options.readSpace();
+      const missingBytes = diskThresholds(sizeBytes).lowUntil - availableBytes;
+      return Math.min(missingBytes, sizeBytes * worthwhileShare);
+    };
+    const round = { scope: "all", cause: "low disk space", isDone } as const;
+    const { problems } = await this.#collect({ ...round, shortage: { readWorthwhileBytes } });
     if (await isDone()) return;
     this.#retryAt = after(this.#clock.now(), retryIntervalMs);
     if (this.#hasWarned) return;
@@ -114,11 +150,19 @@ export class GarbageCollector {
   }
 
   async #collect(round: Round): Promise<GarbageReport> {
+    const report = await this.#removeGarbage(round);
+    if (round.shortage !== undefined && report.removed.length > 0)
+      for (const listener of this.#listeners) listener(report.removed);
+    return report;
+  }
+
+  async #removeGarbage(round: Round): Promise<GarbageReport> {
     const { scope, cause, isDryRun = false, isDone, sources = this.#options.sources } = round;
     const { log } = this.#options;
     const report = { removed: [] as Garbage[], problems: [] as string[] };
+    const reportProblem = (problem: string) => void report.problems.push(problem);
     for (const source of sources) {
-      for await (const { remove, ...garbage } of source(scope, (p) => report.problems.push(p))) {
+      for await (const { remove, ...garbage } of source(scope, reportProblem, round.shortage)) {
         if (this.#isStopped) return report;
         try {
           if (!isDryRun && !(await remove())) continue;

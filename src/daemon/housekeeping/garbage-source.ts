@@ -13,8 +13,15 @@ export interface RemovableGarbage extends Garbage {
  */
 export type GarbageScope = "expired" | "images" | "all";
 
+/** Describes the lack of space that a round is to end. A prune has none. */
+export interface Shortage {
+  /** Returns the least space for which the swarm gives up the images of old revisions. */
+  readWorthwhileBytes(): Promise<number>;
+}
+
 /** Lists garbage in the order of its removal. It is removed before the next item is requested. */
 export type GarbageSource = (
   scope: GarbageScope,
   reportProblem: (problem: string) => void,
+  shortage?: Shortage,
 ) => AsyncIterable<RemovableGarbage>;

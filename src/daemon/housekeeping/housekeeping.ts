@@ -3,14 +3,16 @@
 import { join } from "node:path";
 import type { Sweeper } from "../../features/logs/node/sweeper.ts";
 import { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
+import { abortable } from "../../lib/abortable.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { isDiskFull } from "../../lib/system-errors.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import type { DiskSpace } from "../../model/disk-level.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
-import type { GarbageReport } from "../../model/garbage.ts";
+import type { Garbage, GarbageReport } from "../../model/garbage.ts";
 import { listImages } from "../../model/image-mounts.ts";
 import type { TaskImages } from "../../specs/image/task-images.ts";
 import type { DiskRequest } from "../../wire/disk.ts";
@@ -23,6 +25,7 @@ import {
   cacheMountGarbage,
   downloadGarbage,
   type ImageGarbageOptions,
+  idleLayerGarbage,
   imageGarbage,
 } from "./image-garbage.ts";
 import { layerGarbage } from "./layer-garbage.ts";
@@ -31,11 +34,12 @@ import { logGarbage, ownLogGarbage } from "./log-garbage.ts";
 
 /** How long a task waits for garbage collection before it fetches its image anyway. */
 const waitBeforeFetchMsMax = 3_000;
+/** How long a build or an image waits for garbage collection to make room. */
+const waitForRoomMsMax = 60_000;
 
 export interface HousekeepingOptions {
   readonly config: Pick<Config, "dataRoot" | "execRoot" | "collectsGarbage">;
   readonly nodeEngine: Pick<NodeEngine, "images" | "engine" | "measureDisk" | "largestDiskUse">;
-  readonly releaseBlobs: (imageId: string) => Promise<void>;
   readonly logArchive: Pick<Sweeper, "listGarbage" | "afterShortening">;
   readonly swarm: () => SwarmNode;
   readonly clock: Clock;
@@ -51,7 +55,7 @@ export class Housekeeping {
   #unwatch: () => void = () => {};
 
   constructor(options: HousekeepingOptions) {
-    const { config, nodeEngine, swarm, releaseBlobs, clock, log } = options;
+    const { config, nodeEngine, swarm, clock, log } = options;
     this.#options = options;
     this.cacheMounts = new CacheMounts(join(config.dataRoot, "images", "build-mounts"));
     this.layers = new LayerWatch({
@@ -65,7 +69,6 @@ export class Housekeeping {
       images: nodeEngine.images.collection,
       isManager: () => swarm().managerOrNull() !== null,
       askForNeeds: (keys) => askForNeeds(swarm(), keys),
-      releaseBlobs,
       clock,
     };
     const { logArchive } = options;
@@ -78,6 +81,7 @@ export class Housekeeping {
         downloadGarbage(nodeEngine.images.collection),
         imageGarbage(this.#imageOptions),
         cacheMountGarbage(this.cacheMounts),
+        idleLayerGarbage(nodeEngine.images.collection),
         async function* (scope) {
           if (scope === "all") yield* logArchive.listGarbage();
         },
@@ -94,7 +98,9 @@ export class Housekeeping {
   }
 
   start(): void {
-    this.#options.nodeEngine.images.collection.onImageStored(() => void this.#collector.check());
+    const { collection } = this.#options.nodeEngine.images;
+    collection.onImageStored(() => void this.#collector.check());
+    collection.onRoomNeeded((bytes) => this.makeRoom(bytes));
     this.#collector.start();
     this.layers.start();
   }
@@ -102,6 +108,22 @@ export class Housekeeping {
   stop(): void {
     this.#collector.stop();
     this.layers.stop();
+  }
+
+  /** Collects garbage until `bytes` fit above the reserve, if it can. Returns the space that is left. */
+  async makeRoom(bytes: number): Promise<DiskSpace> {
+    await this.#waitAtMost(waitForRoomMsMax, this.#collector.makeRoom(bytes));
+    return await readScarcerSpace(this.#options.config.dataRoot);
+  }
+
+  /** Collects garbage now if the disk is low. */
+  collectIfLow(): Promise<void> {
+    return this.#waitAtMost(waitForRoomMsMax, this.#collector.check());
+  }
+
+  /** Reports what is removed for lack of space, until the result is called. */
+  watchRemovals(listener: (removed: readonly Garbage[]) => void): () => void {
+    return this.#collector.watch(listener);
   }
 
   /** Notes the images that are deployed while this node is a manager. Null stops that. */
@@ -121,14 +143,22 @@ export class Housekeeping {
 
   /** Protects the image of each task from collection, and makes room for those that are missing. */
   withCollection(taskImages: TaskImages): TaskImages {
-    const { collection } = this.#options.nodeEngine.images;
+    const { images } = this.#options.nodeEngine;
+    const { collection } = images;
+    const provide: TaskImages["fetch"] = async (container, report, signal, owner) => {
+      await taskImages.fetch(container, report, signal, owner);
+      // The standby node of a volume only holds the image.
+      const image = owner?.kind === "volume" ? null : images.find(container.image);
+      if (image !== null) await abortable(images.unpack(image), signal);
+    };
     return {
       fetch: async (container, ...rest) => {
-        if (collection.keep(container.image) === null) await this.#checkBriefly();
-        await taskImages.fetch(container, ...rest).catch(async (error: unknown) => {
+        if (collection.keep(container.image) === null)
+          await this.#waitAtMost(waitBeforeFetchMsMax, this.#collector.check());
+        await provide(container, ...rest).catch(async (error: unknown) => {
           const didNotFit = isDiskFull(error);
           if (!didNotFit || !(await this.#collector.makeRoomForImage())) throw error;
-          await taskImages.fetch(container, ...rest);
+          await provide(container, ...rest);
         });
         collection.noteUse(container.image);
       },
@@ -157,11 +187,11 @@ export class Housekeeping {
     throw failure("invalid", `unknown disk operation ${JSON.stringify(operation)}`);
   }
 
-  #checkBriefly(): Promise<void> {
+  #waitAtMost(durationMs: number, work: Promise<void>): Promise<void> {
     const clock = monotonic(this.#options.clock);
     return new Promise((resolve) => {
-      const cancel = clock.wakeAt(after(clock.now(), waitBeforeFetchMsMax), resolve);
-      void this.#collector.check().then(cancel).then(resolve);
+      const cancel = clock.wakeAt(after(clock.now(), durationMs), resolve);
+      void work.then(cancel).then(resolve);
     });
   }
 }

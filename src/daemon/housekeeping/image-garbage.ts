@@ -25,8 +25,6 @@ export interface ImageGarbageOptions {
   readonly isManager: () => boolean;
   /** Returns null outside a swarm. Rejects with a ShoalError if no manager replies. */
   readonly askForNeeds: (keys: readonly string[]) => Promise<readonly ImageNeed[] | null>;
-  /** Releases the blobs that this node retains for other nodes. */
-  readonly releaseBlobs: (imageId: string) => Promise<void>;
   readonly clock: Clock;
 }
 
@@ -63,10 +61,7 @@ export function imageGarbage(
       for (const { image, reason, bytes } of removals) {
         if (isSelected !== undefined && (!isSelected(image) || reason === "on-manager")) continue;
         const kind = reason === "cache" ? "build cache" : "image";
-        const remove = async () => {
-          await options.releaseBlobs(image.id);
-          return await round.remove(image.id);
-        };
+        const remove = () => round.remove(image.id);
         yield { kind, name: image.name, bytes, reason: reasons[reason], remove };
       }
     } finally {
@@ -98,6 +93,21 @@ export function downloadGarbage(images: CollectableImages): GarbageSource {
         bytes,
         reason: "left by an interrupted pull",
         remove: () => images.removeLeftover(digest),
+      };
+    }
+  };
+}
+
+/** Yields the unpacked layers that no container uses, while space is short. Their blobs stay. */
+export function idleLayerGarbage(images: CollectableImages): GarbageSource {
+  return async function* (_scope, _reportProblem, shortage) {
+    for (const { diffId, bytes } of shortage === undefined ? [] : images.listIdleLayers()) {
+      yield {
+        kind: "unpacked layer",
+        name: digestHex(diffId).slice(0, 12),
+        bytes,
+        reason: "no container uses it, and it can be unpacked again",
+        remove: () => images.removeIdleLayer(diffId),
       };
     }
   };

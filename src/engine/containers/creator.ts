@@ -24,6 +24,7 @@ import type { UserNamespaces } from "../user-namespaces/user-namespaces.ts";
 import { resolveVolumesFrom } from "../volumes/inherited-mounts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { defaultsFor, withDefaultModes } from "./defaults.ts";
+import { unpackImages } from "./image-mounts.ts";
 import { dropUnsupportedIoWeights } from "./kernel-limits.ts";
 import { resolveLinks } from "./links.ts";
 import { checkName, checkNameIsFree } from "./names.ts";
@@ -191,6 +192,7 @@ export class ContainerCreator {
     const entry = table.add(withSelinuxLabels(container, context.host, () => table.containers()));
     try {
       await context.records.save(entry.container, true);
+      await unpackImages(container, context.images);
       const layers = context.images.layerDirectories(image);
       for (const mount of container.mounts) {
         if (mount.kind !== "volume") continue;

@@ -43,3 +43,14 @@ function requireImage({ imageId, source }: MountPoint, images: Images) {
   if (image === null) throw failure("not-found", `No such image: ${source}`);
   return image;
 }
+
+/** Unpacks the images that a container runs and mounts. Call it once the container is in the table. */
+export async function unpackImages(
+  { imageId, mounts }: Pick<Container, "imageId" | "mounts">,
+  images: Pick<ImageStore, "find" | "unpack">,
+): Promise<void> {
+  for (const id of new Set([imageId, ...mounts.flatMap((mount) => mount.imageId ?? [])])) {
+    const image = images.find(id);
+    if (image !== null) await images.unpack(image);
+  }
+}

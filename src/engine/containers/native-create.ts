@@ -38,7 +38,7 @@ import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
-import { describeMountedImage, hasImageMounts } from "./image-mounts.ts";
+import { describeMountedImage, hasImageMounts, unpackImages } from "./image-mounts.ts";
 import { dropUnsupportedIoWeights } from "./kernel-limits.ts";
 import { type LogReceivers, receiverPaths } from "./log-receivers.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
@@ -105,6 +105,7 @@ export async function prepareCreate(
   const ownedFiles = files.map((file) => ({ ...file, ...toHostOwner(container, file) }));
   const filePaths = await records.writeInMemory(id, ownedFiles);
   const envFile = filePaths.find((_path, index) => files[index]?.target === null);
+  await unpackImages(container, images);
   const layers = images.layerDirectories(image);
   const mounts = await prepareMounts(context, container, { layers, user }, waitFor);
   const shm = await prepareSharedMemory(records, container);

@@ -202,6 +202,7 @@ function fakeImageStore(): ImageStore {
       if (found === null) throw failure("not-found", `No such image: ${reference}`);
       return found;
     },
+    unpack: async () => {},
     layerDirectories: () => ["/layer"],
     readFile: async () => null,
     setUsageLookup: () => {},

@@ -606,7 +606,7 @@ export class Build {
       this.#request,
       this.#report,
     );
-    this.#workspace.retainImage(image.id);
+    await this.#workspace.useImage(image.id);
     return image;
   }
 

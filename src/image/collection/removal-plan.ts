@@ -58,7 +58,7 @@ function findReason(
   needs: readonly ImageNeed[],
   { needs: replies, isManager, expiredAt }: RemovalInput,
 ): ImageRemovalReason | null {
-  if (!isRemovable(image) || image.isBusy) return null;
+  if (!isRemovable(image) || image.isBusy || image.hasFinishedTasks) return null;
   if (replies === null && image.origin !== "cache") return null;
   if (expiredAt !== null) {
     const hasExpired = expiredAt - image.usedAt >= unneededImageRetentionMs;

@@ -10,6 +10,7 @@ import { followLinks } from "../../lib/follow-links.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { Image, ImageUsage } from "../../model/image.ts";
+import type { MakeRoom } from "../../specs/image/collectable-images.ts";
 import { type ConfigFile, parseStoredConfig } from "../../specs/image/config.ts";
 import { type ContentStore, type Digest, digestHex } from "../../specs/image/content-store.ts";
 import type { ImageUse, ImageWorkspace, LayerSize } from "../../specs/image/image-store.ts";
@@ -41,6 +42,8 @@ export type ImageOrigin = Pick<ImageRecord, "manifests" | "parent"> & {
    * has no blob.
    */
   readonly blobs: readonly (Descriptor | null)[];
+  /** The sizes of the layers whose blobs were verified without unpacking them. */
+  readonly packedSizes?: ReadonlyMap<Digest, LayerSize>;
 };
 
 /** Minimum number of hex digits in an image ID prefix. */
@@ -70,6 +73,8 @@ export class ImageCatalog {
   /** The images that no build has kept yet, each with the workspace whose release removes it. */
   readonly temporaryImages: Map<Digest, ImageWorkspace> = new Map();
   onImageStored: () => void = () => {};
+  /** Collects garbage. It must not be awaited within `runExclusive`. */
+  makeRoom: MakeRoom = async () => null;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #records: ImageRecords;
@@ -120,7 +125,6 @@ export class ImageCatalog {
         ),
     );
     await this.layers.open(sizes);
-    await this.#rebuildLayers();
     await this.fetcher.open();
     await this.#removeExpired();
     // Leftovers from a killed daemon have not expired yet, and the core may still be unpacking
@@ -169,23 +173,6 @@ export class ImageCatalog {
         );
       });
     });
-  }
-
-  /** Restores the layers that are missing from the layer cache by unpacking their blobs. */
-  async #rebuildLayers(): Promise<void> {
-    for (const { record } of this.#images.values()) {
-      for (const { diffId, blob } of record.layers) {
-        if (this.layers.bytes(diffId) !== null || !blob || !this.content.has(blob.digest)) continue;
-        const archive = this.content.path(blob.digest);
-        await this.layers.ensureUnpacked(diffId, archive, blob.digest).catch((error: unknown) => {
-          const fields = { image: record.id, layer: diffId, error: errorMessage(error) };
-          this.#log.error(
-            fields,
-            "unpacking a lost layer again failed; load or pull the image again",
-          );
-        });
-      }
-    }
   }
 
   list(): readonly Image[] {
@@ -304,8 +291,8 @@ export class ImageCatalog {
   }
 
   /**
-   * Stores an image whose layers are already unpacked, and returns its ID. If the given parent has
-   * been removed or would close a cycle, the image keeps the parent that it has.
+   * Stores an image whose layers are unpacked or have verified blobs, and returns its ID. If the given
+   * parent has been removed or would close a cycle, the image keeps the parent that it has.
    */
   async storeImage(
     configBytes: Uint8Array,
@@ -319,12 +306,15 @@ export class ImageCatalog {
     const keepsExistingBlobs =
       existingRecord?.layers.some(({ blob }) => isStored(blob)) && !origin.blobs.every(isStored);
     const layers = config.diffIds.map((diffId, index) => {
-      const size = this.layers.size(diffId);
+      const blob =
+        (keepsExistingBlobs ? existingRecord?.layers[index]?.blob : origin.blobs[index]) ?? null;
+      const size =
+        this.layers.size(diffId) ??
+        origin.packedSizes?.get(diffId) ??
+        this.findPackedSize(diffId, blob);
       if (size === null) {
         throw failure("conflict", `layer ${diffId} was removed meanwhile; try again`);
       }
-      const blob =
-        (keepsExistingBlobs ? existingRecord?.layers[index]?.blob : origin.blobs[index]) ?? null;
       return { diffId, ...size, blob };
     });
     const manifests = keepsExistingBlobs ? (existingRecord?.manifests ?? []) : origin.manifests;
@@ -336,6 +326,20 @@ export class ImageCatalog {
     if (existingRecord !== undefined) await this.removeUnused([...referencedBlobs(existingRecord)]);
     this.onImageStored();
     return id;
+  }
+
+  /** Returns the size of a layer if an image has this stored blob for it, which proves its content. */
+  findPackedSize(diffId: Digest, blob: Descriptor | null): LayerSize | null {
+    if (blob === null || !this.content.has(blob.digest)) return null;
+    for (const { record } of this.#images.values()) {
+      const layer = record.layers.find(
+        (one) => one.diffId === diffId && one.blob?.digest === blob.digest,
+      );
+      if (layer === undefined) continue;
+      const { diffId: _diffId, blob: _blob, ...size } = layer;
+      return size;
+    }
+    return null;
   }
 
   /**
@@ -366,8 +370,9 @@ export class ImageCatalog {
     if (entry === undefined) return [];
     this.#images.delete(id);
     this.names.origins.delete(id);
+    const held = this.holds.releaseWithImage(id);
     await this.#records.remove(id);
-    await this.removeUnused([...referencedBlobs(entry.record)]);
+    await this.removeUnused([...referencedBlobs(entry.record), ...held]);
     const others = [...this.#images.values()].map(({ config }) => config.diffIds);
     return unsharedChainIds(entry.config.diffIds, others);
   }
@@ -412,7 +417,8 @@ export class ImageCatalog {
     for (const { record } of this.#images.values()) {
       for (const digest of referencedBlobs(record)) used.add(digest);
     }
-    return (digest) => used.has(digest) || this.holds.has(digest) || this.#neededElsewhere(digest);
+    return (digest) =>
+      used.has(digest) || this.holds.hasBlob(digest) || this.#neededElsewhere(digest);
   }
 }
 

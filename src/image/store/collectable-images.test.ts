@@ -113,7 +113,7 @@ test.each<[string, (id: string) => unknown]>([
   ["a promise to a worker", () => store.collection.keep("app:1")],
   ["a client's lookup", () => store.collection.reserve("app:1")],
   ["a container", () => store.setUsageLookup(() => [{ containerId: "c", running: false }])],
-  ["a build", async (id) => (await store.createWorkspace()).retainImage(id)],
+  ["a build", async (id) => (await store.createWorkspace()).useImage(id)],
   ["a push", (id) => store.contents(id)],
 ])("%s keeps an image that a round has selected", async (_, use) => {
   const id = await pull("app:1", "one", true);

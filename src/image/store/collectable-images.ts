@@ -8,7 +8,9 @@ import type { Log } from "../../lib/log.ts";
 import { type Image, isBuildCache } from "../../model/image.ts";
 import type {
   CollectableImages,
+  IdleLayer,
   ImageRound,
+  MakeRoom,
   StoredImage,
 } from "../../specs/image/collectable-images.ts";
 import { type Digest, digestHex } from "../../specs/image/content-store.ts";
@@ -16,6 +18,7 @@ import type { ImageEvent } from "../../specs/image/image-store.ts";
 import { parseReference } from "../../specs/image/reference.ts";
 import { isSourceTag, toSourceTag } from "../../specs/image/retention.ts";
 import { RemovalClaims } from "../collection/removal-claims.ts";
+import { isRemovable } from "../collection/removal-plan.ts";
 import type { CatalogOptions, ImageCatalog } from "./catalog.ts";
 import { displayBytes } from "./records.ts";
 
@@ -50,9 +53,7 @@ export class CatalogCollection implements CollectableImages {
   }
 
   beginRound(): ImageRound {
-    const now = monotonic(this.#clock).now();
-    for (const [id, until] of this.#reservedUntil) if (until <= now) this.#reservedUntil.delete(id);
-    const images = this.#catalog.list().map((image) => this.#describe(image));
+    const images = this.list();
     this.#claims.begin(images.map(({ id }) => id));
     const byId = new Map(images.map((image) => [image.id, image]));
     return {
@@ -60,6 +61,39 @@ export class CatalogCollection implements CollectableImages {
       remove: (id) => this.#catalog.runExclusive(() => this.#remove(byId.get(id))),
       end: () => this.#claims.end(),
     };
+  }
+
+  list(): readonly StoredImage[] {
+    const now = monotonic(this.#clock).now();
+    for (const [id, until] of this.#reservedUntil) if (until <= now) this.#reservedUntil.delete(id);
+    return this.#catalog.list().map((image) => this.#describe(image));
+  }
+
+  listIdleLayers(): readonly IdleLayer[] {
+    const { content, holds, layers } = this.#catalog;
+    const idle = new Map<Digest, IdleLayer>();
+    const needed = new Set<Digest>();
+    for (const image of this.list().toSorted((a, b) => a.usedAt - b.usedAt)) {
+      const isIdle = isRemovable(image) && !image.isBusy && !holds.has(image.id);
+      for (const layer of this.#catalog.record(image.id)?.layers ?? []) {
+        const { diffId, blob } = layer;
+        if (!isIdle || blob === null || !content.has(blob.digest)) needed.add(diffId);
+        // The last use of a shared layer decides its place.
+        idle.delete(diffId);
+        idle.set(diffId, { diffId, bytes: displayBytes(layer) });
+      }
+    }
+    return [...idle.values()].filter(
+      ({ diffId }) => layers.size(diffId) !== null && !needed.has(diffId) && !holds.has(diffId),
+    );
+  }
+
+  /** Nothing is awaited between the check and the removal, so that no container can start in between. */
+  removeIdleLayer(diffId: Digest): Promise<boolean> {
+    return this.#catalog.runExclusive(async () => {
+      const isIdle = this.listIdleLayers().some((layer) => layer.diffId === diffId);
+      return isIdle && (await this.#catalog.layers.remove(diffId));
+    });
   }
 
   noteUse(reference: string): void {
@@ -134,6 +168,10 @@ export class CatalogCollection implements CollectableImages {
     this.#catalog.onImageStored = listener;
   }
 
+  onRoomNeeded(makeRoom: MakeRoom): void {
+    this.#catalog.makeRoom = makeRoom;
+  }
+
   #withdraw(reference: string): Image | null {
     try {
       const image = this.#catalog.find(reference);
@@ -152,13 +190,15 @@ export class CatalogCollection implements CollectableImages {
     const { layers = [], manifests = [], parent = null } = this.#catalog.record(id) ?? {};
     const parts = new Map<string, number>();
     for (const layer of layers) {
-      parts.set(`layer ${layer.diffId}`, displayBytes(layer));
+      if (this.#catalog.layers.size(layer.diffId) !== null)
+        parts.set(`layer ${layer.diffId}`, displayBytes(layer));
       const { blob } = layer;
       if (blob === null || !content.has(blob.digest) || this.#isNeededElsewhere(blob.digest))
         continue;
       parts.set(blob.digest, blob.size);
     }
     const record = names.origins.get(id);
+    const uses = relations.uses(id);
     const [repository] = digests[0]?.split("@") ?? [];
     const shortId = digestHex(id).slice(0, 12);
     return {
@@ -169,7 +209,8 @@ export class CatalogCollection implements CollectableImages {
       keys: [...new Set([id, ...tags, ...digests.map(getDigest), ...manifests])],
       origin: record?.origin ?? (isBuildCache(image) ? "cache" : null),
       hasTag: tags.length > 0,
-      isBusy: relations.uses(id).length > 0 || this.#reservedUntil.has(id),
+      isBusy: uses.some((use) => !use.isFinishedTask) || this.#reservedUntil.has(id),
+      hasFinishedTasks: uses.some((use) => use.isFinishedTask),
       usedAt: record?.usedAt ?? ((image.createdAt ?? 0) as InstantMs),
       parentId: parent,
       parts,

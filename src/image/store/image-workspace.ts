@@ -14,6 +14,7 @@ import type { ImageWorkspace, LayerSize } from "../../specs/image/image-store.ts
 import type { Descriptor } from "../../specs/image/registry.ts";
 import type { ImageCatalog } from "./catalog.ts";
 import type { Hold } from "./holds.ts";
+import { withUnpacked } from "./layers/unpack-image.ts";
 
 export class CatalogWorkspace implements ImageWorkspace {
   readonly directory: string;
@@ -80,7 +81,7 @@ export class CatalogWorkspace implements ImageWorkspace {
       if (isCache && (isNew || origins.get(id)?.origin === cacheOrigin)) {
         origins.set(id, cacheOrigin, this.#clock.now());
       }
-      if (!isTemporary) this.retainImage(id);
+      if (!isTemporary) this.#hold.add(id);
       if (!isTemporary && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
       if (!isTemporary) catalog.temporaryImages.delete(id);
       else if (!existingIds.has(id)) catalog.temporaryImages.set(id, this);
@@ -97,8 +98,9 @@ export class CatalogWorkspace implements ImageWorkspace {
     });
   }
 
-  retainImage(id: Digest): void {
+  async useImage(id: Digest): Promise<void> {
     this.#hold.add(id);
+    await withUnpacked(this.#catalog, id, async () => {});
   }
 
   giveToUser(id: Digest): Promise<void> {

@@ -10,6 +10,7 @@ import { listManagedEntries } from "../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../io/files/remove-tree.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { NoRoom } from "../../model/disk-reserve.ts";
 import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import { applyChanges } from "../../specs/image/changes.ts";
@@ -56,8 +57,9 @@ import { loadImageContents } from "./contents.ts";
 import { checkCandidates, decompress, withRoomChecks } from "./guarded-archive.ts";
 import type { Hold } from "./holds.ts";
 import { CatalogWorkspace } from "./image-workspace.ts";
-import { ensureLayerBlobs, type Pack } from "./layers/layer-blobs.ts";
+import { ensureLayerBlobs, makeRoomForArchives, type Pack } from "./layers/layer-blobs.ts";
 import { readLayeredFile } from "./layers/layered-files.ts";
+import { withUnpacked } from "./layers/unpack-image.ts";
 import { referenceOrNull } from "./names.ts";
 import { createImage, type NewImage } from "./new-image.ts";
 import { displayBytes } from "./records.ts";
@@ -139,6 +141,10 @@ class DiskImageStore implements ImageStore {
     return this.#catalog.find(reference);
   }
 
+  unpack(image: Image): Promise<void> {
+    return withUnpacked(this.#catalog, image.id, async () => {});
+  }
+
   layerDirectories(image: Image): readonly string[] {
     const { diffIds } = image;
     // overlayfs rejects a duplicate directory. Keep the topmost of identical layers, which hides
@@ -153,7 +159,9 @@ class DiskImageStore implements ImageStore {
     const cached = this.#fileCache.get(key);
     if (cached !== undefined) return await cached;
     // Cache the promise, because the tasks of a service request the file at the same time.
-    const reading = readLayeredFile(this.layerDirectories(image), path);
+    const reading = withUnpacked(this.#catalog, image.id, () =>
+      readLayeredFile(this.layerDirectories(image), path),
+    );
     if (this.#fileCache.size >= cachedFilesMax) this.#fileCache.clear();
     this.#fileCache.set(key, reading);
     try {
@@ -182,15 +190,21 @@ class DiskImageStore implements ImageStore {
     return computeHistory(image, bytes, lineage);
   }
 
-  async contents(reference: string): Promise<ImageContents> {
+  async contents(reference: string, onRemoved?: () => void): Promise<ImageContents> {
     const { content, holds } = this.#catalog;
     const { id } = this.#catalog.get(reference);
     const hold = holds.begin();
     const directory = this.#temporaryPath();
     try {
+      hold.add(id);
+      await makeRoomForArchives(this.#catalog, id);
       const record = await ensureLayerBlobs(this.#catalog, this.#options.pack, id, hold, directory);
       await this.#catalog.keepArchives(record);
-      return await loadImageContents(content, record, () => this.#release(hold));
+      const contents = await loadImageContents(content, record, () => this.#release(hold));
+      if (onRemoved === undefined) return contents;
+      if (!this.#catalog.has(id)) throw failure("not-found", `No such image: ${id}`);
+      hold.endWithImage(id, onRemoved);
+      return contents;
     } catch (error) {
       this.#release(hold);
       throw error;
@@ -227,6 +241,7 @@ class DiskImageStore implements ImageStore {
       signal,
       isOwn: isSwarmLocal = false,
       isForTask = false,
+      isCopy = false,
       verifiesDigest = false,
       withoutName: onUntaggedImage,
     }: PullOptions,
@@ -247,18 +262,19 @@ class DiskImageStore implements ImageStore {
     let isComplete = false;
     try {
       const { clock } = this.#options;
-      const context = { catalog, clock, hold };
+      const context = { catalog, clock, hold, isCopy };
       const pulled = yield* pullImage(context, reference, source, {
         platform: requestedPlatform,
         signal,
         verifiesDigest,
       });
-      const { configBytes, config, blobs, digest, manifests } = pulled;
+      const { configBytes, config, blobs, packedSizes, digest, manifests } = pulled;
       const { id, newer } = await catalog.runExclusive(async () => {
         const previousId = catalog.lookUp(reference);
         const isNew = !catalog.has(computeDigest(configBytes));
         const image = await catalog.storeImage(configBytes, config, {
           blobs,
+          packedSizes,
           manifests,
           parent: null,
         });
@@ -285,7 +301,7 @@ class DiskImageStore implements ImageStore {
       const problem = platform && platformProblem(config, name, requestedPlatform);
       if (problem) yield { ...statusLine, status: `WARNING: ${problem}` };
     } catch (error) {
-      if (isDiskFull(error)) digestsToDelete = hold.digests();
+      if (isDiskFull(error) || error instanceof NoRoom) digestsToDelete = hold.digests();
       throw toDiskFullError(error, `pulling ${name}`);
     } finally {
       hold.release();

@@ -1,5 +1,6 @@
 /** The interface of the image store for garbage collection. */
 import type { InstantMs } from "../../lib/clock.ts";
+import type { DiskSpace } from "../../model/disk-level.ts";
 
 /**
  * Why an image may be Shoal's to remove. An image without an origin belongs to the user.
@@ -17,14 +18,27 @@ export interface StoredImage {
   readonly keys: readonly string[];
   readonly origin: ImageOrigin | null;
   readonly hasTag: boolean;
-  /** True if a container uses the image, or a deployment is about to. */
+  /** True if a container other than a finished task uses the image, or a deployment is about to. */
   readonly isBusy: boolean;
+  readonly hasFinishedTasks?: boolean;
   /** When the swarm or a build last needed the image. */
   readonly usedAt: InstantMs;
   readonly parentId: string | null;
   /** The size of each layer and blob. Images share the parts that have the same key. */
   readonly parts: ReadonlyMap<string, number>;
 }
+
+/** An unpacked layer that can be unpacked again from its blob, and that nothing uses. */
+export interface IdleLayer {
+  readonly diffId: string;
+  readonly bytes: number;
+}
+
+/**
+ * Collects garbage until `bytes` fit above the disk's reserve, or nothing is left to remove. Returns
+ * the space that the disk has then, or null if it is unknown.
+ */
+export type MakeRoom = (bytes: number) => Promise<DiskSpace | null>;
 
 /** One round of garbage collection. It can remove only the images that existed when it began. */
 export interface ImageRound {
@@ -37,6 +51,12 @@ export interface ImageRound {
 export interface CollectableImages {
   /** Only one round may run at a time. */
   beginRound(): ImageRound;
+  /** Describes the images without beginning a round. */
+  list(): readonly StoredImage[];
+  /** Lists the idle layers of the images that are not a user's, least recently used first. */
+  listIdleLayers(): readonly IdleLayer[];
+  /** Removes the unpacked files of a layer. Returns false if it is no longer idle. */
+  removeIdleLayer(diffId: string): Promise<boolean>;
   /** Records that the swarm uses an image, if this node has it. The current round then keeps it. */
   noteUse(reference: string): void;
   /** Keeps an image until a client that has looked it up has had time to deploy it. */
@@ -58,4 +78,6 @@ export interface CollectableImages {
   save(): Promise<void>;
   /** Sets the function that is called after each pull, load and build step. */
   onImageStored(listener: () => void): void;
+  /** Sets the function that is called before layers are downloaded, unpacked or archived. */
+  onRoomNeeded(makeRoom: MakeRoom): void;
 }

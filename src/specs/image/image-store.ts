@@ -12,6 +12,8 @@ import type { BlobSource, Descriptor, ImageTarget, PullProgress } from "./regist
 export interface ImageUse {
   readonly containerId: string;
   readonly running: boolean;
+  /** True for the container of a task that has ended, which never runs again. */
+  readonly isFinishedTask?: boolean;
   /** The image reference with which the container was created. */
   readonly reference?: string;
 }
@@ -71,6 +73,11 @@ export interface PullOptions {
   /** True if Shoal fetches the image for a task, so that garbage collection may remove it. */
   readonly isForTask?: boolean;
   /**
+   * True if the node only keeps a copy. The layers are then verified, but not unpacked, and the pull
+   * throws NoRoom instead of using the disk's reserve.
+   */
+  readonly isCopy?: boolean;
+  /**
    * Requests a digest from the source even if its manifest exists locally, because the repository
    * may not have it.
    */
@@ -125,8 +132,8 @@ export interface ImageWorkspace {
   ): Promise<Digest>;
   /** Keeps an existing image unchanged, also if it is the temporary image of another build. */
   keepImage(id: Digest): Promise<void>;
-  /** Protects an image from garbage collection until `release`. */
-  retainImage(id: Digest): void;
+  /** Unpacks an image, and protects it from garbage collection until `release`. */
+  useImage(id: Digest): Promise<void>;
   /** Marks an image as the result of the build, which is no longer only a cache. */
   giveToUser(id: Digest): Promise<void>;
   release(): Promise<void>;
@@ -229,9 +236,10 @@ export interface ImageStore {
 
   /**
    * Returns the blobs of an image for a push. Layers that exist only unpacked are archived again.
-   * If the new archives differ from the originals, the pushed image has a different ID.
+   * If the new archives differ from the originals, the pushed image has a different ID. With
+   * `onRemoved`, the blobs are retained only until the image is removed, which calls it.
    */
-  contents(reference: string): Promise<ImageContents>;
+  contents(reference: string, onRemoved?: () => void): Promise<ImageContents>;
   /** Returns true if the complete blob (a layer archive, configuration or manifest) is stored. */
   holds(digest: Digest): boolean;
   /**
@@ -244,7 +252,12 @@ export interface ImageStore {
 
   /** Looks up an image synchronously, so that a container can claim it before it can be removed. */
   find(reference: string): Image | null;
-  /** Returns the directories of the unpacked layers, lowest first. */
+  /**
+   * Unpacks the layers that the node has only as blobs. They stay unpacked while a container other
+   * than a finished task uses the image.
+   */
+  unpack(image: Image): Promise<void>;
+  /** Returns the directories of the layers, lowest first. Call `unpack` before reading them. */
   layerDirectories(image: Image): readonly string[];
   /**
    * Reads a file from the image's merged layers, or returns null if it does not exist. Symlinks

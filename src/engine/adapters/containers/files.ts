@@ -15,11 +15,11 @@ import { readTar } from "../../../io/tar/tar-reader.ts";
 import { PathView, requireResponsive } from "../../../io/user-paths/user-paths.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { isMissingFile, isNotDirectory } from "../../../lib/system-errors.ts";
-import type { Container } from "../../../model/container.ts";
+import { type Container, isFinishedTask } from "../../../model/container.ts";
 import { findLastId } from "../../../model/id-mapping.ts";
 import type { ImageStore } from "../../../specs/image/image-store.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
-import { describeMountedImage } from "../../containers/image-mounts.ts";
+import { describeMountedImage, unpackImages } from "../../containers/image-mounts.ts";
 import type { ContainerRecords } from "../../containers/records.ts";
 import { findUser } from "../../oci/user.ts";
 import {
@@ -45,7 +45,7 @@ export interface ContainerFilesOptions
     "coreBinary" | "describeMounts" | "holdVolumes" | "showsHostIds"
   > {
   readonly native: NativeCore;
-  readonly images: Pick<ImageStore, "find" | "layerDirectories">;
+  readonly images: Pick<ImageStore, "find" | "unpack" | "layerDirectories" | "collection">;
   readonly get: (reference: string) => Promise<Container>;
   /** Provides each container's directory and the base layer. */
   readonly records: Pick<ContainerRecords, "containerDirectory" | "baseLayer">;
@@ -54,7 +54,18 @@ export interface ContainerFilesOptions
 }
 
 export function createContainerFiles(options: ContainerFilesOptions): ContainerFiles {
-  const { native, get, records } = options;
+  const { native, images, records } = options;
+
+  /** A finished task does not keep its image unpacked, so that is reserved for the read. */
+  async function get(reference: string): Promise<Container> {
+    const container = await options.get(reference);
+    if (isFinishedTask(container)) {
+      for (const { imageId } of [container, ...container.mounts])
+        if (imageId !== undefined) images.collection.reserve(imageId);
+    }
+    await unpackImages(container, images);
+    return container;
+  }
 
   function getLayout(container: Container): {
     readonly layers: readonly string[];
@@ -172,8 +183,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     logBytes: async ({ logPath }) =>
       (await listLogFiles(logPath)).reduce((sum, { bytes }) => sum + bytes, 0),
     async sizes(reference) {
-      const container = await get(reference);
-      const path = `${getLayout(container).root}/upper`;
+      const container = await options.get(reference);
+      const path = `${records.containerDirectory(container.id)}/rootfs/upper`;
       // The slower walk in this process also works while the core is restarting.
       const writableLayerBytes = await native.call("directory-size", { path }).then(
         ({ bytes }) => bytes,

@@ -6,6 +6,7 @@ import { Repository } from "../../../image/registry-client/repository.ts";
 import { isDiskFull } from "../../../io/files/disk-full.ts";
 import { say } from "../../../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { NoRoom } from "../../../model/disk-reserve.ts";
 import { readRegistryAuth } from "../../../model/registry-auth.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
 import { platformProblem } from "../../../specs/image/config.ts";
@@ -42,7 +43,10 @@ export interface BaseImageContext {
   readonly signal: AbortSignal;
 }
 
-/** Fetches an image by its ID, unless this node has it. */
+/**
+ * Fetches an image by its ID, unless this node has it. It is unpacked only when something uses it.
+ * Throws NoRoom if it does not fit above the disk's reserve.
+ */
 export async function fetchImage(
   { images, findPeers }: ImageSupply,
   image: { readonly name: string; readonly imageId: string; readonly holders: readonly string[] },
@@ -53,12 +57,13 @@ export async function fetchImage(
   let reason = "no node that has it is reachable";
   for await (const { digest, source } of findPeers(imageId, holders, signal)) {
     try {
-      const options = { platform: null, signal, isOwn: true, isForTask: true };
+      const options = { platform: null, signal, isOwn: true, isForTask: true, isCopy: true };
       for await (const _line of images.pull(`${name}@${digest}`, source, options));
       return;
     } catch (error) {
       signal.throwIfAborted();
-      if (!(error instanceof ShoalError) || isDiskFull(error)) throw error;
+      if (!(error instanceof ShoalError) || error instanceof NoRoom || isDiskFull(error))
+        throw error;
       reason = errorMessage(error);
     }
   }

@@ -46,7 +46,7 @@ export const referralBytesMin: number = 16 * 1024 * 1024;
  * removed the image.
  */
 const referralPeriodMs = 120_000;
-/** How long an image's blobs are retained after its manifest was requested. */
+/** How long an image's blobs are retained after its manifest was requested, unless it is removed. */
 const retentionMs = 600_000;
 
 export type PeerStore = Pick<
@@ -177,16 +177,6 @@ export class PeerBlobs {
     return { digest: rootDigest, source };
   }
 
-  /** Stops retaining the blobs of an image for other nodes. A blob that is being sent is not affected. */
-  async release(id: Digest): Promise<void> {
-    const contents = this.#contents.get(id);
-    this.#contents.delete(id);
-    await contents?.then(
-      ({ release }) => release(),
-      () => {},
-    );
-  }
-
   #recordRecipient(digest: Digest, address: string, size: number): void {
     const others = (this.#recipients.get(digest)?.addresses ?? []).filter(
       (other) => other !== address,
@@ -205,9 +195,9 @@ export class PeerBlobs {
   async #loadManifest(id: Digest): Promise<Uint8Array> {
     let contents = this.#contents.get(id);
     if (contents === undefined) {
-      contents = this.#images.contents(id);
-      this.#contents.set(id, contents);
       const evict = () => this.#contents.get(id) === contents && this.#contents.delete(id);
+      contents = this.#images.contents(id, evict);
+      this.#contents.set(id, contents);
       contents.then(
         ({ release }) =>
           this.#clock.wakeAt(after(this.#clock.now(), retentionMs), () => {

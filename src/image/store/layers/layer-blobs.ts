@@ -6,6 +6,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { failure } from "../../../lib/errors.ts";
+import { requireRoom } from "../../../model/disk-reserve.ts";
 import { type Digest, digestHex } from "../../../specs/image/content-store.ts";
 import { parseStoredJson, requireObject } from "../../../specs/image/json.ts";
 import type { Descriptor } from "../../../specs/image/registry.ts";
@@ -71,6 +72,19 @@ export async function ensureLayerBlobs(
   const newId = await content.put(new TextEncoder().encode(JSON.stringify({ ...config, rootfs })));
   hold.add(newId);
   return { ...updated, id: newId };
+}
+
+/**
+ * Makes room for the archives that an image lacks. Those of an image that the swarm has built are
+ * kept, so it throws NoRoom if they would use the disk's reserve.
+ */
+export async function makeRoomForArchives(catalog: ImageCatalog, id: Digest): Promise<void> {
+  const bytes = (catalog.record(id)?.layers ?? [])
+    .filter(({ blob }) => blob === null || !catalog.content.has(blob.digest))
+    .reduce((sum, layer) => sum + layer.bytes, 0);
+  const space = bytes === 0 ? null : await catalog.makeRoom(bytes);
+  if (space !== null && catalog.names.origins.get(id)?.origin === "fetched")
+    requireRoom(space, bytes, "archiving the image for another node");
 }
 
 function uncompressedDescriptor(digest: Digest, size: number): Descriptor {

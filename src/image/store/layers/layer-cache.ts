@@ -147,6 +147,19 @@ export class LayerCache {
     });
   }
 
+  /** Removes a layer, unless it is being unpacked. It counts as removed as soon as this is called. */
+  async remove(diffId: Digest): Promise<boolean> {
+    if (this.#busy.has(diffId) || !this.#sizes.delete(diffId)) return false;
+    // After a crash, half a layer must not count as a whole one. Every release removes this name.
+    const staging = `${this.directory(diffId)}.unpacking-0-0`;
+    await this.#whileBusy(diffId, async () => {
+      await rename(this.directory(diffId), staging);
+      await syncDirectory(this.#root);
+      await removeTree(staging);
+    });
+    return true;
+  }
+
   /** Removes the layers for which `isUsed` returns false. */
   async removeUnused(isUsed: (diffId: Digest) => boolean): Promise<void> {
     for (const name of await listManagedEntries(this.#root, "layers/sha256")) {

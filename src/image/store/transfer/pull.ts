@@ -6,9 +6,11 @@
 import { usableBytes } from "../../../io/files/disk-full.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { requireRoom } from "../../../model/disk-reserve.ts";
 import { configBytesMax } from "../../../specs/dockerfile/image-size.ts";
 import { type ConfigFile, parseConfig } from "../../../specs/image/config.ts";
 import { type Digest, digestHex } from "../../../specs/image/content-store.ts";
+import type { LayerSize } from "../../../specs/image/image-store.ts";
 import {
   checkImageTypes,
   indexDepthMax,
@@ -23,6 +25,7 @@ import type { ImageCatalog } from "../catalog.ts";
 import type { FetchState } from "../content/blob-fetch.ts";
 import { computeDigest } from "../content/content-store.ts";
 import type { Hold } from "../holds.ts";
+import { measureLayer } from "../layers/measure-layer.ts";
 import { ProgressLines } from "./progress-lines.ts";
 
 /** Maximum size of a manifest or index, in bytes. */
@@ -33,19 +36,23 @@ export interface PullContext {
   readonly clock: Clock;
   /** Protects the pulled content from cleanup. */
   readonly hold: Hold;
+  /** Stores only the blobs, and only above the disk's reserve. */
+  readonly isCopy: boolean;
 }
 export interface PulledImage {
   readonly configBytes: Uint8Array;
   readonly config: ConfigFile;
   /** The layer blobs in the order of `diffIds`, lowest first. */
   readonly blobs: readonly Descriptor[];
+  /** The sizes of the layers that were not unpacked. */
+  readonly packedSizes: ReadonlyMap<Digest, LayerSize>;
   /** The digest that the reference resolves to, which is that of an index or of the manifest. */
   readonly digest: Digest;
   /** The digests of the indexes and the manifest in the content store, outermost first. */
   readonly manifests: readonly Digest[];
 }
 
-/** Yields progress and returns the image. Its layers are unpacked and added to the hold. */
+/** Yields progress and returns the image. Its layers and blobs are added to the hold. */
 export async function* pullImage(
   context: PullContext,
   reference: Reference,
@@ -89,13 +96,16 @@ export async function* pullImage(
     );
   }
   for (const diffId of config.diffIds) context.hold.add(diffId);
+  const packedSizes = new Map<Digest, LayerSize>();
   if (!context.catalog.has(manifest.config.digest)) {
-    await requireSpace(context.catalog, config.diffIds, manifest);
-    yield* pullLayers(context, config.diffIds, manifest.layers, source, signal);
+    for (const { digest } of manifest.layers) context.hold.add(digest);
+    await requireSpace(context, config.diffIds, manifest);
+    yield* pullLayers({ ...context, packedSizes }, config.diffIds, manifest.layers, source, signal);
   }
   const { manifests } = resolvedManifest;
   const blobs = manifest.layers.map(({ mediaType, digest, size }) => ({ mediaType, digest, size }));
-  return { configBytes, config, blobs, digest: manifests[0] ?? resolvedManifest.digest, manifests };
+  const digest = manifests[0] ?? resolvedManifest.digest;
+  return { configBytes, config, blobs, packedSizes, digest, manifests };
 }
 
 const statusLine = { id: "", current: null, total: null } as const;
@@ -158,28 +168,33 @@ async function fetchManifest(source: BlobSource, reference: string, signal: Abor
  * containers. A layer takes at least the size of its blob again when it is unpacked.
  */
 async function requireSpace(
-  { content, layers }: ImageCatalog,
+  { catalog, isCopy }: PullContext,
   diffIds: readonly Digest[],
   manifest: { readonly config: Descriptor; readonly layers: readonly Descriptor[] },
 ): Promise<void> {
+  const { content, layers } = catalog;
   let bytes = 0;
   for (const [diffId, blob] of new Map(diffIds.map((id, index) => [id, manifest.layers[index]]))) {
     if (blob === undefined) continue;
     if (!content.has(blob.digest)) bytes += blob.size;
-    if (layers.bytes(diffId) === null) bytes += blob.size;
+    if (!isCopy && layers.bytes(diffId) === null) bytes += blob.size;
   }
+  const space = bytes === 0 ? null : await catalog.makeRoom(bytes);
+  if (isCopy && space !== null) requireRoom(space, bytes, "the image");
   if (bytes <= (await usableBytes(content.path(manifest.config.digest)))) return;
   throw Object.assign(new Error(`the image needs at least ${bytes} bytes`), { code: "ENOSPC" });
 }
 
 /** Downloads the missing layers, and unpacks each as soon as its download completes. */
 async function* pullLayers(
-  { catalog: { content, fetcher, layers }, hold, clock }: PullContext,
+  context: PullContext & { readonly packedSizes: Map<Digest, LayerSize> },
   diffIds: readonly Digest[],
   blobs: readonly Descriptor[],
   source: BlobSource,
   callerSignal: AbortSignal,
 ): AsyncGenerator<PullProgress> {
+  const { catalog, clock, isCopy, packedSizes } = context;
+  const { content, fetcher, layers } = catalog;
   const abortController = new AbortController();
   const signal = AbortSignal.any([callerSignal, abortController.signal]);
   const lines = new ProgressLines(clock);
@@ -196,8 +211,6 @@ async function* pullLayers(
         total: current === null ? null : blob.size,
         isLayerComplete,
       });
-    hold.add(diffId);
-    hold.add(blob.digest);
     // Download the blob even if the layer exists from a different archive. Without it, a push or
     // save would change the image.
     if (layers.bytes(diffId) !== null && content.has(blob.digest)) {
@@ -219,8 +232,16 @@ async function* pullLayers(
       // Unpacking reads every byte, so it also verifies the digest.
       const verify = async (archive: string) =>
         (await extract(archive)) || (await layers.verifyArchive(diffId, archive, blob.digest));
-      if (!content.has(blob.digest)) await fetcher.fetch(blob, source, signal, onState, verify);
+      await fetcher.fetch(blob, source, signal, onState, isCopy ? null : verify);
       signal.throwIfAborted();
+      if (isCopy) {
+        const archive = content.path(blob.digest);
+        const size =
+          catalog.findPackedSize(diffId, blob) ?? (await measureLayer(archive, diffId, signal));
+        if (size !== null) packedSizes.set(diffId, size);
+        else await verify(archive);
+        return report("Pull complete", null, true);
+      }
       await extract(content.path(blob.digest));
       report("Extracting", blob.size);
       report("Pull complete", null, true);
