@@ -60,10 +60,14 @@ test("the same source gives the same image, and only changed files are uploaded"
 test("another manager shows the output of a build that has succeeded or failed", async () => {
   const project = new TestProject({});
   const build = (code: number) => {
-    const text = `FROM busybox\nRUN echo $((6 * 7)); exit ${code}`;
-    return get(project, [project.build("kept_web", { dockerfile: { text } })], { stack: "kept" });
+    const text = `FROM busybox
+RUN --mount=type=secret,id=tok set -eux; T=$(cat /run/secrets/tok); test -n "$T"
+RUN echo $((6 * 7)); exit ${code}`;
+    const secrets = { tok: Buffer.from("BUILDSECRET777\n") };
+    const source = project.build("kept_web", { dockerfile: { text }, secrets, usesCache: false });
+    return get(project, [source], { stack: "kept" });
   };
-  const { references } = await build(0);
+  const { references, output } = await build(0);
   await expect(build(3)).rejects.toThrow("exit code: 3");
   const path = "/shoal/v1/stacks/kept/builds";
   const { Builds, Warnings } = await swarm.api<BuildListJson>(m2, path);
@@ -71,6 +75,10 @@ test("another manager shows the output of a build that has succeeded or failed",
   expect(references).toEqual([`kept_web@${Builds[1]?.ImageID}`]);
   const { Output } = await swarm.api<BuildJson>(m2, `${path}/${Builds[0]?.ID}`);
   expect(Output).toMatch(/^Building kept_web on node .*\n42\n.*exit code: 3/s);
+  for (const text of [output, Output]) {
+    expect(text).toContain("+ T=***\n");
+    expect(text).not.toContain("BUILDSECRET");
+  }
 });
 
 test("an image of files is readable by every user, and keeps links and the executable bit", async () => {
@@ -196,6 +204,17 @@ test("a deployer builds through the users' listener, on a worker and within its 
     "not built for stack team",
   );
   await expect(build("FROM shop_loaded")).rejects.toThrow("belongs to another stack");
+
+  // The names of the admin's stack team_admin are also valid names in team.
+  const sources = [project.build("team_admin_a"), project.files("team_admin_files.conf", ["file"])];
+  await get(project, sources, { stack: "team_admin" });
+  const list = ["images", "--digests", "--format={{.Repository}}@{{.Digest}}"];
+  const names = (await swarm.docker(m1, ...list)).match(/^team_admin_a@sha256.*/gm) ?? [];
+  expect(names).toHaveLength(1);
+  const listed = await must("docker", list, { env });
+  expect([listed.includes("team_web@"), listed.includes("team_admin")]).toEqual([true, false]);
+  await expect(must("docker", ["history", ...names], { env })).rejects.toThrow("No such image");
+  await expect(build(`FROM ${names[0]}`)).rejects.toThrow("not built for stack team");
   const entries = (await shoal("audit", "--format=json"))
     .split("\n")
     .map((line) => JSON.parse(line));

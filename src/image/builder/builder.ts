@@ -11,6 +11,7 @@ import { Build, type BuilderOptions } from "./build.ts";
 import { BuildCache } from "./cache.ts";
 import { checkDockerfile, describeDockerfile } from "./check.ts";
 import { type BuildRoom, Confinement, type StepGuard } from "./confinement.ts";
+import { withMaskedSecrets } from "./masked-secrets.ts";
 import { listCachedSteps, pruneBuilds } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceDependencies } from "./source.ts";
@@ -71,12 +72,13 @@ export async function openBuilder(
   };
   const { log, platform } = options;
   return {
-    build: (request, emit) =>
+    build: withMaskedSecrets((request, emit) =>
       runIsolated(request, log, (scoped) =>
         scoped.confinement === undefined
           ? build(scoped, emit)
           : confinement.run(scoped, scoped.confinement, emit, build),
       ),
+    ),
     check: (request, emit) =>
       runIsolated(request, log, (scopedRequest) =>
         withSourceDependencies(request, emit, (source) => checkDockerfile(scopedRequest, source)),

@@ -25,6 +25,7 @@ import { computeImageKey, digestDefinition } from "../digests.ts";
 import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
 import { toWarning } from "../model/messages.ts";
 import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
+import { receiveMasked } from "./masked-builder.ts";
 
 export interface BaseImageHost {
   /** Returns the names under which this node reaches the built-in registry. */
@@ -138,8 +139,9 @@ async function buildOn(
 }
 
 async function followBuild(build: Coordination, builder: NodeChannel) {
+  const messages = receiveMasked(builder, build.job);
   for (;;) {
-    const message = await builder.receiveMessage();
+    const { value: message } = await messages.next();
     switch (message.type) {
       case "output":
       case "notice":
