@@ -296,7 +296,6 @@ describe("an image that the swarm has built", () => {
     const { digest, source } = present(await peers.openLocally(id), "the image is stored");
     const name = `${repository}@${digest}`;
     await collect(store.pull(name, source, { platform: null, signal, isOwn: true }));
-    await peers.release(id);
     return { id, name, pin: `${repository}@${id}` };
   }
   const listNames = async () => (await user.images.list()).flatMap(({ digests }) => digests);
