@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import { isAbsolute, join, posix, relative } from "node:path";
 import { errorMessage, failure } from "../../../lib/errors.ts";
+import { decodeFileName, encodePath, formatPathBytes } from "../../../lib/file-names.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
 import { formatDiskSize } from "../../../model/disk-usage.ts";
 import { ListDigest } from "../digests.ts";
@@ -70,7 +71,7 @@ export class FileCollector {
   /** Returns null if the path does not exist. */
   stat(path: string): fs.Stats | null {
     try {
-      return fs.lstatSync(join(this.directory, path));
+      return fs.lstatSync(this.#locate(path));
     } catch (error) {
       if (isMissing(error)) return null;
       throw this.#readError(path, error);
@@ -79,7 +80,7 @@ export class FileCollector {
 
   readDirectory(path: string): readonly string[] {
     try {
-      return fs.readdirSync(join(this.directory, path));
+      return fs.readdirSync(this.#locate(path), "buffer").map(decodeFileName);
     } catch (error) {
       if (isMissing(error)) return [];
       throw this.#readError(path, error);
@@ -87,7 +88,7 @@ export class FileCollector {
   }
 
   readLink(path: string): string {
-    return fs.readlinkSync(join(this.directory, path));
+    return decodeFileName(fs.readlinkSync(this.#locate(path), "buffer"));
   }
 
   /** Adds a path and its parents. Sockets, FIFOs and devices are skipped. */
@@ -138,8 +139,15 @@ export class FileCollector {
   }
 
   #put(entry: FileEntry): void {
-    const [path, , sizeBytes] = entry;
+    const [path, , sizeBytes, target] = entry;
     if (this.#entries.has(path)) return;
+    if (!path.isWellFormed() || !target.isWellFormed()) {
+      const [part, remedy] = path.isWellFormed() ? ["target", "change"] : ["name", "rename"];
+      throw failure(
+        "invalid",
+        `${formatPathBytes(join(this.directory, path))} cannot be sent, because its ${part} is not UTF-8; ${remedy} it, or ${this.#advice}`,
+      );
+    }
     this.addDirectory(posix.dirname(path));
     this.#entries.set(path, entry);
     this.#bytes += sizeBytes;
@@ -150,6 +158,10 @@ export class FileCollector {
       "invalid",
       `the files in ${this.directory} exceed the limit of ${limit}, which was reached at ${path}; ${this.#advice}`,
     );
+  }
+
+  #locate(path: string): string | Buffer {
+    return encodePath(join(this.directory, path));
   }
 
   #readError(path: string, error: unknown): Error {

@@ -1,5 +1,12 @@
 import { execFileSync } from "node:child_process";
-import { chmodSync, symlinkSync, truncateSync, utimesSync } from "node:fs";
+import {
+  chmodSync,
+  mkdirSync,
+  symlinkSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { expect, test } from "vitest";
 import { digestDefinition } from "../digests.ts";
 import { sourceBytesMax } from "../model/limits.ts";
@@ -35,6 +42,24 @@ test.each([
   const project = new TestProject({ "a/1.js": "1", "a/2.txt": "2", "b/c/3.js": "3", top: "" });
   project.write({ Dockerfile: `FROM scratch\n${instructions}`, ".dockerignore": rules });
   expect(await listPaths(project)).toBe(expected);
+});
+
+test.each([
+  ["m\\xe4rz.csv cannot be sent, because its name", (path: Buffer) => writeFileSync(path, "2")],
+  ["m\\xe4rz.csv cannot be sent, because its name", (path: Buffer) => mkdirSync(path)],
+  [
+    "m.csv cannot be sent, because its target",
+    (path: Buffer, link: string) => symlinkSync(path, link),
+  ],
+])("data/%s is not UTF-8, unless it is ignored", async (message, create) => {
+  const project = new TestProject({
+    Dockerfile: "FROM scratch\nCOPY data /",
+    "data/\ufffd.txt": "",
+  });
+  create(Buffer.from(project.path("data/m\xe4rz.csv"), "latin1"), project.path("data/m.csv"));
+  await expect(prepare(project)).rejects.toThrow(`data/${message} is not UTF-8`);
+  project.write({ ".dockerignore": "data/*.csv\n!**/*.txt" });
+  expect(await listPaths(project)).toBe("data data/\ufffd.txt");
 });
 
 test("the Dockerfile's own ignore file replaces that of the context", async () => {

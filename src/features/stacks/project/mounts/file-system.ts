@@ -3,6 +3,7 @@
 export type EntryKind = "file" | "directory" | "link" | "other";
 
 export interface DirectoryEntry {
+  /** It is not well-formed if the name is not UTF-8. */
   readonly name: string;
   readonly kind: EntryKind;
 }
@@ -16,4 +17,9 @@ export interface MountFileSystem {
   list(path: string, count: number): readonly DirectoryEntry[] | null;
   /** Returns the start of a regular file, or null if it is none or cannot be read. */
   readStart(path: string, byteCount: number): Uint8Array | null;
+  /**
+   * Returns the relative paths of the files below a directory that Git tracks. Returns null if the
+   * directory is in a repository that Git cannot read, or Git is not installed.
+   */
+  listTracked(directory: string): ReadonlySet<string> | null;
 }

@@ -1,6 +1,7 @@
 /** Lists the files of a mounted folder that are sent to the swarm. No link is followed. */
 import { posix } from "node:path";
 import { failure } from "../../../../lib/errors.ts";
+import { formatPathBytes } from "../../../../lib/file-names.ts";
 import { projectFilesMax } from "../../../../model/image-mounts.ts";
 import * as data from "./data-files.ts";
 import type { DirectoryEntry, MountFileSystem } from "./file-system.ts";
@@ -16,6 +17,8 @@ export interface Listing {
   readonly localData: readonly string[];
   /** Also sockets and devices. */
   readonly unreadable: readonly string[];
+  /** True if `localData` may have files of the project, because Git could not list them. */
+  readonly hasGitFailed: boolean;
 }
 
 export interface ListedFolder {
@@ -44,7 +47,7 @@ interface Walk extends ListedFolder {
   entryCount: number;
 }
 
-/** Throws `invalid` if the folder has too many files. */
+/** Throws `invalid` if the folder has too many files, or one whose name cannot be sent. */
 export function listFolder(folder: ListedFolder, files: MountFileSystem): Listing {
   const lists = { found: [], ignored: [], localData: [], unreadable: [] };
   const walk: Walk = { ...folder, ...lists, files, hasDatabase: false, entryCount: 0 };
@@ -55,9 +58,18 @@ export function listFolder(folder: ListedFolder, files: MountFileSystem): Listin
   const sentFiles = found.filter(({ isDirectory }) => !isDirectory);
   // The files beside a database, such as attachments and keys, belong to that database.
   const isDataFolder = walk.hasDatabase && !sentFiles.some(({ path }) => data.isCode(path));
-  const isData = ({ path, isInOutput }: Found) =>
+  const looksLikeData = ({ path, isInOutput }: Found) =>
     (isDataFolder || isInOutput) && !data.isCodeOrSettings(path);
+  const tracked = sentFiles.some(looksLikeData) ? files.listTracked(folder.path) : new Set();
+  const isData = (entry: Found) => looksLikeData(entry) && tracked?.has(entry.path) !== true;
   const kept = sentFiles.filter((file) => !isData(file));
+  const misnamed = kept.find(({ path }) => !path.isWellFormed());
+  if (misnamed !== undefined) {
+    throw failure(
+      "invalid",
+      `the name of ${formatPathBytes(misnamed.path)} is not UTF-8; rename it${folder.isWritten ? ", or add it to .gitignore" : ""}`,
+    );
+  }
   const parents = new Set(kept.flatMap(({ path }) => listParents(path)));
   const isKept = (entry: Found) =>
     !isData(entry) ||
@@ -68,6 +80,7 @@ export function listFolder(folder: ListedFolder, files: MountFileSystem): Listin
     ignored,
     localData: [...localData, ...sentFiles.filter(isData).map(({ path }) => path)],
     unreadable,
+    hasGitFailed: tracked === null,
   };
 }
 
@@ -106,6 +119,8 @@ function visit(walk: Walk, directory: string, outer: IgnoreRules, isBelowOutput:
     if (name === ".git" || walk.covered.has(path)) continue;
     if (walk.isWritten && data.isPlaceholder(name)) continue;
     if (isIgnored(rules, full, kind === "directory")) walk.ignored.push(path);
+    else if (kind === "directory" && !name.isWellFormed())
+      walk.found.push({ path, isDirectory: false, isInOutput });
     else if (kind === "directory") visit(walk, path, rules, isInOutput);
     else if (kind === "other" || (kind === "file" && walk.files.readStart(full, 0) === null)) {
       walk.unreadable.push(path);

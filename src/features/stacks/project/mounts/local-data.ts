@@ -1,7 +1,13 @@
 /** Recognizes a mounted path in which an application has left data that is not sent. */
 import { posix } from "node:path";
 import { isBuiltFolder } from "../../../../model/built-folders.ts";
-import { isDataFile, isOutputFolder, isPlaceholder, isServerDirectory } from "./data-files.ts";
+import {
+  isDatabaseFile,
+  isDataFile,
+  isOutputFolder,
+  isPlaceholder,
+  isServerDirectory,
+} from "./data-files.ts";
 import type { MountFileSystem } from "./file-system.ts";
 import type { Listing } from "./listing.ts";
 
@@ -45,4 +51,31 @@ export function hasLocalData(
       (inside) => !isInLogs(inside) && search(inside, fileCount === 0),
     )
   );
+}
+
+/** Returns what a folder has if none of its files is sent. Logs and caches count as nothing. */
+export function classifyUnsent(
+  root: string,
+  { fileCount, ignored, localData, unreadable }: Listing,
+  files: MountFileSystem,
+): "nothing" | "database" | "files" {
+  if (fileCount > 0) return "nothing";
+  const waiting = [...ignored, ...localData, ...unreadable];
+  let hasFiles = false;
+  for (const [index, inside] of waiting.entries()) {
+    if (index === entriesMax) return "files";
+    const path = posix.join(root, inside);
+    const parts = [posix.basename(root), ...inside.split("/")];
+    if (parts.some((name) => disposable.test(name)) || isPlaceholder(posix.basename(path)))
+      continue;
+    const kind = files.kindOf(path);
+    if (kind === "file" && isDatabaseFile(path, files)) return "database";
+    hasFiles ||= kind === "file" || kind === "link";
+    if (kind !== "directory") continue;
+    const names = files.list(path, entriesMax)?.map(({ name }) => name);
+    if (names === undefined || isServerDirectory(names)) return "database";
+    if (waiting.length <= entriesMax)
+      waiting.push(...names.map((name) => posix.join(inside, name)));
+  }
+  return hasFiles ? "files" : "nothing";
 }

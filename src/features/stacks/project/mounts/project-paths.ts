@@ -1,6 +1,7 @@
 /** Translates the mounts of a project's files and folders to image mounts and managed volumes. */
 import { posix } from "node:path";
 import { ShoalError } from "../../../../lib/errors.ts";
+import { formatPathBytes } from "../../../../lib/file-names.ts";
 import { noFiles } from "../../../../model/image-mounts.ts";
 import { shoalLabels } from "../../../../model/labels.ts";
 import { YamlNode } from "../../files/yaml-node.ts";
@@ -8,7 +9,7 @@ import { nameAfterPath } from "../../model/path-names.ts";
 import { isDatabaseFile, isDataFile, looksLikeFile } from "./data-files.ts";
 import { type DeclaredMount, getDefinition } from "./declared-mounts.ts";
 import { type Listing, listFolder } from "./listing.ts";
-import { hasLocalData } from "./local-data.ts";
+import { classifyUnsent, hasLocalData } from "./local-data.ts";
 import { displayPath, listSome, pathBelow } from "./paths.ts";
 import { getService, type TranslatedMount, type Translation } from "./translation.ts";
 
@@ -261,7 +262,7 @@ export class ProjectPaths {
   #describeLeftOut({ path }: ProjectPath, listing: Listing | null): string {
     const describe = (paths: readonly string[] = [], reason: string) => {
       const shown = paths.map((inside) =>
-        displayPath(this.#translation.directory, posix.join(path, inside)),
+        formatPathBytes(displayPath(this.#translation.directory, posix.join(path, inside))),
       );
       return paths.length === 0 ? "" : `; not sent ${reason}: ${listSome(shown)}`;
     };
@@ -272,11 +273,26 @@ export class ProjectPaths {
     ].join("");
   }
 
-  #note({ target }: DeclaredMount, { path, warning: problem }: ProjectPath, text: string) {
-    const hasVariables = this.#listings.get(path)?.paths.includes(".env") === true;
-    const warning = hasVariables
-      ? "this sends its .env, which every user who may deploy the stack can then read"
-      : problem;
+  #listWarnings({ path, realPath, isVolume, warning }: ProjectPath): readonly string[] {
+    const { fileSystem: files } = this.#translation;
+    const listing = this.#listings.get(path) ?? null;
+    if (listing === null || realPath === null) return warning === "" ? [] : [warning];
+    const unsent = classifyUnsent(realPath, listing, files);
+    // A database is not meant to be sent, and the deployment that creates its volume names the loss.
+    const isLoss = () => isVolume && hasLocalData(realPath, listing, files);
+    const warnings = [
+      listing.paths.includes(".env") &&
+        "this sends its .env, which every user who may deploy the stack can then read",
+      (unsent === "files" || (unsent === "database" && !isLoss())) &&
+        "the folder has files, but none of them is sent",
+      listing.hasGitFailed &&
+        'files that Git tracks may be among the local data, because "git ls-files" failed there',
+    ];
+    return warnings.filter((text) => text !== false);
+  }
+
+  #note({ target }: DeclaredMount, path: ProjectPath, text: string) {
+    const warning = this.#listWarnings(path).join("; ");
     const message = `${target} ${text}${warning === "" ? "" : `; ${warning}`}`;
     return { kind: warning === "" ? "mount" : "warning", message } as const;
   }

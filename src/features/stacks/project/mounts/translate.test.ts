@@ -14,12 +14,14 @@ import { translateMounts } from "./translate.ts";
 type Entry = string | Dict;
 type Services = Record<string, readonly Entry[] | ({ volumes?: readonly Entry[] } & Dict)>;
 
+const repository = { ".git/HEAD": "ref: refs/heads/main\n", ".git/objects/": "", ".git/refs/": "" };
+
 /** A name that ends in a slash is a directory, and content that begins with "->" is a link. */
 function createProject(files: Record<string, string>): string {
   const parent = realpathSync(mkdtempSync(join(tmpdir(), "shoal-mounts-")));
   onTestFinished(() => rmSync(parent, { recursive: true }));
   const directory = join(parent, "shop");
-  for (const [name, content] of Object.entries({ ".git/HEAD": "", ...files })) {
+  for (const [name, content] of Object.entries({ ...repository, ...files })) {
     const path = join(directory, name);
     mkdirSync(name.endsWith("/") ? path : dirname(path), { recursive: true });
     if (content.startsWith("->")) symlinkSync(content.slice(2), path);
@@ -203,6 +205,51 @@ describe("project paths that are written", () => {
     );
   });
 
+  test("a file that Git tracks is sent, also from a folder of uploads", () => {
+    const tracked = ["public/media/logo.svg", "tpl/uploads/form.html"];
+    const paths = [...tracked, "public/media/cat.jpg"];
+    const directory = createProject(Object.fromEntries(paths.map((path) => [path, "1"])));
+    execFileSync("git", ["add", ...tracked], { cwd: directory });
+    const services = { web: ["./public:/public", "./tpl:/tpl"] };
+    const result = translate(services, directory);
+    expect(result.sent).toEqual({
+      "shop_files.public": ["media", "media/logo.svg"],
+      "shop_files.tpl": ["uploads", "uploads/form.html"],
+    });
+    expect([result.text, result.warnings]).toEqual([
+      expect.stringContaining("local data: ./public/media/cat.jpg"),
+      "",
+    ]);
+    writeFileSync(join(directory, ".git/index"), "damaged");
+    expect(translate(services, directory).warnings).toContain('"git ls-files" failed');
+  });
+
+  test.each([
+    ["dist", { "dist/index.html": "1" }, true],
+    ["dist", { "dist/assets/a.js": "1", "dist/search.sqlite": "1" }, true],
+    ["uploads", { "uploads/cat.jpg": "1" }, true],
+    ["dist", { "dist/.gitkeep": "", "dist/empty/": "" }, false],
+    ["data", { "data/PG_VERSION": "17", "data/base/1": "1" }, false],
+    ["logs", { "logs/today": "1" }, false],
+  ])("nothing of ./%s with %j is sent, which is a warning: %s", (folder, files, isWarning) => {
+    const result = translate({ web: [`./${folder}:/w`] }, { ".gitignore": "dist\ndata", ...files });
+    expect(result.sent).toEqual({});
+    expect(result.warnings.includes("has files, but none of them is sent")).toBe(isWarning);
+  });
+
+  test("a name that is not UTF-8 is refused, unless the file is not sent anyway", () => {
+    const directory = createProject({ "www/uploads/": "", "www/\ufffd": "1" });
+    const add = (path: string) => writeFileSync(Buffer.from(join(directory, path), "latin1"), "1");
+    add("www/uploads/m\xe4rz.csv");
+    expect(translate({ web: ["./www:/w"] }, directory).text).toContain("uploads/m\\xe4rz.csv");
+    add("www/gr\xf6sse");
+    for (const mount of ["./www:/w", "./www:/w:ro"]) {
+      expect(translate({ web: [mount] }, directory).problems).toEqual([
+        expect.stringContaining("./www: the name of gr\\xf6sse is not UTF-8; rename it"),
+      ]);
+    }
+  });
+
   test("a module named like a folder of uploads is sent, and so is .env with a warning", () => {
     const result = translate(
       { web: [".:/app"] },
@@ -225,8 +272,8 @@ describe("project paths that are written", () => {
   });
 
   test("the .gitignore of the repository applies to a project in a subdirectory", () => {
-    const repository = createProject({ ".gitignore": "data/", "deploy/data/a": "1" });
-    expect(translate({ web: ["./data:/data"] }, join(repository, "deploy")).sent).toEqual({});
+    const root = createProject({ ".gitignore": "data/", "deploy/data/a": "1" });
+    expect(translate({ web: ["./data:/data"] }, join(root, "deploy")).sent).toEqual({});
   });
 
   test("an unreadable folder is an empty volume", () => {
