@@ -1,12 +1,12 @@
-/** Tests stored registry logins with Debian's docker-registry, one manager and two workers. */
+/** Tests stored registry logins and the outage of a registry, with Debian's docker-registry, one manager and two workers. */
 
 import type { ChildProcess } from "node:child_process";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
 import { TestProject } from "../../src/features/builds/testing/project.ts";
 import { programs, run, until } from "../lib/command.ts";
-import { setRegistryPassword, startRegistry } from "../lib/registry.ts";
+import { setRegistryPassword, startGateway, startRegistry } from "../lib/registry.ts";
 import { provide } from "../lib/source-images.ts";
 import { busyboxTar, Swarm } from "../lib/swarm.ts";
 
@@ -14,6 +14,7 @@ const swarm = new Swarm("logins", 1, 2);
 const [manager = "", , newcomer = ""] = swarm.machines;
 /** The registry listens on the host's address in the machines' subnet. */
 const host = swarm.subnet.replace("0/24", "254:5917");
+const gatewayHost = host.replace(/\d+$/, "5918");
 const image = `${host}/team/app:1`;
 const path = (name: string) => join(swarm.storage, name);
 let registry: ChildProcess | undefined;
@@ -34,7 +35,9 @@ beforeAll(async () => {
   await mkdir(path("bin"), { recursive: true });
   // The daemons inherit the PATH of `shoal machine`.
   process.env["PATH"] = `${process.env["PATH"]}:${path("bin")}`;
-  await swarm.make("--engine-opt", `insecure-registry=${host}`);
+  await swarm.make(
+    ...[host, gatewayHost].flatMap((one) => ["--engine-opt", `insecure-registry=${one}`]),
+  );
   await swarm.addresses();
   registry = await startRegistry(swarm, host, "first-password");
   await docker("import", "--change", "VOLUME /data", await busyboxTar(swarm.storage), image);
@@ -145,4 +148,51 @@ test("a build on the swarm pulls its base image with the stack's login, and stor
   expect(await docker("run", "--rm", reference ?? "", "echo", "built")).toBe("built");
   const found = await run("grep", ["-rlaE", "(first|second)-password", path("machines")]);
   expect(found.out).toBe("");
+});
+
+test("an unchanged deployment replaces no task during an outage of the registry", async () => {
+  const gateway = await startGateway(gatewayHost, host, "first-password");
+  onTestFinished(gateway.close);
+  const tag = `${gatewayHost}/team/app:1`;
+  const placement = { constraints: [`node.hostname==${swarm.machines[1]}`] };
+  const db = { image: tag, command: "sleep 1d", stop_grace_period: "0s", deploy: { placement } };
+  const file = path("stack.yml");
+  await writeFile(file, JSON.stringify({ services: { db } }));
+  const deploy = ["stack", "deploy", "-d", "-c", file, "shop"];
+  const listTasks = async () => (await swarm.tasks(manager, "shop_db")).map(({ ID }) => ID);
+  const readImage = () =>
+    docker("service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "shop_db");
+  await shoal("", ...deploy);
+  await swarm.converged(manager, "shop_db", 1);
+  const before = [await listTasks(), await readImage()];
+
+  gateway.mode = "down";
+  for (const { code, err } of [
+    await shoal("", ...deploy),
+    await swarm.dockerRun(manager, deploy),
+  ]) {
+    expect([code, err]).toEqual([0, expect.stringContaining("shop_db keeps its current digest")]);
+    expect([await listTasks(), await readImage()]).toEqual(before);
+  }
+  // The node has the image only under its digest, and only for the stack that has pinned it.
+  const create = (stack: string) =>
+    docker(
+      ...["service", "create", "-d", "--name", `${stack}_new`, "--stop-grace-period", "0s"],
+      ...[
+        "--label",
+        `com.docker.stack.namespace=${stack}`,
+        "--constraint",
+        ...placement.constraints,
+      ],
+      ...[tag, "sleep", "1d"],
+    );
+  await create("shop");
+  await swarm.converged(manager, "shop_new", 1);
+  await create("blog");
+  await until(
+    "the other stack's task to be rejected",
+    async () =>
+      (await swarm.tasks(manager, "blog_new")).find(({ Status }) => Status.State === "rejected") ??
+      null,
+  );
 });

@@ -1,6 +1,8 @@
 /** Runs Debian's docker-registry on the host, where the machines of a swarm reach it. */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
+import { createServer, request } from "node:http";
 import { join } from "node:path";
 import { hashSync } from "bcryptjs";
 import { until } from "./command.ts";
@@ -34,4 +36,41 @@ export async function startRegistry(
 
 export function setRegistryPassword(swarm: Swarm, password: string): Promise<void> {
   return writeFile(join(swarm.storage, "htpasswd"), `ci:${hashSync(password, 4)}\n`);
+}
+
+export interface Gateway {
+  /** The requests for manifests that a registry with a limit would see, as `METHOD ADDRESS`. */
+  readonly requests: string[];
+  /** With `down`, it drops every connection. With `limited`, it refuses each GET of a manifest. */
+  mode: "up" | "down" | "limited";
+  close(): void;
+}
+
+/** Listens at `host`, and forwards to the registry at `target` with the login of the user `ci`. */
+export async function startGateway(
+  host: string,
+  target: string,
+  password: string,
+): Promise<Gateway> {
+  const server = createServer((incoming, response) => {
+    const { method, url = "", headers, socket } = incoming;
+    if (gateway.mode === "down") return void socket.destroy();
+    if (url.includes("/manifests/")) {
+      gateway.requests.push(`${method} ${socket.remoteAddress}`);
+      if (gateway.mode === "limited" && method === "GET") return void response.writeHead(429).end();
+    }
+    request(`http://${target}${url}`, { method, headers, auth: `ci:${password}` }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+    )
+      .on("error", () => socket.destroy())
+      .end();
+  });
+  const gateway: Gateway = {
+    requests: [],
+    mode: "up",
+    close: () => server.close().closeAllConnections(),
+  };
+  const { hostname, port } = new URL(`http://${host}`);
+  await once(server.listen(Number(port), hostname), "listening");
+  return gateway;
 }
