@@ -166,6 +166,10 @@ test("an unchanged deployment replaces no task during an outage of the registry"
   await swarm.converged(manager, "shop_db", 1);
   const before = [await listTasks(), await readImage()];
 
+  gateway.requests.length = 0;
+  await shoal("", ...deploy);
+  expect(gateway.requests).toEqual([expect.stringMatching(/^HEAD /)]);
+
   gateway.mode = "down";
   for (const { code, err } of [
     await shoal("", ...deploy),
@@ -195,4 +199,44 @@ test("an unchanged deployment replaces no task during an outage of the registry"
       (await swarm.tasks(manager, "blog_new")).find(({ Status }) => Status.State === "rejected") ??
       null,
   );
+});
+
+test("a task that meets the limit of pulls advises a login, with which it starts", async () => {
+  const gateway = await startGateway(gatewayHost, host, "first-password");
+  onTestFinished(gateway.close);
+  gateway.mode = "limited";
+  const tag = `${gatewayHost}/team/app:2`;
+  await docker("import", await busyboxTar(swarm.storage), `${host}/team/app:2`);
+  await docker("login", "-u", "ci", "-p", "first-password", host);
+  await docker("push", `${host}/team/app:2`);
+  await docker("logout", host);
+  await docker("rmi", `${host}/team/app:2`);
+  const flags = "-d --name limited --restart-delay 200ms --stop-grace-period 0s".split(" ");
+  const constraint = ["--constraint", `node.hostname==${swarm.machines[1]}`];
+  await docker(
+    "service",
+    "create",
+    "--no-resolve-image",
+    ...flags,
+    ...constraint,
+    tag,
+    "sleep",
+    "1d",
+  );
+  const [error = ""] = await until("two tasks to be rejected", async () => {
+    const errors = (await swarm.tasks(manager, "limited")).flatMap(
+      ({ Status }) => Status.Err ?? [],
+    );
+    return errors.length > 1 ? errors : null;
+  });
+  const project = new TestProject({ Dockerfile: `FROM ${tag}\n` });
+  const client = { env: swarm.dockerEnvironment(manager), stack: "shop" };
+  await expect(provide(client, project.directory, [project.build("shop_limited")])).rejects.toThrow(
+    `shoal registry login ${gatewayHost}`,
+  );
+  const [, advised = ""] = /"shoal (registry login [^"]*)"/.exec(error) ?? [];
+  const words = advised.replace("USER", "ci").split(" ");
+  expect(await shoal("any\n", ...words)).toMatchObject({ code: 0 });
+  onTestFinished(async () => void (await shoal("", "registry", "logout", gatewayHost)));
+  await swarm.converged(manager, "limited", 1);
 });

@@ -41,12 +41,12 @@ export function setRegistryPassword(swarm: Swarm, password: string): Promise<voi
 export interface Gateway {
   /** The requests for manifests that a registry with a limit would see, as `METHOD ADDRESS`. */
   readonly requests: string[];
-  /** With `down`, it drops every connection. With `limited`, it refuses each GET of a manifest. */
+  /** With `down`, it drops every connection. With `limited`, it refuses each anonymous GET of a manifest. */
   mode: "up" | "down" | "limited";
   close(): void;
 }
 
-/** Listens at `host`, and forwards to the registry at `target` with the login of the user `ci`. */
+/** Listens at `host` and issues tokens to everyone, as Docker Hub does. It forwards to the registry at `target` with the login of the user `ci`. */
 export async function startGateway(
   host: string,
   target: string,
@@ -55,11 +55,21 @@ export async function startGateway(
   const server = createServer((incoming, response) => {
     const { method, url = "", headers, socket } = incoming;
     if (gateway.mode === "down") return void socket.destroy();
+    const { authorization } = headers;
+    if (url.startsWith("/token")) {
+      return void response.end(JSON.stringify({ token: authorization ? "user" : "anonymous" }));
+    }
+    if (authorization === undefined) {
+      const challenge = { "www-authenticate": `Bearer realm="http://${host}/token"` };
+      return void response.writeHead(401, challenge).end();
+    }
     if (url.includes("/manifests/")) {
       gateway.requests.push(`${method} ${socket.remoteAddress}`);
-      if (gateway.mode === "limited" && method === "GET") return void response.writeHead(429).end();
+      const isLimited = gateway.mode === "limited" && authorization !== "Bearer user";
+      if (isLimited && method === "GET") return void response.writeHead(429).end();
     }
-    request(`http://${target}${url}`, { method, headers, auth: `ci:${password}` }, (answer) =>
+    const forwarded = { ...headers, authorization: `Basic ${btoa(`ci:${password}`)}` };
+    request(`http://${target}${url}`, { method, headers: forwarded }, (answer) =>
       answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
     )
       .on("error", () => socket.destroy())

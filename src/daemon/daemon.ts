@@ -29,6 +29,7 @@ import { Rebooter } from "../features/maintenance/node/rebooter.ts";
 import { createVolumeEvents } from "../features/volumes/backend/volume-events.ts";
 import { withPinnedCopies } from "../image/distribution/pinned-copies.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
+import { ManifestCache } from "../image/registry-client/manifest-cache.ts";
 import { acceptsTls } from "../io/cluster/client.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
@@ -601,6 +602,7 @@ function createRegistryClient(
   return new RegistryClient({
     settings,
     environment,
+    manifests: new ManifestCache(join(config.dataRoot, "lookups", "manifests"), log),
     clock: systemClock,
     random: systemRandom,
     log,

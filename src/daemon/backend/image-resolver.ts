@@ -3,7 +3,7 @@
 import type { RegistryBackend } from "../../backend/registry.ts";
 import type { RegistryClient } from "../../image/registry-client/client.ts";
 import { inspectDistribution } from "../../image/registry-client/distribution.ts";
-import { UnknownImage } from "../../image/registry-client/errors.ts";
+import { RateLimited, UnknownImage } from "../../image/registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
 import { type LoginOptions, tryLogins } from "../../image/registry-client/logins.ts";
 import { type LocalBlobs, Repository } from "../../image/registry-client/repository.ts";
@@ -75,7 +75,9 @@ export async function resolveImage(
     return fallback.distribution;
   const logins = { credentials, findLogins: () => findLogins(reference.domain), signal };
   try {
-    const found = await askRegistry(options, reference, logins, isIndependent);
+    const found = await askRegistry(options, reference, logins, isIndependent, (source, limited) =>
+      inspectDistribution(source.forLookups(), reference.digest ?? reference.tag ?? "", limited),
+    );
     await noteAnswer(options, reference, copyDigest, found.descriptor.digest);
     return found;
   } catch (error) {
@@ -104,9 +106,12 @@ export async function lookUpTag(
   if (own !== undefined && isSwarmOnlyName(reference)) return own;
   const fallback = isSuperseded(options, reference, own) ? undefined : own;
   try {
-    const { descriptor } = await askRegistry(options, reference, logins, fallback !== undefined);
-    await noteAnswer(options, reference, own, descriptor.digest);
-    return descriptor.digest;
+    const hasOwnImage = fallback !== undefined;
+    const digest = await askRegistry(options, reference, logins, hasOwnImage, (source, limited) =>
+      source.digest(reference.tag ?? "", limited),
+    );
+    await noteAnswer(options, reference, own, digest);
+    return digest;
   } catch (error) {
     logins.signal.throwIfAborted();
     if (fallback === undefined) throw error;
@@ -141,20 +146,25 @@ function isSuperseded(
 }
 
 /** The wait is short if the swarm has an image of its own under the name. */
-async function askRegistry(
+export async function askRegistry<T>(
   { client, images, clock }: ImageResolverOptions,
   reference: Reference,
   logins: Omit<LoginOptions, "openRepository">,
   hasOwnImage: boolean,
-): Promise<Distribution> {
-  const { domain, digest, tag } = reference;
+  ask: (repository: Repository, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const { domain } = reference;
   const timeoutMs = hasOwnImage ? localLookupMs : lookupMs;
   const openRepository: LoginOptions["openRepository"] = (candidate) =>
     new Repository(client, reference, candidate, images);
   try {
     return await tryLogins({ ...logins, openRepository }, (repository) =>
-      withTimeout(clock, timeoutMs, logins.signal, (limitedSignal) =>
-        inspectDistribution(repository, digest ?? tag ?? "", limitedSignal),
+      withTimeout(clock, timeoutMs, logins.signal, (limited) => ask(repository, limited)).catch(
+        (error: unknown) => {
+          throw error instanceof TimeoutError && repository.wasRateLimited
+            ? new RateLimited(domain)
+            : error;
+        },
       ),
     );
   } catch (error) {

@@ -1,8 +1,7 @@
 /** Finds the `VOLUME` paths of an image without pulling it. */
 
-import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
-import { type LoginOptions, tryLogins } from "../../image/registry-client/logins.ts";
-import { Repository } from "../../image/registry-client/repository.ts";
+import { localLookupMs } from "../../image/registry-client/limits.ts";
+import type { LoginOptions } from "../../image/registry-client/logins.ts";
 import { readBytes } from "../../io/http-client/read.ts";
 import { failure } from "../../lib/errors.ts";
 import type { DeclaredVolume } from "../../model/image-volumes.ts";
@@ -13,7 +12,7 @@ import { manifestKind, parseIndex, parseOciManifest } from "../../specs/image/ma
 import { isSwarmOnlyName } from "../../specs/image/origin.ts";
 import { familiarReference, type Reference } from "../../specs/image/reference.ts";
 import type { BlobSource } from "../../specs/image/registry.ts";
-import { type ImageResolverOptions, withTimeout } from "./image-resolver.ts";
+import { askRegistry, type ImageResolverOptions, withTimeout } from "./image-resolver.ts";
 
 type Volumes = readonly DeclaredVolume[];
 type Logins = Omit<LoginOptions, "openRepository">;
@@ -31,7 +30,7 @@ export function createVolumeLookup(
     const volumes =
       cache.get(name) ??
       (await askSwarm(options, reference, logins.signal)) ??
-      (await askRegistry(options, reference, logins));
+      (await readFromRegistry(options, reference, logins));
     if (reference.digest !== null) cache.set(name, volumes);
     for (const oldest of cache.keys()) if (cache.size > cachedImagesMax) cache.delete(oldest);
     return volumes;
@@ -61,20 +60,17 @@ async function askSwarm(
   });
 }
 
-async function askRegistry(
-  { client, images, clock }: ImageResolverOptions,
+async function readFromRegistry(
+  options: ImageResolverOptions,
   reference: Reference,
   logins: Logins,
 ): Promise<Volumes> {
   const { domain, digest, tag } = reference;
   if (isSwarmOnlyName(reference)) throw failure("not-found", "no manager has it");
-  if (client.isUnreachable(domain)) throw failure("unavailable", `${domain} does not respond`);
-  const openRepository: LoginOptions["openRepository"] = (candidate) =>
-    new Repository(client, reference, candidate, images);
-  return await tryLogins({ ...logins, openRepository }, (repository) =>
-    withTimeout(clock, lookupMs, logins.signal, (limited) =>
-      readVolumes(repository, digest ?? tag ?? "", limited),
-    ),
+  if (options.client.isUnreachable(domain))
+    throw failure("unavailable", `${domain} does not respond`);
+  return await askRegistry(options, reference, logins, false, (repository, limited) =>
+    readVolumes(repository.forLookups(), digest ?? tag ?? "", limited),
   );
 }
 

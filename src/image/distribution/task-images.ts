@@ -26,7 +26,7 @@ import type { PullOwner, TaskImages } from "../../specs/image/task-images.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
 import type { NamedImage } from "../../wire/session.ts";
 import type { RegistryClient } from "../registry-client/client.ts";
-import { UnknownImage } from "../registry-client/errors.ts";
+import { RateLimited, UnknownImage } from "../registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../registry-client/limits.ts";
 import { type LoginOptions, LoginsUnavailable, tryLogins } from "../registry-client/logins.ts";
 import { Repository } from "../registry-client/repository.ts";
@@ -154,7 +154,9 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       if (!(error instanceof ShoalError)) throw error;
       if (error instanceof LoginsUnavailable) {
         if (localImage === null) throw error;
-      } else if (error.code === "unavailable") client.markUnreachable(reference.domain);
+      } else if (error.code === "unavailable" && !(error instanceof RateLimited)) {
+        client.markUnreachable(reference.domain);
+      }
       if (localImage === null) {
         const reason = `registry: ${error.message}; nodes: ${peerError}`;
         throw failure("not-found", `No such image: ${name} (${reason})`, error);

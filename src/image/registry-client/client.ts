@@ -18,7 +18,7 @@ import type { RegistryCredentials } from "../../model/registry.ts";
 import { type Access, Authorizations, type OriginChallenge } from "./authorization.ts";
 import { type Challenge, parseChallenges } from "./challenge.ts";
 import { type Endpoint, type RegistrySettings, resolveEndpoints } from "./endpoints.ts";
-import { retryAfterMs } from "./errors.ts";
+import { RateLimited, retryAfterMs } from "./errors.ts";
 import {
   attemptsMax,
   blobWaitFactorMax,
@@ -28,6 +28,8 @@ import {
   retryJitterMs,
   unreachableMs,
 } from "./limits.ts";
+import type { ManifestCache } from "./manifest-cache.ts";
+import { RateLimits } from "./rate-limits.ts";
 
 export interface RegistryClientOptions {
   readonly settings: RegistrySettings;
@@ -39,6 +41,7 @@ export interface RegistryClientOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log?: Pick<Log, "info" | "warn">;
+  readonly manifests?: ManifestCache;
   /** Overrides the default `blobWaitMs` timeout. */
   readonly blobWaitMs?: number;
 }
@@ -50,6 +53,10 @@ export interface RegistryRequest {
   readonly body?: Body;
   /** The response timeout, if it differs from the default. */
   readonly waitMs?: number;
+  /** The registry's domain, if the request counts toward its limit of pulls. */
+  readonly countsFor?: string;
+  /** Called before the client waits, as a response with status 429 has asked it to. */
+  readonly onRateLimit?: () => void;
   readonly signal: AbortSignal;
 }
 /** A response and the endpoint that sent it. */
@@ -61,6 +68,8 @@ export interface EndpointResponse {
 export class RegistryClient {
   /** Downloads files from web servers, using the same connections, proxies and CA certificates. */
   readonly downloader: Downloader;
+  readonly manifests: ManifestCache | null;
+  readonly #rateLimits: RateLimits;
   readonly #options: RegistryClientOptions;
   readonly #transport: Transport;
   readonly #authorizations: Authorizations;
@@ -71,6 +80,8 @@ export class RegistryClient {
 
   constructor(options: RegistryClientOptions) {
     this.#options = options;
+    this.manifests = options.manifests ?? null;
+    this.#rateLimits = new RateLimits(options.clock);
     this.#transport = new Transport(options.environment);
     this.downloader = new Downloader(this.#transport, options.environment);
     this.#authorizations = new Authorizations(this.#transport, options.clock);
@@ -126,12 +137,14 @@ export class RegistryClient {
       // Never send the user's credentials to a mirror, which has a different operator.
       const credentials = endpoint.isMirror ? (endpoint.credentials ?? null) : access.credentials;
       const withTimeout = endpoint.isMirror ? { waitMs: mirrorResponseMs, ...request } : request;
+      const fullAccess = { ...access, credentials, endpoint };
+      const countsFor = endpoint.isMirror ? undefined : request.countsFor;
+      if (countsFor !== undefined && this.#rateLimits.isPaused(fullAccess)) {
+        throw new RateLimited(countsFor);
+      }
       try {
-        const response = await this.#sendWithRetry(withTimeout, {
-          ...access,
-          credentials,
-          endpoint,
-        });
+        const response = await this.#sendWithRetry(withTimeout, fullAccess);
+        if (countsFor !== undefined) this.#rateLimits.noteStatus(fullAccess, response.status);
         if (protocol === "https:") this.#tlsHosts.add(host);
         if (response.status < 400 || !endpoint.isMirror) return { response, endpoint };
         response.discardBody();
@@ -195,6 +208,7 @@ export class RegistryClient {
       const waitMs = isBusy ? retryAfterMs(response.header("retry-after"), clock.now()) : null;
       if (waitMs === null || attempt === attemptsMax) return response;
       response.discardBody();
+      if (response.status === 429) request.onRateLimit?.();
       await sleep(clock, waitMs + random.below(retryJitterMs), request.signal);
     }
   }
@@ -204,7 +218,13 @@ export class RegistryClient {
    * redirected to.
    */
   async #sendAuthorized(request: RegistryRequest, access: Access): Promise<HttpResponse> {
-    const { path, headers = {}, ...otherFields } = request;
+    const {
+      path,
+      headers = {},
+      countsFor: _domain,
+      onRateLimit: _callback,
+      ...otherFields
+    } = request;
     const { base, tls } = access.endpoint;
     const authorization = (origin: string) => this.#authorizations.cachedHeader(access, origin);
     const transportRequest = { ...otherFields, url: `${base}${path}`, headers, authorization };

@@ -3,6 +3,7 @@
  * registry/client/errors.go, moby distribution/errors.go).
  */
 
+import { command, say } from "../../lib/advice.ts";
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Challenge } from "./challenge.ts";
@@ -10,6 +11,8 @@ import { retryAfterMsMax } from "./limits.ts";
 
 /** The requested image or repository, in the form that users type. */
 export interface RequestedImage {
+  /** The registry, such as `docker.io`. */
+  readonly domain: string;
   /** The repository name, such as `busybox` or `host:5000/a/b`. */
   readonly name: string;
   /** The name with its tag or digest. */
@@ -23,6 +26,17 @@ export interface RequestedImage {
 export class UnknownImage extends ShoalError {
   constructor(message: string) {
     super("not-found", message);
+  }
+}
+
+/** The registry has answered with status 429. `text` is its own explanation. */
+export class RateLimited extends ShoalError {
+  constructor(domain: string, text = "toomanyrequests: too many requests") {
+    const rest = ["-u", { placeholder: "USER" }, "--password-stdin"];
+    super(
+      "unavailable",
+      say`${text}; ${domain} limits the pulls of each address or account, so wait, or log in for a higher limit with ${command("registry login", domain, { rest })} (outside services and projects, with "docker login")`,
+    );
   }
 }
 
@@ -43,6 +57,7 @@ export function toPullError(
   requested: RequestedImage,
 ): ShoalError {
   const { code, text } = parseErrorResponse(status, body, challenges);
+  if (status === 429) return new RateLimited(requested.domain, code === "" ? undefined : text);
   switch (code) {
     case "DENIED":
       return failure(

@@ -38,6 +38,16 @@ export const attemptsMax = 5;
 export const retryJitterMs = 1_000;
 /** The longest Retry-After delay that is honored. A longer one fails the request. */
 export const retryAfterMsMax = 60_000;
+/** How long no manifest is requested after a status 429. Each further one doubles it. */
+export const rateLimitPauseMs = 10_000;
+/** @limit Images and archives: Longest pause in the requests for manifests after a status 429, in milliseconds. */
+export const rateLimitPauseMsMax = 300_000;
+/** Maximum number of remembered pauses. */
+export const rateLimitsMax = 1_000;
+/** @limit Images and archives: Manifests and configurations that a node caches apart from its images. */
+export const cachedManifestsMax = 1_000;
+/** A larger manifest or configuration is not cached, in bytes. */
+export const cachedManifestBytesMax: number = 64 * 1024;
 /**
  * The lifetime of a token that specifies none or a shorter one. This is the minimum in the token
  * specification.

@@ -1,11 +1,13 @@
 /** Pulls manifests and blobs from one repository of a registry. */
 
 import { createHash } from "node:crypto";
+import { Readable } from "node:stream";
 import { readBytes, readText } from "../../io/http-client/read.ts";
 import { connectionError, type HttpResponse } from "../../io/http-client/transport.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
+import { configBytesMax } from "../../specs/dockerfile/image-size.ts";
 import { type Digest, isDigest } from "../../specs/image/content-store.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import { familiarName, familiarReference, type Reference } from "../../specs/image/reference.ts";
@@ -13,9 +15,11 @@ import type { BlobSource } from "../../specs/image/registry.ts";
 import { parseChallenges } from "./challenge.ts";
 import type { EndpointResponse, RegistryClient, RegistryRequest } from "./client.ts";
 import type { Endpoint } from "./endpoints.ts";
-import { toPullError, UnknownImage } from "./errors.ts";
+import { RateLimited, toPullError, UnknownImage } from "./errors.ts";
 import { manifestBytesMax, responseBytesMax, tagPagesMax, tagsMax } from "./limits.ts";
 import { detectMediaType, manifestTypes } from "./media-type.ts";
+
+const manifestHeaders = { accept: manifestTypes.join(", ") };
 
 interface Manifest {
   readonly descriptor: Descriptor;
@@ -37,6 +41,7 @@ export class Repository implements BlobSource {
   #endpoints: readonly Endpoint[] | null = null;
 
   #wasRefused = false;
+  #wasRateLimited = false;
 
   /** The tag of `reference` is ignored. */
   constructor(
@@ -56,15 +61,56 @@ export class Repository implements BlobSource {
     return this.#wasRefused;
   }
 
+  /** True if the client has waited because of a status 429, which then explains a timeout. */
+  get wasRateLimited(): boolean {
+    return this.#wasRateLimited;
+  }
+
+  /** Returns the digest that a tag has now. A registry that answers HEAD sends no manifest for it. */
+  async digest(tag: string, signal: AbortSignal): Promise<string> {
+    return (await this.#head(tag, signal)) ?? (await this.#download(tag, signal)).descriptor.digest;
+  }
+
+  /** A local copy is used only after the registry has confirmed it, and the right to read it. */
   async manifest(reference: string, signal: AbortSignal): Promise<Manifest> {
-    const headers = { accept: manifestTypes.join(", ") };
+    let bytes: Uint8Array | null = null;
+    let digest: string | null = null;
+    if (isDigest(reference)) {
+      bytes = await this.#readLocal(reference);
+      if (bytes !== null && (await this.#head(reference, signal)) === reference) digest = reference;
+    } else if (this.#localBlobs !== null || this.#client.manifests !== null) {
+      digest = await this.#head(reference, signal);
+      if (digest !== null) bytes = await this.#readLocal(digest);
+    }
+    if (bytes === null || digest === null) return await this.#download(reference, signal);
+    const mediaType = detectMediaType(bytes, familiarName(this.#reference));
+    return { descriptor: { mediaType, digest, size: bytes.length }, bytes };
+  }
+
+  /** Returns a source for a reader of manifests and configurations, which caches the latter too. */
+  forLookups(): BlobSource {
+    const readConfig = async (descriptor: Descriptor, signal: AbortSignal) => {
+      const local = await this.#readLocal(descriptor.digest, configBytesMax);
+      if (local !== null) return local;
+      const label = `configuration ${descriptor.digest}`;
+      const bytes = await readBytes(await this.blob(descriptor, 0, signal), configBytesMax, label);
+      await this.#client.manifests?.put(bytes);
+      return bytes;
+    };
+    return {
+      manifest: (reference, signal) => this.manifest(reference, signal),
+      blob: async (descriptor, offset, signal) =>
+        Readable.from([(await readConfig(descriptor, signal)).subarray(offset)]),
+    };
+  }
+
+  async #download(reference: string, signal: AbortSignal): Promise<Manifest> {
     const path = `manifests/${reference}`;
-    const cached = isDigest(reference) ? null : await this.#cachedManifest(path, headers, signal);
-    if (cached !== null) return cached;
     const { response, endpoint } = await this.#requestOrThrow({
       method: "GET",
       path,
-      headers,
+      headers: manifestHeaders,
+      countsFor: this.#reference.domain,
       signal,
     });
     const displayName = formatReference(this.#reference, reference);
@@ -84,32 +130,33 @@ export class Repository implements BlobSource {
       );
     }
     const mediaType = detectMediaType(bytes, displayName);
+    await this.#client.manifests?.put(bytes);
     return { descriptor: { mediaType, digest, size: bytes.length }, bytes };
   }
 
   /**
-   * Returns the local copy of a tag's manifest if it is current. This uses HEAD, which does not
-   * count toward Docker Hub's pull limit.
+   * Returns the digest of a manifest. HEAD does not count toward Docker Hub's pull limit. After an
+   * error it returns null, because only the response to a GET includes the reason.
    */
-  async #cachedManifest(
-    path: string,
-    headers: Readonly<Record<string, string>>,
-    signal: AbortSignal,
-  ): Promise<Manifest | null> {
-    if (this.#localBlobs === null) return null;
-    const { response } = await this.#request({ method: "HEAD", path, headers, signal });
+  async #head(reference: string, signal: AbortSignal): Promise<Digest | null> {
+    const path = `manifests/${reference}`;
+    const { response } = await this.#request({
+      method: "HEAD",
+      path,
+      headers: manifestHeaders,
+      signal,
+    });
     response.discardBody();
+    if (response.status === 429) throw new RateLimited(this.#reference.domain);
     const digest = response.header("docker-content-digest") ?? "";
-    // Fall back to GET after an error too, because only a GET response includes the reason.
-    if (response.status !== 200 || !isDigest(digest) || !this.#localBlobs.holds(digest))
-      return null;
-    const bytes = await readBytes(
-      await this.#localBlobs.openBlob(digest, 0),
-      manifestBytesMax,
-      digest,
-    );
-    const mediaType = detectMediaType(bytes, familiarName(this.#reference));
-    return { descriptor: { mediaType, digest, size: bytes.length }, bytes };
+    return response.status === 200 && isDigest(digest) ? digest : null;
+  }
+
+  async #readLocal(digest: string, bytesMax = manifestBytesMax): Promise<Uint8Array | null> {
+    if (!isDigest(digest)) return null;
+    const cached = (await this.#client.manifests?.get(digest)) ?? null;
+    if (cached !== null || !this.#localBlobs?.holds(digest)) return cached;
+    return await readBytes(await this.#localBlobs.openBlob(digest, 0), bytesMax, digest);
   }
 
   async blob(
@@ -176,7 +223,10 @@ export class Repository implements BlobSource {
     this.#endpoints ??= await this.#client.endpoints(this.#reference.domain);
     const { path } = this.#reference;
     const access = { credentials: this.#credentials, scope: `repository:${path}:pull` };
-    const fullRequest = { ...request, path: `/v2/${path}/${request.path}` };
+    const onRateLimit = () => {
+      this.#wasRateLimited = true;
+    };
+    const fullRequest = { ...request, path: `/v2/${path}/${request.path}`, onRateLimit };
     const result = await this.#client
       .send(this.#endpoints, fullRequest, access)
       .catch((error: unknown) => {
@@ -200,6 +250,7 @@ export class Repository implements BlobSource {
       text,
       parseChallenges(response.headers("www-authenticate")),
       {
+        domain: this.#reference.domain,
         name: familiarName(this.#reference),
         reference:
           tag === null ? familiarReference(this.#reference) : formatReference(this.#reference, tag),

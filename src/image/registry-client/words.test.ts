@@ -91,7 +91,7 @@ describe("proxies", () => {
 
 describe("registry errors", () => {
   const errors = (code: string, message: string) => JSON.stringify({ errors: [{ code, message }] });
-  const asked = { name: "a/b", reference: "a/b:1" };
+  const asked = { domain: "docker.io", name: "a/b", reference: "a/b:1" };
   test.each([
     [
       404,
@@ -115,7 +115,15 @@ describe("registry errors", () => {
       "pull access denied for a/b, repository does not exist or may require 'docker login': denied: requested access to the resource is denied",
     ],
     [401, errors("UNAUTHORIZED", ""), "", "unauthorized", "unauthorized: authentication required"],
-    [429, errors("TOOMANYREQUESTS", "slow down"), "", "unavailable", "toomanyrequests: slow down"],
+    [
+      429,
+      errors("TOOMANYREQUESTS", "slow down"),
+      "",
+      "unavailable",
+      expect.stringMatching(
+        /^toomanyrequests: slow down; docker.io limits .* registry login docker.io /,
+      ),
+    ],
     [
       401,
       '{"details":"incorrect username or password"}',
