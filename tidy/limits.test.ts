@@ -45,7 +45,7 @@ test("no code is deferred or hidden from the compiler and the linter", () => {
 test("the daemon and the CLI run programs through execute(), which enforces a deadline", () => {
   // These stream data to a process, give it the terminal, keep it running, or cannot await it.
   const exempt =
-    /\.test\.ts:|\/testing\/|^src\/(io\/programs|features\/volumes\/(node|backup)\/adapters|tools\/(docker-import|machine))\/|\/(file-helpers|readiness|core-connection|core-supervisor|splice|registry-auth|machine-package|ssh-agent|ssh-sharing)\.ts:/;
+    /\.test\.ts:|\/testing\/|^src\/(io\/programs|features\/volumes\/(node|backup)\/adapters|tools\/(docker-import|machine))\/|\/(file-helpers|readiness|core-connection|core-supervisor|splice|registry-auth|machine-package|ssh-agent|ssh-sharing|mounts\/adapters\/file-system)\.ts:/;
   const imports = findLines(/"node:child_process"/).filter((line) => line.startsWith("src/"));
   expect(imports.filter((line) => !exempt.test(line))).toEqual([]);
 });

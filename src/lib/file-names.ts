@@ -1,5 +1,4 @@
 /** Keeps the bytes of a file name that is not UTF-8, which Node.js would replace with U+FFFD. */
-import { isUtf8 } from "node:buffer";
 
 /** A byte becomes the lone surrogate at this offset, which no valid name contains. */
 const escapeBase = 0xdc00;
@@ -7,7 +6,8 @@ const escapedByte = /[\udc80-\udcff]/gu;
 
 /** The result is well-formed only if the name is UTF-8. */
 export function decodeFileName(bytes: Buffer): string {
-  if (isUtf8(bytes)) return bytes.toString();
+  const name = bytes.toString();
+  if (!name.includes("\ufffd") || bytes.equals(Buffer.from(name))) return name;
   return String.fromCharCode(...[...bytes].map((byte) => (byte < 0x80 ? byte : escapeBase + byte)));
 }
 

@@ -47,6 +47,7 @@ export const mountFileSystem: MountFileSystem = {
     }),
   listTracked(directory) {
     if (!isInRepository(directory)) return new Set();
+    // The translation of a project is synchronous, so it cannot await `execute`.
     const args = ["-c", "core.fsmonitor=false", "ls-files", "-z", "--recurse-submodules"];
     const limits = {
       timeout: gitMsMax,
