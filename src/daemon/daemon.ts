@@ -93,7 +93,7 @@ import { openRegistry } from "./open-registry.ts";
 import { openSwarmBackups } from "./open-swarm-backups.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
 import { applyPolicySpeed } from "./policy-speed.ts";
-import { serveUsedImages } from "./retained-images.ts";
+import { serveImageQuestion } from "./retained-images.ts";
 
 export interface Daemon {
   stop(): Promise<void>;
@@ -280,7 +280,7 @@ async function openNode(
     registries,
     clock,
     log,
-    cacheMounts: housekeeping.cacheMounts,
+    housekeeping,
     count: (builder) => metrics?.countedBuilds(builder) ?? builder,
     swarm: () => swarm,
   });
@@ -375,7 +375,12 @@ async function openNode(
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
-    usedImages: (body) => serveUsedImages(swarm, body, (name) => images.collection.keep(name)),
+    usedImages: (body, { nodeId }) =>
+      serveImageQuestion(swarm, body, {
+        nodeId,
+        keep: (name) => images.collection.keep(name),
+        clock,
+      }),
     disk: (body) => housekeeping.handleRequest(body),
     history: (body) => history.serve(body as HistoryRequest),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),

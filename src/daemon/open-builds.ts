@@ -9,7 +9,6 @@ import { pullImage } from "../features/builds/node/images.ts";
 import { serveManager } from "../features/builds/node/serve.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import type { BuildRoom } from "../image/builder/confinement.ts";
-import type { CacheMounts } from "../image/builder/steps/run-mounts.ts";
 import { managersAsPeers } from "../image/distribution/peers.ts";
 import { needsRelay } from "../image/distribution/relay-source.ts";
 import type { RegistryClient } from "../image/registry-client/client.ts";
@@ -25,6 +24,7 @@ import { clusterPaths } from "../wire/session.ts";
 import { readScarcerSpace } from "./adapters/disk-usage/measure.ts";
 import { HostSupplies } from "./conditions/host-supplies.ts";
 import type { Config } from "./config/config.ts";
+import type { Housekeeping } from "./housekeeping/housekeeping.ts";
 import { listRegistryHosts } from "./image-host.ts";
 import type { ImageSources } from "./image-sources.ts";
 import type { NodeEngine } from "./open-engine.ts";
@@ -35,7 +35,10 @@ export interface BuildsOptions {
   readonly nodeEngine: NodeEngine;
   readonly sources: ImageSources;
   readonly registries: RegistryClient;
-  readonly cacheMounts: CacheMounts;
+  readonly housekeeping: Pick<
+    Housekeeping,
+    "cacheMounts" | "makeRoom" | "collectIfLow" | "watchRemovals"
+  >;
   /** Adds the builds to the node's metrics. */
   readonly count: (builder: BuildBackend) => BuildBackend;
   readonly swarm: () => SwarmNode;
@@ -51,10 +54,11 @@ export interface NodeBuilds {
 }
 
 export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
-  const { config, host, sources, registries, cacheMounts, swarm, clock, log } = options;
+  const { config, host, sources, registries, housekeeping, swarm, clock, log } = options;
+  const { cacheMounts } = housekeeping;
   const { native, retryingNative, images, engine, records } = options.nodeEngine;
   const platform = normalizePlatform({ os: "linux", architecture: host.architecture, variant: "" });
-  const room = measureRoom(config);
+  const room = { ...measureRoom(config), collectIfLow: () => housekeeping.collectIfLow() };
   const common = { images, platform, cacheMounts, clock, log };
   const builder = options.count(
     await openBuilder({
@@ -94,7 +98,8 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
           cpus: host.cpus,
           cgroupVersion: native.identity?.cgroup === "v2" ? "2" : "1",
         },
-        readDisk: room.readDisk,
+        makeRoom: (bytes) => housekeeping.makeRoom(bytes),
+        watchRemovals: (listener) => housekeeping.watchRemovals(listener),
         needsRelay: (error) => needsRelay(swarm(), error),
         findPeers: (imageId, nodeIds, signal) =>
           findPeers({ ...managers, addresses: () => listAddresses(nodeIds) }, imageId, signal),
@@ -132,7 +137,7 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
   };
 }
 
-function measureRoom({ cgroupParent, dataRoot }: Config): BuildRoom {
+function measureRoom({ cgroupParent, dataRoot }: Config): Omit<BuildRoom, "collectIfLow"> {
   const supplies = new HostSupplies(cgroupParent);
   return {
     freeMemoryBytes: () => supplies.memory()?.free ?? 0,

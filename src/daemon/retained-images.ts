@@ -1,6 +1,7 @@
 /** Finds the images that a prune must keep, because the swarm uses them and cannot get them again. */
 import { findImageNeeds, type KeepImage, readImageNeeds } from "../image/collection/image-needs.ts";
 import { requestUsedImages } from "../io/cluster/client.ts";
+import type { Clock } from "../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { eachInSteps } from "../lib/steps.ts";
@@ -9,7 +10,14 @@ import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { ImageStore } from "../specs/image/image-store.ts";
 import { isImageId, isOnlyPulled, listLocalKeys } from "../specs/image/retention.ts";
 import type { NamedImage } from "../wire/session.ts";
-import { imageKeysMax, type UsedImagesReply, type UsedImagesRequest } from "../wire/used-images.ts";
+import {
+  imageKeysMax,
+  type OldImagesReply,
+  type OldImagesRequest,
+  type UsedImagesReply,
+  type UsedImagesRequest,
+} from "../wire/used-images.ts";
+import { serveOldImages } from "./housekeeping/old-revisions.ts";
 
 /** The time in which a worker looks for the managers' copies. It keeps the images that remain. */
 const lookupsMsMax = 20_000;
@@ -52,17 +60,34 @@ export async function listRetainedImages(options: RetentionOptions): Promise<Rea
   }
 }
 
-/** Handles a worker's request on a manager. */
+/** Handles a UsedImagesRequest or an OldImagesRequest on a manager. */
+export async function serveImageQuestion(
+  swarm: Pick<SwarmNode, "manager">,
+  body: unknown,
+  peer: { readonly nodeId: string; readonly keep: KeepImage; readonly clock: Clock },
+): Promise<UsedImagesReply | OldImagesReply> {
+  const { keys, oldRevisions } = (body ?? {}) as Partial<Record<keyof OldImagesRequest, unknown>>;
+  if (oldRevisions !== "list" && oldRevisions !== "give-up")
+    return await serveUsedImages(swarm, body, peer.keep);
+  const request = { keys: readKeys(keys), oldRevisions } as const;
+  return await serveOldImages(swarm.manager(), request, peer.nodeId, peer.clock);
+}
+
 export async function serveUsedImages(
   swarm: Pick<SwarmNode, "manager">,
   body: unknown,
   keep: KeepImage | null = null,
 ): Promise<UsedImagesReply> {
   const { keys, asksToKeep } = (body ?? {}) as Partial<Record<keyof UsedImagesRequest, unknown>>;
+  const wanted = new Set(readKeys(keys));
+  const promise = asksToKeep === true ? keep : null;
+  return { uses: await readImageNeeds(swarm.manager(), wanted, promise, runInSlices) };
+}
+
+function readKeys(keys: unknown): readonly string[] {
   if (!Array.isArray(keys) || keys.length > imageKeysMax || keys.some((k) => typeof k !== "string"))
     throw failure("invalid", `a request for used images needs at most ${imageKeysMax} keys`);
-  const promise = asksToKeep === true ? keep : null;
-  return { uses: await readImageNeeds(swarm.manager(), new Set(keys), promise, runInSlices) };
+  return keys;
 }
 
 /** Returns no uses outside a swarm. */

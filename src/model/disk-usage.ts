@@ -22,6 +22,12 @@ export interface NamedDiskUse {
   readonly bytes: number;
 }
 
+/** The images that only the old revisions of a stack, or of a service without a stack, need. */
+export interface OldRevisionsUse {
+  readonly name: string;
+  readonly bytes: number;
+}
+
 export interface InodeUse {
   readonly kind: DiskUseKind;
   readonly name?: string | undefined;
@@ -32,6 +38,8 @@ export interface DiskUsage extends DiskSpace {
   readonly bytesByKind: Readonly<Record<DiskUseKind, number>>;
   /** The largest uses of each kind, largest first. */
   readonly largest: readonly NamedDiskUse[];
+  /** A part of `images`, largest first. It is absent if no manager has replied. */
+  readonly oldRevisions?: readonly OldRevisionsUse[];
   /** The use that has the most files. */
   readonly mostInodes?: InodeUse;
   /** False if the measurement ran out of time. The sizes are then too small, and `foreign` is 0. */

@@ -36,6 +36,11 @@ export function checkRow<T extends TableName>(table: T, { id, meta }: Tables[T])
   return { table, kind: "check", id, expect: meta.version } as unknown as Action;
 }
 
+/** Writes nothing, but fails the group if a row with this ID exists. */
+export function checkAbsent(table: TableName, id: string): Action {
+  return { table, kind: "check", id, expect: null } as unknown as Action;
+}
+
 function toProposed<T extends TableName>(table: T, row: Omit<Tables[T], "meta">): object {
   return tableDefinitions[table].addEarlierFields?.(row) ?? row;
 }

@@ -70,7 +70,12 @@ export type Action = {
       }
     | { readonly table: T; readonly kind: "remove"; readonly id: string; readonly expect: number }
     /** Only checks the version of a row that the writer's decision depends on. */
-    | { readonly table: T; readonly kind: "check"; readonly id: string; readonly expect: number };
+    | {
+        readonly table: T;
+        readonly kind: "check";
+        readonly id: string;
+        readonly expect: number | null;
+      };
 }[TableName];
 
 /** Actions that are applied atomically. */

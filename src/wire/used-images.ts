@@ -24,3 +24,24 @@ export interface ImageNeed {
 export interface UsedImagesReply {
   readonly uses: readonly ImageNeed[];
 }
+
+/** It is sent like a UsedImagesRequest. A manager of an earlier release replies without `old`. */
+export interface OldImagesRequest {
+  readonly keys: readonly string[];
+  /** With `give-up`, the keys are those of one image, which its revisions give up if all are old. */
+  readonly oldRevisions: "list" | "give-up";
+}
+
+/** A reference that selects one of the keys, and that only old revisions need. */
+export interface OldReference {
+  readonly key: string;
+  readonly reference: string;
+  /** The Raft index of the newest revision that needs it. */
+  readonly index: number;
+  /** The name of its stack, or of its service if that has no stack. */
+  readonly owner: string;
+}
+
+export interface OldImagesReply {
+  readonly old?: readonly OldReference[];
+}

@@ -53,6 +53,7 @@ function writeUsage(usage: DiskUsage): object {
         Name: name,
         Size: bytes,
       })),
+      OldRevisions: usage.oldRevisions?.map(({ name, bytes }) => ({ Name: name, Size: bytes })),
     },
   };
 }

@@ -25,6 +25,7 @@ interface NodeDiskJson extends NodeResultJson {
     /** A node of an earlier release has no archive. */
     readonly Used: Readonly<Partial<Record<DiskUseKind, number>>>;
     readonly Largest: readonly { Kind: NamedDiskUse["kind"]; Name: string; Size: number }[];
+    readonly OldRevisions?: readonly { Name: string; Size: number }[];
   };
 }
 interface NodePruneJson extends NodeResultJson {
@@ -130,9 +131,13 @@ function printDisks(cli: Cli, nodes: readonly NodeDiskJson[]): void {
   const headers = diskUseKinds.map((kind) => kindHeaders[kind]);
   cli.out.write(renderTable(["NODE", "SIZE", "FREE", ...headers], rows));
   const largest = nodes.flatMap(({ Hostname, Disk: disk }) =>
-    (disk?.Largest ?? [])
+    [
+      ...(disk?.Largest ?? []).map((use) => ({ ...use, label: namedKinds[use.Kind] })),
+      ...(disk?.OldRevisions ?? []).map((use) => ({ ...use, label: "images of old revisions" })),
+    ]
       .filter(({ Size }) => Size >= listedBytesMin)
-      .map(({ Kind, Name, Size }) => [Hostname, namedKinds[Kind], Name, humanSize(Size)]),
+      .sort((a, b) => b.Size - a.Size)
+      .map(({ label, Name, Size }) => [Hostname, label, Name, humanSize(Size)]),
   );
   if (largest.length === 0) return;
   cli.out.write(`\n${renderTable(["NODE", "LARGEST", "NAME", "SIZE"], largest)}`);

@@ -16,7 +16,7 @@ import type { Garbage, GarbageReport } from "../../model/garbage.ts";
 import { listImages } from "../../model/image-mounts.ts";
 import type { TaskImages } from "../../specs/image/task-images.ts";
 import type { DiskRequest } from "../../wire/disk.ts";
-import { readScarcerSpace } from "../adapters/disk-usage/measure.ts";
+import { lacksInodes, readScarcerSpace } from "../adapters/disk-usage/measure.ts";
 import type { Config } from "../config/config.ts";
 import type { NodeEngine } from "../open-engine.ts";
 import { askForNeeds } from "./ask-for-needs.ts";
@@ -31,11 +31,15 @@ import {
 import { layerGarbage } from "./layer-garbage.ts";
 import { LayerWatch } from "./layer-watch.ts";
 import { logGarbage, ownLogGarbage } from "./log-garbage.ts";
+import { measureOldRevisions, oldRevisionGarbage } from "./old-revision-garbage.ts";
+import { type AskAboutOld, askAboutOld } from "./old-revisions.ts";
 
 /** How long a task waits for garbage collection before it fetches its image anyway. */
 const waitBeforeFetchMsMax = 3_000;
 /** How long a build or an image waits for garbage collection to make room. */
 const waitForRoomMsMax = 60_000;
+/** How long a measurement of the disk waits to learn which images old revisions need. */
+const waitForManagersMsMax = 3_000;
 
 export interface HousekeepingOptions {
   readonly config: Pick<Config, "dataRoot" | "execRoot" | "collectsGarbage">;
@@ -52,6 +56,8 @@ export class Housekeeping {
   readonly #options: HousekeepingOptions;
   readonly #collector: GarbageCollector;
   readonly #imageOptions: ImageGarbageOptions;
+  readonly #askAboutOld: AskAboutOld = (request) =>
+    askAboutOld(this.#options.swarm(), request, this.#options.clock);
   #unwatch: () => void = () => {};
 
   constructor(options: HousekeepingOptions) {
@@ -88,6 +94,11 @@ export class Housekeeping {
         logs,
         ownLogGarbage(config.execRoot),
         layerGarbage(config.dataRoot, () => nodeEngine.engine.list()),
+        oldRevisionGarbage({
+          ...this.#imageOptions,
+          askAboutOld: this.#askAboutOld,
+          lacksInodes: () => lacksInodes(config.dataRoot),
+        }),
       ],
       readSpace: () => readScarcerSpace(config.dataRoot),
       largestDiskUse: nodeEngine.largestDiskUse,
@@ -181,10 +192,21 @@ export class Housekeeping {
   /** Handles a manager's request. */
   async handleRequest(body: unknown): Promise<DiskUsage | GarbageReport> {
     const operation = (body as Partial<DiskRequest> | null)?.operation;
-    if (operation === "measure") return await this.#options.nodeEngine.measureDisk();
+    if (operation === "measure") return await this.#measure();
     if (operation === "prune") return await this.#collector.prune(false);
     if (operation === "plan-prune") return await this.#collector.prune(true);
     throw failure("invalid", `unknown disk operation ${JSON.stringify(operation)}`);
+  }
+
+  /** The disk is also measured while no manager replies. */
+  async #measure(): Promise<DiskUsage> {
+    const { images, measureDisk } = this.#options.nodeEngine;
+    const asking = measureOldRevisions(images.collection.list(), this.#askAboutOld);
+    const [usage, oldRevisions] = await Promise.all([
+      measureDisk(),
+      abortable(asking, AbortSignal.timeout(waitForManagersMsMax)).catch(() => null),
+    ]);
+    return { ...usage, ...(oldRevisions && { oldRevisions }) };
   }
 
   #waitAtMost(durationMs: number, work: Promise<void>): Promise<void> {

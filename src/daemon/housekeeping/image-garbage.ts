@@ -13,11 +13,12 @@ import { digestHex } from "../../specs/image/content-store.ts";
 import type { ImageNeed } from "../../wire/used-images.ts";
 import type { GarbageSource } from "./garbage-source.ts";
 
-const reasons: Readonly<Record<ImageRemovalReason, string>> = {
+export const reasons: Readonly<Record<ImageRemovalReason, string>> = {
   cache: "a cached build step",
   unneeded: "fetched for a task, and no revision needs it",
   superseded: "its tag has moved, and no revision needs it any more",
   "on-manager": "only earlier revisions need it, and a manager keeps a copy",
+  "old-revision": "only old revisions needed it, and they can no longer be restored",
 };
 
 export interface ImageGarbageOptions {

@@ -34,6 +34,7 @@ export function historyTable(
         rollBack !== null &&
           index > 0 &&
           !revision.IsSummary &&
+          !revision.HasNoImages &&
           h("button", { onClick: () => rollBack(Revision) }, `Roll back to ${Revision}`),
       ],
     };

@@ -69,6 +69,7 @@ function renderRevision(
     rollbackControl(props, Revision, revisions),
     hasRole("operator") &&
       !revision.IsSummary &&
+      !revision.HasNoImages &&
       loader("details", {
         load: () =>
           apiRequest<RevisionDetailsJson>("GET", `${stackApiPath(name)}/history/${Revision}`),

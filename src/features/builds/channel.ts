@@ -7,6 +7,7 @@ import type { Readable, Writable } from "node:stream";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
+import { NoRoom } from "../../model/disk-reserve.ts";
 import { messageBytesMax } from "./model/limits.ts";
 import type { Failed, Retry } from "./model/messages.ts";
 
@@ -39,10 +40,12 @@ export class RetryableFailure extends ShoalError {
 export function toFailed(error: unknown): Failed {
   const code = error instanceof ShoalError ? error.code : "internal";
   const retry = error instanceof RetryableFailure && { retry: error.retry };
-  return { type: "failed", code, message: errorMessage(error), ...retry };
+  const room = error instanceof NoRoom && ({ lacksRoom: true } as const);
+  return { type: "failed", code, message: errorMessage(error), ...retry, ...room };
 }
 
-export function fromFailed({ code, message, retry }: Failed): ShoalError {
+export function fromFailed({ code, message, retry, lacksRoom }: Failed): ShoalError {
+  if (lacksRoom === true) return new NoRoom(message);
   return retry === undefined ? failure(code, message) : new RetryableFailure(message, retry);
 }
 

@@ -11,7 +11,13 @@ type Emit = (line: BuildLine) => Promise<void>;
 function setUp() {
   const clock = createTestClock();
   const node = { memory: 1_000 * mebibyte, disk: 500 * mebibyte, refusesForks: false };
+  const actions: string[] = [];
+  const garbage = { bytes: 0 };
   const room = {
+    async collectIfLow() {
+      actions.push("collect");
+      node.disk += garbage.bytes;
+    },
     freeMemoryBytes: () => node.memory,
     freeProcessIds: () => 1_000,
     readDisk: async () => ({ sizeBytes: 1_000 * mebibyte, availableBytes: node.disk }),
@@ -19,6 +25,10 @@ function setUp() {
   };
   const confinement = new Confinement({
     room,
+    control: {
+      pause: async (id) => void actions.push(`pause ${id}`),
+      unpause: async (id) => void actions.push(`unpause ${id}`),
+    },
     clock,
     container: async () => ({ oomKilled: true }),
   });
@@ -33,7 +43,7 @@ function setUp() {
       async (line) => void ("text" in line && lines.push(line.text.slice(0, 80))),
       (request, emit, guard) => abortable(work(guard, emit), request.signal),
     );
-  return { clock, node, lines, run };
+  return { clock, node, lines, run, actions, garbage };
 }
 
 const forever = () => new Promise<void>(() => {});
@@ -99,4 +109,19 @@ test("output beyond the limit is dropped with one notice", async () => {
     for (let count = 0; count < 5; count++) await emit(line);
   });
   expect(lines.slice(2)).toEqual([expect.stringContaining("the rest is not shown")]);
+});
+
+test("a step on a low disk is paused while the node makes room, and then continues", async () => {
+  const { run, clock, node, actions, garbage } = setUp();
+  const attempt = ["pause step", "collect", "unpause step"];
+  await run(async (guard) => {
+    guard.onStarted("step");
+    [node.disk, garbage.bytes] = [60 * mebibyte, 40 * mebibyte];
+    await clock.advance(2_000);
+    // The disk has stayed low, so only the reserve causes another attempt.
+    expect(actions).toEqual(attempt);
+    node.disk = 60 * mebibyte;
+    await clock.advance(2_000);
+  });
+  expect(actions).toEqual([...attempt, ...attempt]);
 });

@@ -1,13 +1,14 @@
 /** Keeps a build from hurting the containers that run beside it. */
 
 import type { BuildConfinement, BuildLine, BuildRequest } from "../../backend/builds.ts";
-import type { CreateRequest } from "../../backend/containers.ts";
+import type { ContainerControl, CreateRequest } from "../../backend/containers.ts";
 import { abortable } from "../../lib/abortable.ts";
 import { command, say } from "../../lib/advice.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
-import { type DiskSpace, diskThresholds } from "../../model/disk-level.ts";
+import { type DiskSpace, diskLevel } from "../../model/disk-level.ts";
+import { NoRoom, spaceAboveReserve } from "../../model/disk-reserve.ts";
 import { formatDiskSize } from "../../model/disk-usage.ts";
 import { BuildQueue } from "./queue.ts";
 
@@ -32,6 +33,8 @@ export interface BuildRoom {
   freeMemoryBytes(): number;
   freeProcessIds(): number;
   readDisk(): Promise<DiskSpace>;
+  /** Collects garbage if the disk is low. It never rejects. */
+  collectIfLow(): Promise<void>;
   /** Returns true if the container's own limit has made a fork fail. */
   hasReachedProcessLimit(containerId: string): boolean;
 }
@@ -48,14 +51,16 @@ export interface StepGuard {
 export interface ConfinementOptions {
   readonly room: BuildRoom;
   readonly container: (id: string) => Promise<Pick<Container, "oomKilled">>;
+  readonly control: Pick<ContainerControl, "pause" | "unpause">;
   readonly clock: Clock;
 }
 
 type Emit = (line: BuildLine) => Promise<void>;
 
-/** Returns the space that a build may use. It stops before the node would count as full. */
-export function spaceForBuilds({ sizeBytes, availableBytes }: DiskSpace): number {
-  return availableBytes - diskThresholds(sizeBytes).fullUntil;
+export function createOutOfSpaceError(): NoRoom {
+  return new NoRoom(
+    say`the build ran out of disk space: it was stopped at the reserve that the node keeps for running containers; see ${command("node df")}`,
+  );
 }
 
 export class Confinement {
@@ -102,6 +107,8 @@ class BuildWatch implements StepGuard {
   #cancelCheck: (() => void) | null = null;
   #limits = { memoryBytes: 0, pids: 0 };
   #runningId: string | null = null;
+  /** True if garbage collection has left the disk low. It is then tried again only at the reserve. */
+  #staysLow = false;
 
   constructor(options: ConfinementOptions, confinement: BuildConfinement) {
     this.#options = options;
@@ -180,11 +187,21 @@ class BuildWatch implements StepGuard {
     // A shell retries a failed fork, so the command may never exit.
     if (this.#runningId !== null && room.hasReachedProcessLimit(this.#runningId))
       throw this.#processError();
-    if (spaceForBuilds(await room.readDisk()) >= 0) return;
-    throw failure(
-      "invalid",
-      say`the build ran out of disk space: it was stopped at the reserve that the node keeps for running containers; see ${command("node df")}`,
-    );
+    await this.#checkDisk();
+  }
+
+  async #checkDisk(): Promise<void> {
+    const { room, control } = this.#options;
+    const isLow = (space: DiskSpace) => diskLevel(space, "enough") !== "enough";
+    const before = await room.readDisk();
+    if (spaceAboveReserve(before) >= 0 && (this.#staysLow || !isLow(before))) return;
+    // The step could write faster than space comes back. It may also have just ended.
+    const id = this.#runningId;
+    if (id !== null) await control.pause(id).catch(() => {});
+    await abortable(room.collectIfLow(), this.signal).catch(() => {});
+    const space = await room.readDisk().finally(() => id && control.unpause(id).catch(() => {}));
+    this.#staysLow = isLow(space);
+    if (spaceAboveReserve(space) < 0) throw createOutOfSpaceError();
   }
 
   #processError(): ShoalError {

@@ -7,12 +7,13 @@
  */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { StoredImage } from "../../specs/image/collectable-images.ts";
-import type { ImageNeed } from "../../wire/used-images.ts";
+import type { ImageNeed, OldReference } from "../../wire/used-images.ts";
 
 /** How long a fetched image stays after the swarm last needed it, unless the disk is low. */
 export const unneededImageRetentionMs: number = 7 * 24 * 3_600_000;
 
-export type ImageRemovalReason = "cache" | "unneeded" | "superseded" | "on-manager";
+export type ImageRemovalReason =
+  "cache" | "unneeded" | "superseded" | "on-manager" | "old-revision";
 
 export interface ImageRemoval {
   readonly image: StoredImage;
@@ -28,6 +29,11 @@ export interface RemovalInput {
   readonly isManager: boolean;
   /** If set, only the fetched images that have expired at this time are removed. */
   readonly expiredAt: InstantMs | null;
+  /**
+   * Set as a last resort. The images that only these references need are then removed too, and
+   * finished tasks keep no image.
+   */
+  readonly old?: readonly OldReference[];
 }
 
 /** Returns false for the images of users. */
@@ -35,20 +41,26 @@ export function isRemovable({ origin, hasTag }: StoredImage): boolean {
   return origin === "fetched" || (origin !== null && !hasTag);
 }
 
-/** Lists the images that nothing needs, then those of earlier revisions, least recently used first. */
+/** Lists the images that nothing needs, then those that a manager keeps, then those of old revisions. */
 export function planImageRemovals(input: RemovalInput): readonly ImageRemoval[] {
   const needsByKey = new Map<string, ImageNeed[]>();
   for (const need of input.needs ?? []) {
     needsByKey.set(need.key, [...(needsByKey.get(need.key) ?? []), need]);
   }
+  const indexes = new Map(input.old?.map(({ reference, index }) => [reference, index]));
+  const ages = new Map<StoredImage, number>();
   const candidates = input.images.flatMap((image) => {
     const needs = image.keys.flatMap((key) => needsByKey.get(key) ?? []);
-    const reason = findReason(image, needs, input);
+    const reason = findReason(image, needs, input, indexes);
+    if (reason === "old-revision")
+      ages.set(image, Math.max(...needs.map(({ reference }) => indexes.get(reference) ?? 0)));
     return reason === null ? [] : [{ image, reason }];
   });
-  const rank = ({ reason }: Candidate) => Number(reason === "on-manager");
-  candidates.sort((a, b) => rank(a) - rank(b) || a.image.usedAt - b.image.usedAt);
-  return withFreedBytes(input.images, childrenFirst(input.images, candidates));
+  const rank = ({ reason }: Candidate) => ["on-manager", "old-revision"].indexOf(reason);
+  const age = ({ image }: Candidate) => ages.get(image) ?? image.usedAt;
+  candidates.sort((a, b) => rank(a) - rank(b) || age(a) - age(b));
+  const helpful = withoutUselessLosses(input.images, candidates);
+  return withFreedBytes(input.images, childrenFirst(input.images, helpful));
 }
 
 type Candidate = Omit<ImageRemoval, "bytes">;
@@ -56,9 +68,11 @@ type Candidate = Omit<ImageRemoval, "bytes">;
 function findReason(
   image: StoredImage,
   needs: readonly ImageNeed[],
-  { needs: replies, isManager, expiredAt }: RemovalInput,
+  { needs: replies, isManager, expiredAt, old }: RemovalInput,
+  oldReferences: ReadonlyMap<string, number>,
 ): ImageRemovalReason | null {
-  if (!isRemovable(image) || image.isBusy || image.hasFinishedTasks) return null;
+  if (!isRemovable(image) || image.isBusy) return null;
+  if (image.hasFinishedTasks && old === undefined) return null;
   if (replies === null && image.origin !== "cache") return null;
   if (expiredAt !== null) {
     const hasExpired = expiredAt - image.usedAt >= unneededImageRetentionMs;
@@ -70,7 +84,21 @@ function findReason(
   }
   const promised = new Set(needs.filter(({ keptId }) => keptId === image.id).map(getReference));
   const hasOtherCopy = needs.every(({ reference }) => promised.has(reference));
-  return hasOtherCopy && !isManager ? "on-manager" : null;
+  if (hasOtherCopy && !isManager) return "on-manager";
+  return needs.every(({ reference }) => oldReferences.has(reference)) ? "old-revision" : null;
+}
+
+/** Drops the images of old revisions that have no layer or blob beyond those of the images that stay. */
+function withoutUselessLosses(
+  images: readonly StoredImage[],
+  candidates: readonly Candidate[],
+): readonly Candidate[] {
+  const removed = new Set(childrenFirst(images, candidates).map(({ image }) => image));
+  const kept = new Set(images.flatMap((one) => (removed.has(one) ? [] : [...one.parts.keys()])));
+  return candidates.filter(
+    ({ image, reason }) =>
+      reason !== "old-revision" || [...image.parts.keys()].some((part) => !kept.has(part)),
+  );
 }
 
 function getReference({ reference }: ImageNeed): string {

@@ -44,7 +44,12 @@ import {
   type ToAgent,
   type ToManager,
 } from "../../wire/session.ts";
-import type { UsedImagesReply, UsedImagesRequest } from "../../wire/used-images.ts";
+import type {
+  OldImagesReply,
+  OldImagesRequest,
+  UsedImagesReply,
+  UsedImagesRequest,
+} from "../../wire/used-images.ts";
 import type { FileContent, VolumeFilesRequest } from "../../wire/volume-files.ts";
 import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
@@ -220,8 +225,8 @@ export async function requestRegistryLogins(
 export async function requestUsedImages(
   address: string,
   identity: TlsIdentity,
-  request: UsedImagesRequest,
-): Promise<UsedImagesReply> {
+  request: UsedImagesRequest | OldImagesRequest,
+): Promise<UsedImagesReply & OldImagesReply> {
   const endpoint = toEndpoint(address);
   const path = clusterPaths.usedImages;
   const options = { ...clientOptions(identity, "manager"), ...endpoint, path, method: "POST" };

@@ -55,7 +55,7 @@ export interface ClusterHandlers {
   /** Returns the registry logins for an image that the peer has to pull. */
   registryLogins(body: unknown, peer: Identity): Promise<unknown>;
   /** Returns which of the peer's images the swarm's services use. */
-  usedImages(body: unknown): Promise<unknown>;
+  usedImages(body: unknown, peer: Identity): Promise<unknown>;
   /** Tests this node's connectivity to other nodes on behalf of a manager. */
   networkCheck(body: unknown): Promise<unknown>;
   /** Measures or prunes this node's disk on behalf of a manager. */
@@ -389,8 +389,8 @@ class MutualTlsListener implements ClusterListener {
     if (path === clusterPaths.registryLogins && peer !== null) {
       return reply(response, 200, await handlers.registryLogins(await readBody(request), peer));
     }
-    if (path === clusterPaths.usedImages) {
-      return reply(response, 200, await handlers.usedImages(await readBody(request)));
+    if (path === clusterPaths.usedImages && peer !== null) {
+      return reply(response, 200, await handlers.usedImages(await readBody(request), peer));
     }
     if (path === clusterPaths.networkCheck) {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));

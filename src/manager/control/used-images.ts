@@ -42,16 +42,17 @@ function* listTaskImages(view: View, service: Service): Steps<ReadonlySet<string
   return references;
 }
 
-/** Covers the current images and every rollback target. */
+/** Covers the current images and every rollback target that has not given up its images. */
 export function* listUsedImages(view: View): Steps<ReadonlySet<string>> {
   const references = yield* listCurrentImages(view);
   yield* eachInSteps(view.table("services").all(), ({ previousSpec }) => {
     if (previousSpec) addImages(references, previousSpec);
   });
-  yield* eachInSteps(view.table("serviceRevisions").all(), ({ spec }) =>
-    addImages(references, spec),
-  );
-  for (const { services } of view.table("stackRevisions").all()) {
+  yield* eachInSteps(view.table("serviceRevisions").all(), ({ spec, imageRemoval }) => {
+    if (imageRemoval === undefined) addImages(references, spec);
+  });
+  for (const { services, imageRemoval } of view.table("stackRevisions").all()) {
+    if (imageRemoval !== undefined) continue;
     for (const spec of services ?? []) addImages(references, spec);
     yield;
   }

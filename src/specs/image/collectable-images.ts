@@ -24,7 +24,7 @@ export interface StoredImage {
   /** When the swarm or a build last needed the image. */
   readonly usedAt: InstantMs;
   readonly parentId: string | null;
-  /** The size of each layer and blob. Images share the parts that have the same key. */
+  /** The size of each unpacked layer, and of each blob by its digest. Images share equal keys. */
   readonly parts: ReadonlyMap<string, number>;
 }
 

@@ -29,6 +29,12 @@ export async function readScarcerSpace(path: string): Promise<DiskSpace> {
   return { sizeBytes: blocks * bsize, availableBytes: freeBlocks * bsize };
 }
 
+/** Returns true if the file system has a smaller share of its inodes left than of its space. */
+export async function lacksInodes(path: string): Promise<boolean> {
+  const { blocks, bavail, files, ffree } = await statfs(path);
+  return files > 0 && ffree / files < bavail / blocks;
+}
+
 /** Measures paths below `request.root`. It enters no mount point and follows no symbolic link. */
 export async function measurePaths(request: WalkRequest): Promise<WalkResult> {
   const root = await realpath(request.root);

@@ -4,6 +4,7 @@ import { command, say } from "../../../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { listLogins } from "../../../manager/control/registry-logins.ts";
+import { NoRoom } from "../../../model/disk-reserve.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
 import { isDigest } from "../../../specs/image/content-store.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
@@ -17,6 +18,7 @@ import {
   type BuilderRequest,
   chooseBuilder,
   findArchitecture,
+  hasOtherBuilder,
   nameNode,
   planHolders,
 } from "../control/nodes.ts";
@@ -96,6 +98,11 @@ export async function coordinateBuild(
     await holdImage(nodes, { ...image, name, keys: [sourceKey, resultKey] }, [], signal);
     return { imageId: image.imageId, isNew: earlier === null };
   } catch (error) {
+    if (error instanceof NoRoom && architecture !== null) {
+      const request = { cacheScope, user, architecture, lostNodes, userNamespace };
+      if (hasOtherBuilder(nodes.view(), request, node))
+        throw lost(`node ${nameNode(node)} has no room: ${error.message}`);
+    }
     throw error instanceof ChannelClosed ? lost(error.message) : error;
   } finally {
     builder.close();

@@ -5,7 +5,13 @@ import { currentLevel } from "../../../model/feature-level.ts";
 import type { Node, NodeDescription } from "../../../model/node.ts";
 import { insertRow } from "../../../store/actions.ts";
 import type { UserSpec } from "../../access/model/user.ts";
-import { chooseBuilder, findArchitecture, planHolders, requireUpgradedManagers } from "./nodes.ts";
+import {
+  chooseBuilder,
+  findArchitecture,
+  hasOtherBuilder,
+  planHolders,
+  requireUpgradedManagers,
+} from "./nodes.ts";
 
 type Settings = Partial<NodeDescription> & { readonly node?: Partial<Node> };
 
@@ -96,4 +102,17 @@ test.each<[Record<string, Settings>, string]>([
 test("an older manager is named", () => {
   const view = createView({ m1: {}, m2: { featureLevel: 15 }, w1: { featureLevel: 15 } });
   expect(() => requireUpgradedManagers(view)).toThrow(/upgrade m2$/);
+});
+
+test("a node with a low disk builds only if no other can", () => {
+  const w1: Settings = {
+    ...large,
+    conditions: [{ kind: "disk-low", effect: "warn", message: "" }],
+  };
+  const view = createView({ m1: {}, w1 });
+  const chosen = chooseBuilder(view, request);
+  expect([chosen.id, hasOtherBuilder(view, request, chosen)]).toEqual(["m1", true]);
+  const onWorkers = { ...request, user: deployer };
+  const only = chooseBuilder(view, onWorkers);
+  expect([only.id, hasOtherBuilder(view, onWorkers, only)]).toEqual(["w1", false]);
 });

@@ -2,13 +2,13 @@
 
 import type { BuildUserNamespace } from "../../../backend/builds.ts";
 import { command, type Message, say } from "../../../lib/advice.ts";
-import { failure } from "../../../lib/errors.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
 import { requireCluster } from "../../../manager/common/lookup.ts";
 import { parseConstraints } from "../../../model/constraint.ts";
 import { featureLevels, hasLevel, isBelowLevel } from "../../../model/feature-level.ts";
 import { readLabel } from "../../../model/labels.ts";
 import type { Node } from "../../../model/node.ts";
-import { isAvoided, isBlocked } from "../../../model/node-conditions.ts";
+import { conditionsOf, isAvoided, isBlocked } from "../../../model/node-conditions.ts";
 import { nodeMatches } from "../../../scheduler/constraint.ts";
 import { normalizePlatform, parsePlatform } from "../../../specs/image/platform.ts";
 import type { View } from "../../../store/types.ts";
@@ -70,7 +70,7 @@ export interface BuilderRequest {
   readonly userNamespace?: BuildUserNamespace | undefined;
 }
 
-/** Every manager chooses the same node for a scope, which therefore has its cache. */
+/** Every manager chooses the same node for a scope, which therefore has its cache, while it has room. */
 export function chooseBuilder(view: View, request: BuilderRequest): Node {
   const { cacheScope, user, architecture, lostNodes, userNamespace } = request;
   const lacksNamespace = ({ description }: Node) =>
@@ -117,9 +117,25 @@ export function chooseBuilder(view: View, request: BuilderRequest): Node {
   const compare = (a: Node, b: Node) =>
     Number(lacksNamespace(a)) - Number(lacksNamespace(b)) ||
     Number(isAvoided(a)) - Number(isAvoided(b)) ||
+    Number(hasLowDisk(a)) - Number(hasLowDisk(b)) ||
     size(b) - size(a) ||
     rank(a) - rank(b);
   return nodes.reduce((best, node) => (compare(node, best) < 0 ? node : best));
+}
+
+/** Returns true if the build could run on another node than this one. */
+export function hasOtherBuilder(view: View, request: BuilderRequest, { id }: Node): boolean {
+  try {
+    chooseBuilder(view, { ...request, lostNodes: [...request.lostNodes, id] });
+    return true;
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    return false;
+  }
+}
+
+function hasLowDisk(node: Node): boolean {
+  return conditionsOf(node).some(({ kind }) => kind === "disk-low");
 }
 
 /** Returns the nodes that may hold an image: the managers, and a few workers if there is only one. */

@@ -77,6 +77,8 @@ export interface Failed {
   readonly code: ErrorCode;
   readonly message: string;
   readonly retry?: Retry;
+  /** True if the node is short of disk space. */
+  readonly lacksRoom?: true;
 }
 
 /** The messages that the manager passes from the node to the client. The client replies with data. */

@@ -2,13 +2,15 @@
 
 import type { HostCapabilities } from "../../../api/convert/host-resources.ts";
 import type { BuildBackend, BuildLine, BuiltImage } from "../../../backend/builds.ts";
+import { createOutOfSpaceError } from "../../../image/builder/confinement.ts";
 import { type CacheMounts, getScopePrefix } from "../../../image/builder/steps/run-mounts.ts";
 import { abortable } from "../../../lib/abortable.ts";
 import { say } from "../../../lib/advice.ts";
 import { present } from "../../../lib/assert.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
-import type { DiskSpace } from "../../../model/disk-level.ts";
+import { NoRoom, spaceAboveReserve } from "../../../model/disk-reserve.ts";
+import type { Garbage } from "../../../model/garbage.ts";
 import { type Channel, RetryableFailure } from "../channel.ts";
 import { isForeignBase } from "../control/rights.ts";
 import type { BaseImageReply, FileEntry, NodeReply, NodeRequest } from "../model/messages.ts";
@@ -17,7 +19,8 @@ import { describeBuild, type SourceFiles } from "./build-request.ts";
 import { FileStore } from "./file-store.ts";
 import { type BaseImageContext, type ImageSupply, resolveBaseImage } from "./images.ts";
 import { findPrivateFiles } from "./private-files.ts";
-import { receiveSource } from "./upload.ts";
+import { describeRemovals } from "./removals.ts";
+import { receiveSource, type Upload } from "./upload.ts";
 
 /** @limit Builds: Upload of the source of one image, in milliseconds. */
 const uploadMsMax = 1_800_000;
@@ -27,7 +30,9 @@ export interface JobOptions extends ImageSupply {
   /** The uploaded files are kept like a cache mount, so that they are collected like one. */
   readonly cacheMounts: CacheMounts;
   readonly capabilities: HostCapabilities;
-  readDisk(): Promise<DiskSpace>;
+  readonly makeRoom: Upload["makeRoom"];
+  /** Reports what the node removes for lack of space, until the result is called. */
+  watchRemovals(listener: (removed: readonly Garbage[]) => void): () => void;
   readonly clock: Clock;
 }
 
@@ -52,6 +57,8 @@ export async function runJob(
   const baseLayers = new Set<string>();
   let result: NodeReply | null = null;
   const take = async (image: BuiltImage) => {
+    // A step can end between two checks of the disk.
+    if (spaceAboveReserve(await options.makeRoom(0)) < 0) throw createOutOfSpaceError();
     await image.keep();
     await images.collection.addSourceKeys(image.id, [], true);
     const stored = await images.get(image.id);
@@ -72,6 +79,11 @@ export async function runJob(
     const message = onlyCopies ? null : toMessage(line);
     if (message !== null) await channel.send(message);
   };
+  const stopWatching = options.watchRemovals((removed) => {
+    const text = describeRemovals(removed);
+    // A closed channel also ends the build.
+    if (text !== null) channel.send({ type: "notice", text }).catch(() => {});
+  });
   try {
     const outcome = await options.builder.build(
       {
@@ -104,12 +116,16 @@ export async function runJob(
     return result;
   } catch (error) {
     if (source.failure instanceof RetryableFailure) throw source.failure;
+    if (source.failure instanceof NoRoom) throw source.failure;
     if (!(error instanceof ShoalError)) throw error;
     // The builder adds the name of the instruction to an error.
     if (error.cause instanceof RetryableFailure) throw error.cause;
     if (error instanceof RetryableFailure) throw error;
-    throw failure(error.code, say`${onlyCopies ? "" : location}${error.advice}`, error);
+    const message = say`${onlyCopies ? "" : location}${error.advice}`;
+    if (error instanceof NoRoom || error.cause instanceof NoRoom) throw new NoRoom(message);
+    throw failure(error.code, message, error);
   } finally {
+    stopWatching();
     source.close();
   }
 }
@@ -166,7 +182,7 @@ class ReceivedSource implements SourceFiles {
   }
 
   async #receive() {
-    const { cacheMounts, readDisk, clock } = this.#options;
+    const { cacheMounts, makeRoom, clock } = this.#options;
     const { stack, job } = this.#request;
     const channel = this.#channel;
     try {
@@ -176,7 +192,7 @@ class ReceivedSource implements SourceFiles {
       this.#release = release;
       const store = await FileStore.open(path);
       this.#store = store;
-      const lists = await receiveSource({ job, channel, store, readDisk });
+      const lists = await receiveSource({ job, channel, store, makeRoom });
       this.entries = [...lists.values()].flat();
       this.nowMs = clock.now();
       return lists;

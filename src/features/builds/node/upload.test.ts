@@ -42,9 +42,9 @@ async function upload(
     },
     receiveData: async () => frames.shift() ?? Promise.reject(new Error("no more data")),
   };
-  const readDisk = async () => ({ sizeBytes: 100 * gibibyte, availableBytes });
+  const makeRoom = async () => ({ sizeBytes: 100 * gibibyte, availableBytes });
   const store = await FileStore.open(directory);
-  await receiveSource({ job: createJob(digest), channel, store, readDisk });
+  await receiveSource({ job: createJob(digest), channel, store, makeRoom });
   return asked;
 }
 

@@ -1,9 +1,8 @@
 /** Receives the files of a build that this node does not have yet. */
 
-import { spaceForBuilds } from "../../../image/builder/confinement.ts";
-import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { DiskSpace } from "../../../model/disk-level.ts";
+import { requireRoom } from "../../../model/disk-reserve.ts";
 import { formatDiskSize } from "../../../model/disk-usage.ts";
 import { type Channel, parseJson } from "../channel.ts";
 import { ListDigest } from "../digests.ts";
@@ -19,7 +18,8 @@ export interface Upload {
   readonly job: BuildJob;
   readonly channel: Pick<Channel<unknown, NodeReply>, "send" | "receiveData">;
   readonly store: FileStore;
-  readDisk(): Promise<DiskSpace>;
+  /** Collects garbage until `bytes` fit above the reserve, if it can. Returns the space that is left. */
+  makeRoom(bytes: number): Promise<DiskSpace>;
 }
 
 /** Returns the files of each context that consists of files. */
@@ -33,13 +33,8 @@ export async function receiveSource(
   const [missingBytes, totalBytes] = [sumBytes(missing), sumBytes(entries)];
   // The files are stored, unpacked as the context, and copied into a layer.
   const neededBytes = missingBytes + 2 * (totalBytes + entries.length * blockBytes);
-  const freeBytes = spaceForBuilds(await upload.readDisk());
-  if (neededBytes > freeBytes) {
-    throw failure(
-      "invalid",
-      say`the source needs ${formatDiskSize(neededBytes)} of disk space, and the node has ${formatDiskSize(Math.max(0, freeBytes))} above its reserve; leave files out with .dockerignore, or see ${command("node df")}`,
-    );
-  }
+  const space = await upload.makeRoom(neededBytes);
+  requireRoom(space, neededBytes, "the source", "leave files out with .dockerignore, or ");
   const count = entries.filter(([, kind]) => kind === "file" || kind === "executable").length;
   await channel.send({
     type: "notice",

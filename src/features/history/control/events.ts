@@ -15,7 +15,11 @@ import { toLine } from "../../alerts/model/text.ts";
 import { findStoredDeployment } from "../../stacks/control/deployment/records.ts";
 import { listServiceRevisions } from "../../stacks/control/service-revisions.ts";
 import { getOutcome, type Subject, toDeploymentId } from "../../stacks/model/deployment.ts";
-import type { ServiceRevision, StackRevision } from "../../stacks/model/revision.ts";
+import {
+  getWrittenMeta,
+  type ServiceRevision,
+  type StackRevision,
+} from "../../stacks/model/revision.ts";
 import type { RevisionSource } from "../../stacks/model/revision-source.ts";
 import { isActivePhase } from "../../stacks/model/rollout.ts";
 import { hostnameOf } from "../../volumes/control/lookup.ts";
@@ -102,7 +106,7 @@ function describeServiceRevision(row: ServiceRevision, view: View): HistoryEvent
   const isStep =
     last === undefined
       ? deployments.length > 0
-      : last.user === row.user && (isRunning || at <= last.meta.updatedAt);
+      : last.user === row.user && (isRunning || at <= getWrittenMeta(last).updatedAt);
   if (isStep) return null;
   const before = listServiceRevisions(view, row.serviceId).find(
     ({ number }) => number === row.number - 1,

@@ -15,7 +15,11 @@ import type { View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { listServiceRevisions, matchesRevision } from "../../stacks/control/service-revisions.ts";
 import { hasDrifted, listStackRevisions } from "../../stacks/control/stack-revisions.ts";
-import type { ServiceRevision, StackRevision } from "../../stacks/model/revision.ts";
+import {
+  getWrittenMeta,
+  type ServiceRevision,
+  type StackRevision,
+} from "../../stacks/model/revision.ts";
 import { reportLagMs } from "./update-traffic.ts";
 
 /** A deployment is not to blame if the route still worked this long after its update had ended. */
@@ -162,15 +166,15 @@ function findStackDeployment(
   const stack = getStack(spec.labels);
   if (stack === undefined) return null;
   const revisions = listStackRevisions(view, stack);
-  const index = revisions.findLastIndex(
-    ({ meta }) => (meta.createdVersion ?? 0) < bad.meta.version,
-  );
+  const getVersion = (row?: ServiceRevision | StackRevision) =>
+    row ? getWrittenMeta(row).version : 0;
+  const index = revisions.findLastIndex(({ meta }) => (meta.createdVersion ?? 0) < getVersion(bad));
   const [before, own] = [findLastWorking(revisions, index), revisions[index]];
-  if (own === undefined || own.meta.version < bad.meta.version) return null;
+  if (own === undefined || getVersion(own) < getVersion(bad)) return null;
   if (before === undefined && good === undefined) {
     return { stack, revision: own.number, goodRevision: null };
   }
-  const isRestorable = before?.services != null && before.meta.version > (good?.meta.version ?? 0);
+  const isRestorable = before?.services != null && getVersion(before) > getVersion(good);
   return isRestorable ? { stack, revision: own.number, goodRevision: before.number } : null;
 }
 

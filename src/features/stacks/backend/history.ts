@@ -36,7 +36,12 @@ import {
   type RevisionOutcome,
   toDeploymentId,
 } from "../model/deployment.ts";
-import { type ArchivedSpec, revisionsMax, type StackRevision } from "../model/revision.ts";
+import {
+  type ArchivedSpec,
+  type Revision,
+  revisionsMax,
+  type StackRevision,
+} from "../model/revision.ts";
 import { describeAuthor, type RevisionSource } from "../model/revision-source.ts";
 import { toRollout } from "../model/rollout.ts";
 import type { DeploymentRecordJson, RevisionJson, RolloutJson } from "../model/stack-plan.ts";
@@ -92,6 +97,7 @@ export function writeStackRevision(
       next &&
       `replaced by revision ${next.number} by ${describeAuthor(next)}`,
     describeLateFailure(view, deployment),
+    describeImageRemoval(revision),
   );
   const Advice = next === undefined && adviseOnStack(view, stack, now);
   const VolumeAdvice = adviseOnVolumes(view, revision, next === undefined);
@@ -100,6 +106,7 @@ export function writeStackRevision(
     ...own,
     ...writeCommit(view, stack, revision),
     ...(hasNoSteps(revision, deployment) && { HasNoSteps: true }),
+    ...(revision.imageRemoval && { HasNoImages: true }),
     Details,
     Edited: next === undefined && wasEdited(view, revision),
     ...(isUndone && { UndoneBy: next.number }),
@@ -121,8 +128,16 @@ export function writeServiceHistory({ view, now }: Reader, service: Service): Re
     const outcome =
       readServiceOutcome(view, revision) ??
       (recordsDeployments(view) ? "updating" : judgeVersion(view, service, spec, now));
-    return writeRevision(revision, number, meta.createdAt, outcome, [spec]);
+    return {
+      ...writeRevision(revision, number, meta.createdAt, outcome, [spec]),
+      ...(revision.imageRemoval && { HasNoImages: true }),
+      Details: describeImageRemoval(revision),
+    };
   });
+}
+
+function describeImageRemoval({ imageRemoval }: Revision): string {
+  return imageRemoval ? `images removed to free disk space on node ${imageRemoval.nodeName}` : "";
 }
 
 function writeDeployment(

@@ -15,6 +15,7 @@ import { describeStepError } from "../control/rehearsal.ts";
 import {
   listServiceRevisions,
   readArchivedSpec,
+  requireImages,
   requireRevision,
 } from "../control/service-revisions.ts";
 import { promoteStack } from "../control/stack-promotion.ts";
@@ -203,6 +204,7 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
         const { id, spec: current } = findService(view, reference);
         const { name } = current;
         const revision = requireRevision(listServiceRevisions(view, id), number, `service ${name}`);
+        requireImages(revision, "service", name);
         const spec = withScale(readArchivedSpec(view, revision.spec, number), current);
         const step = { kind: "service", name, spec, origin: "revision" } as const;
         const context = deployer.createContext(null);

@@ -1,5 +1,6 @@
 /** Records a revision for each change of a service's spec, and restores specs from revisions. */
 
+import { command, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
@@ -17,12 +18,13 @@ import {
   specVersionOfThisWrite,
 } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
-import { insertRow, removeRow } from "../../../store/actions.ts";
+import { checkRow, insertRow, removeRow } from "../../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../../store/types.ts";
 import { getStack } from "../../access/model/user.ts";
 import { type FinalOutcome, type RevisionOutcome, toDeploymentId } from "../model/deployment.ts";
 import {
   type ArchivedSpec,
+  type Revision,
   revisionSpecBytesMax,
   revisionsMax,
   type ServiceRevision,
@@ -95,6 +97,9 @@ function appendRevision(
     row: Omit<ServiceRevision, "id" | "meta" | "serviceId" | "number">,
   ) => insertRow("serviceRevisions", { ...row, id: `${serviceId}/${number}`, serviceId, number });
   const actions: Action[] = [];
+  // The restored revision must not give up its images meanwhile.
+  const target = revisions.find(({ number }) => number === source.rollbackTo);
+  if (target !== undefined) actions.push(checkRow("serviceRevisions", target));
   let previous = latest?.spec;
   if (before !== undefined && previous === undefined) {
     // The service is older than its history. Its current spec becomes the first revision.
@@ -247,6 +252,19 @@ export function requireRevision<R extends { readonly number: number }>(
   throw failure(
     "not-found",
     `${owner} has no revision ${number}; ${kept === "" ? "it has no history" : `its revisions are ${kept}`}`,
+  );
+}
+
+/** Throws if the revision of a stack or a service has given up its images. */
+export function requireImages(
+  { number, imageRemoval }: Revision & { readonly number: number },
+  kind: "stack" | "service",
+  name: string,
+): void {
+  if (imageRemoval === undefined) return;
+  throw failure(
+    "failed-precondition",
+    say`cannot roll back ${kind} ${name} to revision ${String(number)}: its images were removed because node ${imageRemoval.nodeName} was short of disk space; deploy that version again from its source, or choose a revision for which ${command(`${kind} history`, name)} does not show "images removed"`,
   );
 }
 

@@ -10,7 +10,12 @@ import { sortByDependencies } from "../../../model/depends-on.ts";
 import type { Service } from "../../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../../model/spec-comparison.ts";
 import type { View } from "../../../store/types.ts";
-import type { ArchivedSpec, ServiceRevision, StackRevision } from "../model/revision.ts";
+import {
+  type ArchivedSpec,
+  getWrittenMeta,
+  type ServiceRevision,
+  type StackRevision,
+} from "../model/revision.ts";
 import type { SnapshotJson } from "../model/stack-plan.ts";
 import { judgeStanding } from "./deployment/lifecycle.ts";
 import { listBackups, listSummaries, readDeployment } from "./deployment/records.ts";
@@ -22,6 +27,7 @@ import {
   listServiceRevisions,
   matchesRevision,
   readArchivedSpec,
+  requireImages,
   requireRevision,
 } from "./service-revisions.ts";
 import { isEdit, listStackRevisions, wasEdited } from "./stack-revisions.ts";
@@ -70,6 +76,7 @@ export function planStackRollback(
       `cannot roll back stack ${stack} to revision ${target.number}: ${reason}; choose another revision`,
     );
   }
+  requireImages(target, "stack", stack);
   const kept = new Set([...target.services.map(({ name }) => name), ...target.otherServices]);
   const later = revisions.filter((revision) => revision.number > target.number);
   const added = listDeployedServices(view, stack, later).filter(({ spec }) => !kept.has(spec.name));
@@ -140,6 +147,34 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
   });
   if (canarySteps.length > 0) return { target: latest, steps: canarySteps, warnings: [] };
   throw neverRan(stack);
+}
+
+/**
+ * Lists the specs that the stack runs, and those that an abort or a rollback without a number
+ * restores, now or after the current deployment has ended.
+ */
+export function listFallbackSpecs(
+  view: View,
+  stack: string,
+  now: InstantMs,
+): readonly ArchivedSpec[] {
+  const { revisions, succeeded, getOutcome } = readHistory(view, stack, now);
+  const [latest, good] = [revisions.at(-1), succeeded[0]];
+  const specs = [
+    latest,
+    revisions.find(({ number }) => number === latest?.rollbackTo),
+    revisions.findLast((one) => one.services !== null && getOutcome(one) === "deployed"),
+    good,
+    good && succeeded.find((one) => !hasSameServices(view, one, good)),
+  ].flatMap((revision) => revision?.services ?? []);
+  try {
+    const { steps } = planStackAbort(view, stack, now);
+    return [...specs, ...steps.flatMap((step) => (step.kind === "service" ? step.spec : []))];
+  } catch (error) {
+    // Nothing can be aborted.
+    if (!(error instanceof ShoalError)) throw error;
+    return specs;
+  }
 }
 
 export class AbortRefusal extends ShoalError {
@@ -244,16 +279,15 @@ function findRevisionAfterEdit(
     const previous = revisions[index - 1];
     // An incomplete revision has not recorded where its own writes end.
     if (previous === undefined || previous.state === "incomplete") return false;
-    return edits.some(
-      ({ meta }) =>
-        meta.version > previous.meta.version && meta.version < getStartVersion(revision),
-    );
+    return edits
+      .map((edit) => getWrittenMeta(edit).version)
+      .some((at) => at > getWrittenMeta(previous).version && at < getStartVersion(revision));
   };
   return revisions.findLast(followsEdit) ?? null;
 }
 
-function getStartVersion({ meta }: StackRevision): number {
-  return meta.createdVersion ?? meta.version;
+function getStartVersion(revision: StackRevision): number {
+  return revision.meta.createdVersion ?? getWrittenMeta(revision).version;
 }
 
 /** Returns the spec of the tasks that run beside a service's canaries, or null if it has no canaries. */
@@ -325,9 +359,9 @@ function listDeployedServices(
   const names = new Set(
     revisions.flatMap(({ services }) => services ?? []).map(({ name }) => name),
   );
-  const isCreatedBy = ({ meta }: StackRevision, service: Service) =>
-    isCreatedAfter(service, meta.createdVersion ?? meta.version) &&
-    !isCreatedAfter(service, meta.version);
+  const isCreatedBy = (revision: StackRevision, service: Service) =>
+    isCreatedAfter(service, getStartVersion(revision)) &&
+    !isCreatedAfter(service, getWrittenMeta(revision).version);
   return [...view.table("services").by("stack", stack)].filter(
     (service) =>
       names.has(service.spec.name) || revisions.some((revision) => isCreatedBy(revision, service)),
@@ -348,7 +382,8 @@ function findSpecBefore(
   if (isCreatedAfter(service, version)) return null;
   const history = listServiceRevisions(view, service.id);
   // A service that is older than its history gets its first revision together with the second one.
-  const isEarlier = ({ meta, number }: ServiceRevision) => meta.version < version || number === 1;
+  const isEarlier = (one: ServiceRevision) =>
+    getWrittenMeta(one).version < version || one.number === 1;
   const found = history.findLast((revision, index) => {
     const outcome =
       history[index + 1]?.previousOutcome ?? judgeVersion(view, service, revision.spec, now);

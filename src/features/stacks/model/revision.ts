@@ -1,7 +1,7 @@
 /** The history of services and stacks. A revision never contains registry credentials or secrets. */
 
 import type { ServiceSpec } from "../../../model/service.ts";
-import type { Stored } from "../../../model/stored.ts";
+import type { Meta, Stored } from "../../../model/stored.ts";
 import type { RevisionOutcome } from "./deployment.ts";
 import type { Origin } from "./origin.ts";
 import type { RevisionSource } from "./revision-source.ts";
@@ -34,7 +34,17 @@ export const stackFileBytesMax: number = 256 * 1024;
 /** A spec as a revision stores it. It refers to networks by name, because they may be created again. */
 export type ArchivedSpec = ServiceSpec;
 
-export interface ServiceRevision extends Stored, RevisionSource {
+export interface Revision extends Stored, RevisionSource {
+  /** Set once the revision has given up its images. It can then no longer be restored. */
+  readonly imageRemoval?: {
+    /** The name of the node that was short of disk space. */
+    readonly nodeName: string;
+    /** The row's metadata before this field was written. */
+    readonly written: Pick<Meta, "version" | "updatedAt">;
+  };
+}
+
+export interface ServiceRevision extends Revision {
   readonly serviceId: string;
   readonly number: number;
   readonly spec: ArchivedSpec;
@@ -42,7 +52,7 @@ export interface ServiceRevision extends Stored, RevisionSource {
   readonly previousOutcome: RevisionOutcome | null;
 }
 
-export interface StackRevision extends Stored, RevisionSource {
+export interface StackRevision extends Revision {
   readonly stack: string;
   readonly number: number;
   /** The state of the writes. It stays `incomplete` if the manager stops before the last one. */
@@ -71,3 +81,8 @@ export type ServiceOutcomes = readonly {
   readonly name: string;
   readonly outcome: RevisionOutcome;
 }[];
+
+/** Returns the metadata of a deployment's last write to the row, which orders it among other rows. */
+export function getWrittenMeta({ meta, imageRemoval }: Revision): Meta {
+  return imageRemoval === undefined ? meta : { ...meta, ...imageRemoval.written };
+}

@@ -187,6 +187,8 @@ export interface RevisionJson {
   readonly UndoneBy?: number;
   /** True if only this summary is left, so that the revision cannot be restored. */
   readonly IsSummary?: true;
+  /** True if the revision has given up its images, and cannot be restored. */
+  readonly HasNoImages?: true;
   /** What to do about the latest revision of a stack, if it has left the stack between two versions. */
   readonly Advice?: string;
   /** The meaning of `Advice`. */

@@ -8,7 +8,7 @@ import type { View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
 import type { RevisionOutcome } from "../../model/deployment.ts";
 import { type Deployment, getOutcome, isAtomic, toDeploymentId } from "../../model/deployment.ts";
-import type { ServiceRevision, StackRevision } from "../../model/revision.ts";
+import { getWrittenMeta, type ServiceRevision, type StackRevision } from "../../model/revision.ts";
 import { findSettledOutcome, listServiceRevisions } from "../service-revisions.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 import { findNextRevision } from "./members.ts";
@@ -17,7 +17,8 @@ import { findStoredDeployment, readDeployment } from "./records.ts";
 /** Returns the outcome that is stored for a revision of a service, or null if none is. */
 export function readServiceOutcome(view: View, revision: ServiceRevision): RevisionOutcome | null {
   const next = findNextRevision(view, revision);
-  const settled = findSettledOutcome(view, revision, next?.meta.version) ?? next?.previousOutcome;
+  const replacedAt = next && getWrittenMeta(next).version;
+  const settled = findSettledOutcome(view, revision, replacedAt) ?? next?.previousOutcome;
   if (settled != null) return settled;
   const [open] = view.table("deployments").by("judges", revision.id);
   if (open === undefined) return null;

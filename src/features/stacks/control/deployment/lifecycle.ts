@@ -3,7 +3,7 @@
 import { after, type InstantMs } from "../../../../lib/clock.ts";
 import { failure } from "../../../../lib/errors.ts";
 import { runToCompletion } from "../../../../lib/steps.ts";
-import { insertRow, removeRow, updateRow } from "../../../../store/actions.ts";
+import { checkRow, insertRow, removeRow, updateRow } from "../../../../store/actions.ts";
 import type { ActionGroup, View } from "../../../../store/types.ts";
 import { retentionSeconds } from "../../../history/model/limits.ts";
 import {
@@ -31,7 +31,7 @@ import { toRollout } from "../../model/rollout.ts";
 import { findStackService } from "../deployment-steps.ts";
 import { describePreviousRevision } from "../earlier-releases/outcomes.ts";
 import type { RehearsedStep } from "../rehearsal.ts";
-import { archiveSpec, findRevisionId, measureJson } from "../service-revisions.ts";
+import { archiveSpec, findRevisionId, measureJson, requireImages } from "../service-revisions.ts";
 import { listStackRevisions, wasEdited } from "../stack-revisions.ts";
 import { isUndoneBy } from "./aftermath.ts";
 import { isRollingOut } from "./judge.ts";
@@ -120,12 +120,17 @@ export function beginStackRevision(
   const { group = [], standing = null } = latest
     ? endPrevious(view, latest, isUndoneBy(latest, source), now)
     : {};
-  const inherited = (revisions.find((one) => one.number === source.rollbackTo) ?? latest)?.origin;
+  const target = revisions.find((one) => one.number === source.rollbackTo);
+  const inherited = (target ?? latest)?.origin;
+  // The revision that a rollback has selected must not give up its images meanwhile.
+  const restored = source.isAbort ? undefined : target;
+  if (restored) requireImages(restored, "stack", stack);
   // A client without Git knows only its files.
   const origin = (source.origin ?? inherited) && { files: [], ...inherited, ...source.origin };
   const isRecorded = recordsDeployments(view);
   const rollout = isRecorded ? undefined : toRollout(deployment);
   return [
+    ...(restored ? [checkRow("stackRevisions", restored)] : []),
     ...group,
     insertRow("stackRevisions", {
       services: null,

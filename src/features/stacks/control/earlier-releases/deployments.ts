@@ -9,7 +9,7 @@ import {
   type PhaseName,
   toDeploymentId,
 } from "../../model/deployment.ts";
-import type { StackRevision } from "../../model/revision.ts";
+import { getWrittenMeta, type StackRevision } from "../../model/revision.ts";
 import { isActivePhase, type RolloutPhase } from "../../model/rollout.ts";
 import { findStackService } from "../deployment-steps.ts";
 import { listServiceRevisions } from "../service-revisions.ts";
@@ -17,7 +17,8 @@ import { listStackRevisions } from "../stack-revisions.ts";
 import { judgeRevision } from "./outcomes.ts";
 
 export function deriveDeployment(view: View, revision: StackRevision, now: InstantMs): Deployment {
-  const { stack, number, meta, rollout, state } = revision;
+  const { stack, number, rollout, state } = revision;
+  const meta = getWrittenMeta(revision);
   const revisions = listStackRevisions(view, stack);
   const isLatest = revisions.at(-1)?.number === number;
   const { outcome, services } = judgeRevision(view, revisions, revision, now);
@@ -66,7 +67,7 @@ function findWrittenRevision(
   name: string,
 ): string | null {
   const history = listServiceRevisions(view, findStackService(view, stack, name)?.id ?? "");
-  return history.findLast((one) => one.meta.version <= meta.version)?.id ?? null;
+  return history.findLast((one) => getWrittenMeta(one).version <= meta.version)?.id ?? null;
 }
 
 function toPhaseName(phase: RolloutPhase | undefined, isWritten: boolean): PhaseName {

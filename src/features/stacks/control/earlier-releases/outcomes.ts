@@ -12,6 +12,7 @@ import type {
   ServiceRevision,
   StackRevision,
 } from "../../model/revision.ts";
+import { getWrittenMeta } from "../../model/revision.ts";
 import { isActivePhase } from "../../model/rollout.ts";
 import { findStackService } from "../deployment-steps.ts";
 import { judgeVersion, listServiceRevisions } from "../service-revisions.ts";
@@ -107,9 +108,11 @@ function judgeService(view: View, revision: StackRevision, archived: ArchivedSpe
   const service = findStackService(view, revision.stack, name);
   if (service === undefined) return { name, outcome: "deployed", isChanged: false } as const;
   const history = listServiceRevisions(view, service.id);
-  const isLater = ({ meta }: ServiceRevision) => meta.version > revision.meta.version;
+  const isLater = (row: ServiceRevision) =>
+    getWrittenMeta(row).version > getWrittenMeta(revision).version;
   const [own, next] = [history.findLast((row) => !isLater(row)), history.find(isLater)];
-  const isChanged = own !== undefined && own.meta.version > (revision.meta.createdVersion ?? 0);
+  const isChanged =
+    own !== undefined && getWrittenMeta(own).version > (revision.meta.createdVersion ?? 0);
   if (next === undefined) {
     return { name, outcome: judgeVersion(view, service, archived, now), isChanged };
   }

@@ -8,7 +8,7 @@ import { isTerminal } from "../../../../model/task-state.ts";
 import type { View } from "../../../../store/types.ts";
 import { getStack } from "../../../access/model/user.ts";
 import type { Failure } from "../../model/deployment.ts";
-import type { StackRevision } from "../../model/revision.ts";
+import { getWrittenMeta, type StackRevision } from "../../model/revision.ts";
 import { findStoredDeployment } from "../deployment/records.ts";
 import { listStackRevisions } from "../stack-revisions.ts";
 
@@ -39,7 +39,7 @@ export function adviseOnVolumes(
   const stored = findStoredDeployment(view, revision);
   const { failure } = stored ?? rollout ?? {};
   // The row for a failure of an earlier release is newer than that failure.
-  const { meta } = rollout?.failure ? revision : (stored ?? revision);
+  const meta = (rollout?.failure ? undefined : stored?.meta) ?? getWrittenMeta(revision);
   const tasks = isLatest ? listTasksSince(view, revision) : [];
   // A volume that was created after the failure only has the same name.
   const recorded = (failure?.newVolumes ?? []).filter(
