@@ -101,8 +101,12 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
         makeRoom: (bytes) => housekeeping.makeRoom(bytes),
         watchRemovals: (listener) => housekeeping.watchRemovals(listener),
         needsRelay: (error) => needsRelay(swarm(), error),
-        findPeers: (imageId, nodeIds, signal) =>
-          findPeers({ ...managers, addresses: () => listAddresses(nodeIds) }, imageId, signal),
+        findPeers: (imageId, nodeIds, signal, onRefused) =>
+          findPeers(
+            { ...managers, addresses: () => listAddresses(nodeIds), onRefused },
+            imageId,
+            signal,
+          ),
       },
       connection,
     );

@@ -24,8 +24,15 @@ async function setUp(versions: readonly number[] = [1, 2, 3, 4, 5]) {
   const node = { freeBytes: 500 * megabyte, lacksInodes: false };
   const put = (name: string, changes: Partial<StoredImage> = {}) =>
     images.set(name, {
-      ...{ id: name, name, keys: [name], origin: "fetched", hasTag: false, parentId: null },
-      ...{ isBusy: false, usedAt: clock.now(), parts: new Map([[name, 30 * megabyte]]) },
+      id: name,
+      name,
+      keys: [name],
+      origin: "fetched",
+      hasTag: false,
+      parentId: null,
+      isBusy: false,
+      usedAt: clock.now(),
+      parts: new Map([[name, 30 * megabyte]]),
       ...changes,
     } as StoredImage);
   for (const version of versions) {
@@ -59,7 +66,12 @@ async function setUp(versions: readonly number[] = [1, 2, 3, 4, 5]) {
     log: silentLog,
   });
   return {
-    ...{ fixture, node, images, put, collector, askAboutOld },
+    fixture,
+    node,
+    images,
+    put,
+    collector,
+    askAboutOld,
     stacks: fixture.backend.stacks,
     async runShort(freeMegabytes: number) {
       node.freeBytes = freeMegabytes * megabyte;

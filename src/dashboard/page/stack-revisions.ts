@@ -36,7 +36,8 @@ export function findRollbackTarget(
       Revision < number && Outcome === "deployed" && !UndoneBy && !IsSummary,
   );
   const restored = revisions.find(({ Revision }) => Revision === number)?.RollbackTo;
-  return isUndone || target === undefined || target.Revision === restored ? null : target.Revision;
+  if (isUndone || target === undefined || target.HasNoImages) return null;
+  return target.Revision === restored ? null : target.Revision;
 }
 
 export function canAbort(revisions: readonly RevisionJson[]): boolean {

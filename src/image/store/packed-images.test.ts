@@ -159,3 +159,11 @@ test("removing an image that another node has just fetched frees its space at on
   await pull("first", {}, (tar) => gzipSync(tar));
   expect((await peers.openLocally(id))?.digest).not.toBe(served?.digest);
 });
+
+test("a finished task keeps its image from an ordinary removal, but not from a forced one", async () => {
+  const { id } = await pull("first", { isCopy: false });
+  store.setUsageLookup(() => [{ containerId: "a", running: false, isFinishedTask: true }]);
+  await expect(store.remove(id, { force: false, prune: true })).rejects.toThrow("must be forced");
+  await store.remove(id, { force: true, prune: true });
+  expect([await listLayers(), await listBlobs()]).toEqual([[], []]);
+});

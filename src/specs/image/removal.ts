@@ -61,7 +61,7 @@ export function planRemoval(
   }
   const steps: RemovalStep[] = names.map((entry) => ({ untag: entry, id }));
   // A stopped container may be started again, so its image is kept even if removal is forced.
-  if (images.uses(id).length > 0) return steps;
+  if (images.uses(id).some(({ isFinishedTask }) => !isFinishedTask)) return steps;
   steps.push({ remove: id });
   if (!prune) return steps;
   let child = id;

@@ -31,6 +31,7 @@ export interface ImageSupply {
     imageId: string,
     nodeIds: readonly string[],
     signal: AbortSignal,
+    onRefused?: (error: ShoalError) => void,
   ): AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
   /** Returns true if the error of a pull shows that this node has no route to the registry. */
   needsRelay(error: unknown): boolean;
@@ -55,7 +56,10 @@ export async function fetchImage(
   const { name, imageId, holders } = image;
   if (images.collection.keep(imageId) === imageId) return;
   let reason = "no node that has it is reachable";
-  for await (const { digest, source } of findPeers(imageId, holders, signal)) {
+  const onRefused = ({ message }: ShoalError) => {
+    reason = message;
+  };
+  for await (const { digest, source } of findPeers(imageId, holders, signal, onRefused)) {
     try {
       const options = { platform: null, signal, isOwn: true, isForTask: true, isCopy: true };
       for await (const _line of images.pull(`${name}@${digest}`, source, options));

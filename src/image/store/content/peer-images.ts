@@ -45,6 +45,8 @@ export interface PeerOptions {
   readonly port: () => string;
   /** Returns the `host:port` at which it serves them in the mesh, or null. */
   readonly meshAddress?: () => string | null;
+  /** Receives the error of a node that has the image, but cannot send it. */
+  readonly onRefused?: ((error: ShoalError) => void) | undefined;
   readonly clock: Clock;
 }
 
@@ -73,6 +75,7 @@ export async function* findPeers(
       signal.throwIfAborted();
       // Try the next node.
       if (!(error instanceof ShoalError)) throw error;
+      if (error.code === "invalid") options.onRefused?.(error);
     }
   }
 }
