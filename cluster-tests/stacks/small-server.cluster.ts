@@ -115,6 +115,10 @@ test("old revisions make room for a build, and the previous one can be restored"
   expect(await site.listRestorable()).not.toContain("1");
   expect(await site.deploy("RUN", 300 * megabyte, 1)).toContain("ran out of disk space");
   expect(await site.listRestorable()).toEqual(["3", "4"]);
+  // The containers of the finished tasks outlive their images.
+  const containers = await site.swarm.docker(site.server, "ps", "-asq");
+  await site.swarm.docker(site.server, "inspect", "--size", ...containers.split("\n"));
+  expect(containers.split("\n")).toHaveLength(4);
   await site.shoal(0, "stack", "rollback", "--wait", "shop");
   expect(await site.request()).toBe("3");
 }, 180_000);

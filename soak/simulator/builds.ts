@@ -63,6 +63,7 @@ function describeNode(daemon: ImageDaemon): Omit<Parameters<typeof serveManager>
     cacheMounts: housekeeping.cacheMounts,
     platform: { os: "linux", architecture: "amd64", variant: "" },
     capabilities: { cpus: 4, cgroupVersion: "2" },
+    readDisk: readSpace,
     makeRoom: readSpace,
     watchRemovals: () => () => {},
     needsRelay: () => false,

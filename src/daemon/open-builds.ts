@@ -98,6 +98,7 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
           cpus: host.cpus,
           cgroupVersion: native.identity?.cgroup === "v2" ? "2" : "1",
         },
+        readDisk: room.readDisk,
         makeRoom: (bytes) => housekeeping.makeRoom(bytes),
         watchRemovals: (listener) => housekeeping.watchRemovals(listener),
         needsRelay: (error) => needsRelay(swarm(), error),

@@ -19,6 +19,8 @@ const partialName = "partial";
 export class FileStore {
   readonly #directory: string;
   readonly #names: Set<string>;
+  /** The files that the entries of the last `prepare` do not need. */
+  #others: readonly string[] = [];
 
   private constructor(directory: string, names: readonly string[]) {
     this.#directory = directory;
@@ -53,12 +55,23 @@ export class FileStore {
       eachInSteps(this.#names, (name) => {
         if (needed.has(name)) return;
         others.push(name);
-        bytes += Number(name.split("-")[1]) || 0;
+        bytes += getSize(name);
       }),
     );
+    this.#others = others;
     if (bytes > storedBytesMax || needed.size + others.length > storedFilesMax)
-      await this.#remove(others);
+      await this.removeOthers();
     return missing;
+  }
+
+  /** The size of the files that the prepared entries do not need. */
+  get otherBytes(): number {
+    return this.#others.reduce((sum, name) => sum + getSize(name), 0);
+  }
+
+  async removeOthers(): Promise<void> {
+    await this.#remove(this.#others);
+    this.#others = [];
   }
 
   /** `read` returns at least one and at most `bytesMax` of the next bytes of the file. */
@@ -135,4 +148,8 @@ export class FileStore {
 
 function getName([, , sizeBytes, digest]: FileEntry): string {
   return `${digest}-${sizeBytes}`;
+}
+
+function getSize(name: string): number {
+  return Number(name.split("-")[1]) || 0;
 }

@@ -13,7 +13,9 @@ const kindNames: Readonly<Record<Garbage["kind"], string>> = {
 };
 
 /** Names only the kinds, because the items may belong to other stacks. Returns null if nothing was freed. */
-export function describeRemovals(removed: readonly Garbage[]): string | null {
+export function describeRemovals(
+  removed: readonly Pick<Garbage, "kind" | "bytes">[],
+): string | null {
   const parts = [...Map.groupBy(removed, ({ kind }) => kind)].flatMap(([kind, items]) => {
     const bytes = items.reduce((sum, item) => sum + item.bytes, 0);
     return bytes === 0 ? [] : `${formatDiskSize(bytes)} of ${kindNames[kind]}`;

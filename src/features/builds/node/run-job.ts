@@ -30,6 +30,7 @@ export interface JobOptions extends ImageSupply {
   /** The uploaded files are kept like a cache mount, so that they are collected like one. */
   readonly cacheMounts: CacheMounts;
   readonly capabilities: HostCapabilities;
+  readonly readDisk: Upload["readDisk"];
   readonly makeRoom: Upload["makeRoom"];
   /** Reports what the node removes for lack of space, until the result is called. */
   watchRemovals(listener: (removed: readonly Garbage[]) => void): () => void;
@@ -182,7 +183,7 @@ class ReceivedSource implements SourceFiles {
   }
 
   async #receive() {
-    const { cacheMounts, makeRoom, clock } = this.#options;
+    const { cacheMounts, readDisk, makeRoom, clock } = this.#options;
     const { stack, job } = this.#request;
     const channel = this.#channel;
     try {
@@ -192,7 +193,7 @@ class ReceivedSource implements SourceFiles {
       this.#release = release;
       const store = await FileStore.open(path);
       this.#store = store;
-      const lists = await receiveSource({ job, channel, store, makeRoom });
+      const lists = await receiveSource({ job, channel, store, readDisk, makeRoom });
       this.entries = [...lists.values()].flat();
       this.nowMs = clock.now();
       return lists;

@@ -32,7 +32,11 @@ async function upload(
   { directory }: TestProject,
   entries: readonly FileEntry[],
   content: string,
-  { availableBytes = 50 * gibibyte, digest = new ListDigest().add(entries).finish() } = {},
+  {
+    sizeBytes = 100 * gibibyte,
+    availableBytes = 50 * gibibyte,
+    digest = new ListDigest().add(entries).finish(),
+  } = {},
 ): Promise<readonly string[]> {
   const frames = [JSON.stringify(entries), "[]", content].map((frame) => Buffer.from(frame));
   const asked: string[] = [];
@@ -42,9 +46,9 @@ async function upload(
     },
     receiveData: async () => frames.shift() ?? Promise.reject(new Error("no more data")),
   };
-  const makeRoom = async () => ({ sizeBytes: 100 * gibibyte, availableBytes });
+  const makeRoom = async () => ({ sizeBytes, availableBytes });
   const store = await FileStore.open(directory);
-  await receiveSource({ job: createJob(digest), channel, store, makeRoom });
+  await receiveSource({ job: createJob(digest), channel, store, readDisk: makeRoom, makeRoom });
   return asked;
 }
 
@@ -72,6 +76,17 @@ test("a full store keeps only the files of the current source", async () => {
   const store = new TestProject({ [`${hash("old")}-${2 * gibibyte}`]: "" });
   await upload(store, [entry("one")], "one");
   expect(readdirSync(store.directory)).toEqual([`${hash("one")}-3`]);
+});
+
+test.each([
+  [100, 50, 2],
+  [100, 19, 1],
+  [10, 9, 1],
+])("a disk of %d GiB with %d GiB free keeps %d of two uploads", async (size, available, count) => {
+  const store = new TestProject({ [`${hash("old")}-${gibibyte}`]: "" });
+  const disk = { sizeBytes: size * gibibyte, availableBytes: available * gibibyte };
+  await upload(store, [entry("one")], "one", disk);
+  expect(readdirSync(store.directory)).toHaveLength(count);
 });
 
 test.each<[string, FileEntry, object]>([

@@ -1,7 +1,7 @@
 /** Receives the files of a build that this node does not have yet. */
 
 import { failure } from "../../../lib/errors.ts";
-import type { DiskSpace } from "../../../model/disk-level.ts";
+import { type DiskSpace, diskThresholds } from "../../../model/disk-level.ts";
 import { requireRoom } from "../../../model/disk-reserve.ts";
 import { formatDiskSize } from "../../../model/disk-usage.ts";
 import { type Channel, parseJson } from "../channel.ts";
@@ -10,14 +10,18 @@ import { batchLengthMax, listLengthMax, sourceBytesMax, sourceFilesMax } from ".
 import type { BuildJob, FileEntry, NodeReply } from "../model/messages.ts";
 import { readEntries } from "../model/read-messages.ts";
 import type { FileStore } from "./file-store.ts";
+import { describeRemovals } from "./removals.ts";
 
 /** The space that the smallest file takes. */
 const blockBytes = 4_096;
+/** The share of the disk that the files of a stack's earlier uploads may take during its build. */
+const earlierUploadsShare = 0.05;
 
 export interface Upload {
   readonly job: BuildJob;
   readonly channel: Pick<Channel<unknown, NodeReply>, "send" | "receiveData">;
   readonly store: FileStore;
+  readDisk(): Promise<DiskSpace>;
   /** Collects garbage until `bytes` fit above the reserve, if it can. Returns the space that is left. */
   makeRoom(bytes: number): Promise<DiskSpace>;
 }
@@ -33,6 +37,7 @@ export async function receiveSource(
   const [missingBytes, totalBytes] = [sumBytes(missing), sumBytes(entries)];
   // The files are stored, unpacked as the context, and copied into a layer.
   const neededBytes = missingBytes + 2 * (totalBytes + entries.length * blockBytes);
+  await removeEarlierUploads(upload, neededBytes);
   const space = await upload.makeRoom(neededBytes);
   requireRoom(space, neededBytes, "the source", "leave files out with .dockerignore, or ");
   const count = entries.filter(([, kind]) => kind === "file" || kind === "executable").length;
@@ -54,6 +59,18 @@ export async function receiveSource(
     for (const entry of batch) await store.write(entry, read);
   }
   return lists;
+}
+
+/** Garbage collection cannot reach these files during the build, and would remove what is worth more. */
+async function removeEarlierUploads(upload: Upload, neededBytes: number): Promise<void> {
+  const { channel, store } = upload;
+  const { sizeBytes, availableBytes } = await upload.readDisk();
+  const bytes = store.otherBytes;
+  const isShort = availableBytes - neededBytes < diskThresholds(sizeBytes).lowUntil;
+  if (!isShort && bytes <= sizeBytes * earlierUploadsShare) return;
+  await store.removeOthers();
+  const text = isShort ? describeRemovals([{ kind: "build cache", bytes }]) : null;
+  if (text !== null) await channel.send({ type: "notice", text });
 }
 
 async function receiveLists({ job, channel }: Upload) {
