@@ -32,6 +32,8 @@ export const promises = {
   "failed-builds": "A failed build changes nothing.",
   revisions:
     "After a deployment or rollback that reports success, the tasks run that revision's source and mounted files, also when the building node is gone.",
+  "image-copies":
+    "Once the swarm has settled, two managers have each image of a service that no registry has.",
   "project-data": "What the application wrote in a project folder is never lost.",
   "loopback-ports": "A port on the loopback address is open on no node.",
   jobs: "Nothing but a request runs a job again.",

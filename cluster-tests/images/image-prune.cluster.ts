@@ -9,6 +9,7 @@ const swarm = testSwarm("prune", 1, 1);
 const services = new Services(swarm);
 const [manager = "", worker = ""] = swarm.machines;
 const rootTar = join(swarm.storage, "busybox.tar");
+const patience = { timeout: 30_000, interval: 200 };
 const nightly = ["--mode", "replicated-job", "--label", "shoal.schedule=30 2 1 1 *"];
 
 function importImage(machine: string, name: string): Promise<string> {
@@ -62,15 +63,20 @@ test("removing an image keeps its untagged parent if a service uses it", async (
   expect(await prune(manager)).toContain(parent);
 });
 
-test("a worker keeps the only copy, and removes a copy that a manager has", async () => {
+test("a worker keeps the only copy and the second one, unless only an earlier revision needs that", async () => {
   const onWorker = ["--constraint", `node.hostname==${worker}`];
   await create("fetched", "app:1", "--mode", "replicated-job", ...onWorker);
   await services.until("fetched", "its run", ([task]) => task?.Status.State === "complete" || null);
   const own = await importImage(worker, "own:1");
   await create("own", "own:1", ...nightly, ...onWorker);
-  expect(await prune(worker)).toEqual(new Set([own]));
+  const job = await services.docker("image", "inspect", "-f", "{{.Id}}", "app:1");
+  const format = "--format={{.Spec.TaskTemplate.ContainerSpec.Image}}";
+  const [, pinned] = (await services.docker("service", "inspect", format, "pinned")).split("@");
+  await expect.poll(() => prune(worker), patience).toEqual(new Set([own, job, pinned]));
+  await services.update("pinned", "--image", "app:1");
+  await expect.poll(() => prune(worker), patience).toEqual(new Set([own, job]));
 
   await swarm.machine("kill", manager);
   const unknown = await importImage(worker, "unknown");
-  expect(await prune(worker)).toEqual(new Set([own, unknown]));
+  expect(await prune(worker)).toEqual(new Set([own, job, unknown]));
 });

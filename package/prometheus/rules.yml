@@ -154,6 +154,13 @@ groups:
         annotations:
           summary: The swarm has no leader
           description: Start or reconnect the other managers. Only if they are gone for good, run "shoal swarm recover".
+      - alert: SwarmImageCopyMissing
+        expr: shoal_alert_firing{rule="SwarmImageCopyMissing"} and on (instance) swarm_manager_leader == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: An image that no registry has lacks a second copy
+          description: Run "shoal info" on a manager.
       - alert: SwarmBackupFails
         expr: shoal_alert_firing{rule="SwarmBackupFails"} and on (instance) swarm_manager_leader == 1
         labels:

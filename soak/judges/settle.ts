@@ -22,6 +22,7 @@ import {
 import { type Explained, hasPlaceholder, listOffers } from "./advice.ts";
 import { findOpenRollout } from "./atomic.ts";
 import { checkEntryNodes } from "./entry-nodes.ts";
+import { checkImageCopies } from "./image-copies.ts";
 import { checkOut, checkProject, newVersion } from "./project-session.ts";
 import { checkWriters } from "./rows.ts";
 import { checkUserNamespaces } from "./user-namespaces.ts";
@@ -79,6 +80,7 @@ export async function settle(operator: Operator): Promise<SwarmState> {
   await checkServing(operator, state.services);
   await checkEntryNodes(operator);
   await checkUserNamespaces(operator);
+  await checkImageCopies(operator);
   for (const book of operator.books) await checkData(operator, book, state);
   for (const project of operator.startedProjects) {
     await checkProject(operator, project);

@@ -143,7 +143,8 @@ export async function listRetained({
   const managerOrNull = () => node.machine.manager?.manager ?? null;
   const retained = await listRetainedImages({
     images: store,
-    swarm: () => partly({ managerOrNull, askManagers }),
+    swarm: () =>
+      partly({ managerOrNull, askManagers, state: () => partly({ nodeId: node.machine.nodeId }) }),
     findOnManagers: (name) => peers.findByName(name, platform),
     log,
   });

@@ -1,4 +1,5 @@
 /** The images of a simulated node. Its store is in a real directory, which outlasts the daemon. */
+
 import type { Process } from "../../sim/world.ts";
 import type { Backend } from "../../src/backend/backend.ts";
 import type { NodeDiskBackend } from "../../src/backend/nodes.ts";
@@ -14,6 +15,7 @@ import type { Image } from "../../src/model/image.ts";
 import { listImagePulls, listImages } from "../../src/model/image-mounts.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
+import { createBuildHost } from "./builds.ts";
 import {
   type DaemonEnvironment,
   type ImageDaemon,
@@ -22,7 +24,12 @@ import {
 } from "./image-daemon.ts";
 import { type PeerEnvironment, requireManager } from "./image-peers.ts";
 import { createArchive, readLayers, type Tree } from "./layers.ts";
-import { createSwarmBackups, createTagFollower, type ManagerListener } from "./leader-work.ts";
+import {
+  createImageKeeper,
+  createSwarmBackups,
+  createTagFollower,
+  type ManagerListener,
+} from "./leader-work.ts";
 import { following, partly } from "./partly.ts";
 
 const diskBytes = 100 * 1024 ** 3;
@@ -36,6 +43,7 @@ export class SimImages {
   /** The images of each task's container, by their references. */
   readonly #uses = new Map<string, ReadonlyMap<string, Image>>();
   #managerListeners: readonly ManagerListener[] = [];
+  #onDeleted: (imageId: string) => void = () => {};
   #process: Process;
   #daemon: ImageDaemon | null = null;
 
@@ -89,6 +97,10 @@ export class SimImages {
         id,
         scope: id,
       }),
+  };
+
+  readonly watchRemovals = (listener: (imageId: string) => void): void => {
+    this.#onDeleted = listener;
   };
 
   /** Gives a new container its images. Throws if the node lacks one. */
@@ -163,11 +175,13 @@ export class SimImages {
           })),
       ),
     );
+    daemon.store.collection.onImageDeleted((id) => this.#onDeleted(id));
     this.#daemon = daemon;
     this.#managerListeners = [
       (manager) => daemon.housekeeping.follow(manager),
       createTagFollower(daemon),
       createSwarmBackups(daemon),
+      createImageKeeper(daemon, createBuildHost(this, daemon.clock)),
     ];
     return daemon;
   }

@@ -1,8 +1,11 @@
 /** Runs the leader's work that needs images, like open-followed-tags.ts and open-swarm-backups.ts in src/daemon. */
+
 import { lookUpTag } from "../../src/daemon/backend/image-resolver.ts";
 import { takeBackup } from "../../src/daemon/backend/recovery.ts";
 import { createStoreAccess } from "../../src/daemon/backend/store-changes.ts";
+import { openImageCopies } from "../../src/daemon/open-image-copies.ts";
 import { whileLeader } from "../../src/daemon/while-leader.ts";
+import type { NodeDialer } from "../../src/features/builds/backend/holders.ts";
 import { followerName } from "../../src/features/followed-tags/control/moves.ts";
 import { followTags } from "../../src/features/followed-tags/leader/runner.ts";
 import {
@@ -60,6 +63,14 @@ export function createTagFollower({
       }),
     onError: (error) => cluster.world.fail(`following the tags of images failed: ${error}`),
   });
+}
+
+export function createImageKeeper({ cluster }: ImageDaemon, dialer: NodeDialer): ManagerListener {
+  const error = (fields: object) =>
+    cluster.world.fail(
+      `keeping the copies of images: ${(fields as { error?: Error }).error?.stack}`,
+    );
+  return openImageCopies(dialer, { ...log, error });
 }
 
 export function createSwarmBackups(daemon: ImageDaemon): ManagerListener {

@@ -52,6 +52,8 @@ export interface LocalSwarm {
   readonly managerCount: number;
   /** Null unless this node is a manager that can serve requests. */
   readonly cluster: Cluster | null;
+  /** The number of images of services that no registry has, and that lack their second copy. */
+  readonly uncopiedImageCount?: number;
   /** The swarm-related warnings for `docker info`. */
   readonly warnings: readonly string[];
 }

@@ -85,6 +85,7 @@ import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./op
 import { openFollowedTags } from "./open-followed-tags.ts";
 import { openHistory } from "./open-history.ts";
 import { shutDownProxy } from "./open-http-proxy.ts";
+import { openImageCopies } from "./open-image-copies.ts";
 import { followWithIssuer } from "./open-issuer.ts";
 import { openLogins } from "./open-logins.ts";
 import { openLogs } from "./open-logs.ts";
@@ -332,6 +333,7 @@ async function openNode(
     beforeStop: (container) => taskObserver.beforeStop(container),
     hasFilledDisk: (taskId) => housekeeping.layers.hasFilledDisk(taskId),
     images: withPinnedCopies(housekeeping.withCollection(sources.forTasks), images, pins),
+    watchRemovedImages: (listener) => images.collection.onImageDeleted(listener),
     findImageId: (reference) => images.find(reference)?.id ?? null,
     roots: config,
     corePath: config.coreBinary,
@@ -409,6 +411,7 @@ async function openNode(
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   swarm.onManager(auditRemovals(audit, clock, log));
+  swarm.onManager(openImageCopies(builds.host, log));
   const loginParts = { clock: corrected(clock), listener: userListener, audit, log };
   return {
     logins: openLogins(swarm, config.proxies, loginParts),

@@ -98,7 +98,9 @@ export function imageSources(
           const id = hostedManifestId(parseReference(image).path, digest);
           const row = swarm().managerOrNull()?.store.view().table("hostedManifests").get(id);
           const isHere = row?.nodes.includes(swarm().state()?.nodeId ?? "") === true;
-          const local = isHere ? await blobs.openLocally(digest) : null;
+          // This node may also hold a copy that only lacks the task's tag.
+          const isCopy = images.find(digest)?.id === digest;
+          const local = isHere || isCopy ? await blobs.openLocally(digest) : null;
           if (local !== null) yield local;
           yield* findNearPeers(peers, image, digest, signal);
         },

@@ -94,6 +94,7 @@ export function createWorkerOpener(dependencies: {
   readonly sockets: TaskSocketProvider;
   readonly logs: NodeLogs;
   readonly stackHost: StackHost;
+  readonly watchRemovedImages: NonNullable<FeatureHosts["watchRemovedImages"]>;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
   readonly corePath: string;
   readonly proxies: Proxies;
@@ -177,6 +178,7 @@ export function createWorkerOpener(dependencies: {
         onReboot: (order) => void dependencies.rebooter.obey(order),
         volumeHost,
         stackHost: dependencies.stackHost,
+        watchRemovedImages: dependencies.watchRemovedImages,
       };
       const newAgent = createAgent({
         nodeId: options.nodeId,

@@ -24,14 +24,15 @@ const lookupsMsMax = 20_000;
 
 export interface RetentionOptions {
   readonly images: Pick<ImageStore, "list">;
-  readonly swarm: () => Pick<SwarmNode, "managerOrNull" | "askManagers">;
+  readonly swarm: () => Pick<SwarmNode, "managerOrNull" | "askManagers" | "state">;
   readonly findOnManagers: (reference: string, signal: AbortSignal) => Promise<NamedImage | null>;
   readonly log: Log;
 }
 
 /**
  * Returns image IDs. A manager reads its own store, so that pruning works without a quorum. A worker
- * asks a manager, and does not keep an image that it can fetch from one.
+ * asks a manager, and does not keep an image that it can fetch from one, unless it has the
+ * swarm's second copy.
  */
 export async function listRetainedImages(options: RetentionOptions): Promise<ReadonlySet<string>> {
   const swarm = options.swarm();
@@ -107,17 +108,18 @@ async function askForUses(
 }
 
 async function listOnlyCopies(
-  { findOnManagers }: RetentionOptions,
+  { findOnManagers, swarm }: RetentionOptions,
   ids: ReadonlyMap<string, string>,
   uses: UsedImagesReply["uses"],
 ): Promise<ReadonlySet<string>> {
   const deadline = AbortSignal.timeout(lookupsMsMax);
   const retained = new Set<string>();
-  for (const { key, reference } of uses) {
+  for (const { key, reference, secondNodeId } of uses) {
     const id = ids.get(key);
     if (id === undefined || retained.has(id)) continue;
     // A task does not fetch an image that its spec names by ID alone.
-    const canFetch = !isImageId(reference) && !deadline.aborted;
+    const isSecondCopy = secondNodeId !== undefined && secondNodeId === swarm().state()?.nodeId;
+    const canFetch = !isImageId(reference) && !isSecondCopy && !deadline.aborted;
     const copy = canFetch ? await findOnManagers(reference, deadline).catch(() => null) : null;
     if (copy?.id !== id) retained.add(id);
   }

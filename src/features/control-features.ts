@@ -7,6 +7,7 @@ import { distanceFeature } from "./distance/control/feature.ts";
 import { expiryFeature } from "./expiry/control/feature.ts";
 import { followedTagsFeature } from "./followed-tags/control/feature.ts";
 import { httpFeature } from "./http/control/feature.ts";
+import { imageCopiesFeature } from "./image-copies/control/feature.ts";
 import { loginFeature } from "./login/control/feature.ts";
 import { logsFeature } from "./logs/control/feature.ts";
 import { maintenanceFeature } from "./maintenance/control/feature.ts";
@@ -34,5 +35,6 @@ export const controlFeatures: readonly ControlFeature[] = [
   stacksFeature,
   expiryFeature,
   followedTagsFeature,
+  imageCopiesFeature,
   alertsFeature,
 ];

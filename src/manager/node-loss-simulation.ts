@@ -4,14 +4,17 @@ import type { LossForecast } from "../backend/nodes.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { listImages } from "../model/image-mounts.ts";
 import type { Node } from "../model/node.ts";
 import { isAsleep } from "../model/sleep.ts";
 import type { Task } from "../model/task.ts";
 import { isTerminal } from "../model/task-state.ts";
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
+import { nodeName } from "./common/lookup.ts";
 import { isLive, serviceSlots } from "./common/slots.ts";
 import { findVolumeNodeId, taskVolumes } from "./common/task-volumes.ts";
+import { listImageNodes } from "./control/image-holders.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
 import { heartbeatScale, silenceTimeoutMs } from "./dispatcher/session.ts";
 import { hasSlept, wakeService } from "./orchestrator/sleep.ts";
@@ -81,9 +84,36 @@ export function* simulateNodeLoss(
   );
   const evicted = (yield* findEvictedTasks(view, rehearsal)).filter((task) => !isOnLostNode(task));
   const successors = yield* findSuccessors(rehearsal);
+  // A drained node still serves its images.
+  const findLostImage = isDrain ? () => null : createImageCheck(view, lostNodeIds);
   return yield* mapInSteps([...lostTasks, ...sleptTasks, ...waitingTasks, ...evicted], (task) =>
-    describeTask(task, successors.get(slotId(task)), rehearsal, now),
+    describeTask(task, successors.get(slotId(task)), rehearsal, now, findLostImage),
   );
+}
+
+/** Returns why a task cannot get one of its images on its node, or null. */
+type ImageCheck = (task: Task) => string | null;
+
+/** Only the images that no registry has can be lost. */
+function createImageCheck(view: View, lostNodeIds: ReadonlySet<string>): ImageCheck {
+  const survivors = new Map<string, readonly Node[]>();
+  const survives = ({ id }: Node) => !lostNodeIds.has(id);
+  return ({ spec, nodeId }) => {
+    for (const image of listImages(spec.container)) {
+      const row = view.table("imageCopies").get(image);
+      if (row === undefined) continue;
+      // A worker serves an image only by its digest.
+      const serves = ({ id, manager }: Node) =>
+        id === nodeId || manager !== null || image.includes("@");
+      const nodes = survivors.get(image) ?? listImageNodes(view, image, survives);
+      survivors.set(image, nodes);
+      if (nodes.some(serves)) continue;
+      const names = row.nodeIds.map((id) => nodeName(view, id)).join(", ");
+      const place = names === "" ? "on no node" : `only on ${names}`;
+      return `its image ${image.replace(/@.*/, "")} is ${place}, and in no registry`;
+    }
+    return null;
+  };
 }
 
 /**
@@ -144,6 +174,7 @@ function describeTask(
   successor: Task | undefined,
   { view }: Rehearsal,
   startedAt: InstantMs,
+  findLostImage: ImageCheck,
 ): LossForecast["tasks"][number] {
   // A replacement may already have existed, as during a start-first update.
   const replacement =
@@ -157,6 +188,11 @@ function describeTask(
   const origin = { name: shortTaskName(task), fromNodeId: task.nodeId ?? "" };
   if (replacement?.status.state !== "running" && replacement?.status.state !== "complete") {
     const reason = [...eviction, notRunningReason(task, replacement, view)].join("; ");
+    return { ...origin, toNodeId: null, afterMs: null, reason, volumes: [] };
+  }
+  const lostImage = findLostImage(replacement);
+  if (lostImage !== null) {
+    const reason = [...eviction, lostImage].join("; ");
     return { ...origin, toNodeId: null, afterMs: null, reason, volumes: [] };
   }
   return {

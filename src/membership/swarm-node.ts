@@ -19,6 +19,7 @@ import { dataPathWarnings } from "../manager/address-families.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { parseUnlockKey } from "../manager/ca/unlock-key.ts";
+import { listImageShortages } from "../manager/common/image-shortages.ts";
 import { requireCluster } from "../manager/common/lookup.ts";
 import { conditionWarnings } from "../manager/condition-warnings.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
@@ -408,6 +409,10 @@ class DefaultSwarmNode implements SwarmNode {
       nodeCount: view?.table("nodes").size ?? 0,
       managerCount: managers.length,
       cluster: cluster ?? null,
+      get uncopiedImageCount() {
+        const shortages = manager === null ? [] : listImageShortages(manager.store.view());
+        return shortages.filter(({ row }) => row.isCurrent).length;
+      },
       // Compute the warnings lazily, because they scan whole tables. Only `docker info` reads them,
       // whereas every ping reads the other fields.
       get warnings() {

@@ -68,6 +68,8 @@ export const featureLevels = {
   packedSnapshots: 16,
   /** One writer for a database, the data that outlives the edits of a project, and records of deployments. */
   safeEdits: 17,
+  /** The leader keeps two copies of each image that no registry has. */
+  imageCopies: 17,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 

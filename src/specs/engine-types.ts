@@ -323,6 +323,8 @@ export interface ContainerSummaryJson {
   readonly NetworkSettings?: { readonly Networks?: Readonly<Record<string, unknown>> | null };
 }
 export interface SwarmInfoJson {
+  /** The number of images of services that lack their second copy. Absent if there is none. */
+  readonly UncopiedImages?: number;
   readonly NodeID?: string;
   readonly NodeAddr?: string;
   readonly LocalNodeState?: string;

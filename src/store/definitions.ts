@@ -225,6 +225,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.logins,
     name: (row) => row.id,
   },
+  imageCopies: {
+    noun: "image",
+    level: featureLevels.imageCopies,
+    feature: "the records of the copies of images",
+    indexes: tableIndexes.imageCopies,
+    name: (row) => row.id,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

@@ -342,6 +342,7 @@ export const tableIndexes: TableIndexes = {
       indexValues: ({ volumes }) => [...new Set(volumes.map(({ stack }) => stack))].filter(Boolean),
     },
   },
+  imageCopies: { image: { unique: null, indexValues: ({ imageId }) => [imageId] } },
   hostedManifests: {
     repository: { unique: null, indexValues: (row: HostedManifest) => [row.repository] },
     // If the same tag is pushed twice concurrently, the second write is retried and takes the tag

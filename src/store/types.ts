@@ -6,6 +6,7 @@ import type { Alert, Receiver, Silence } from "../features/alerts/model/alert.ts
 import type { StackLifetime } from "../features/expiry/model/lifetime.ts";
 import type { HttpHost } from "../features/http/model/host.ts";
 import type { HttpState } from "../features/http/model/settings.ts";
+import type { ImageCopies } from "../features/image-copies/model/image-copies.ts";
 import type { Issuer } from "../features/login/model/issuer.ts";
 import type { Login } from "../features/login/model/login.ts";
 import type { RebootState } from "../features/maintenance/model/reboots.ts";
@@ -35,6 +36,7 @@ export interface Tables {
   secrets: Secret;
   configs: Config;
   hostedManifests: HostedManifest;
+  imageCopies: ImageCopies;
   volumes: ManagedVolume;
   nodeVolumes: NodeVolumes;
   users: User;
@@ -145,6 +147,7 @@ export interface Indexes {
   secrets: "name" | "replaces";
   configs: "name";
   hostedManifests: "repository" | "tag";
+  imageCopies: "image";
   volumes: "name" | "node" | "state" | "kept-from";
   nodeVolumes: "name" | "stack";
   users: "name" | "certificate";

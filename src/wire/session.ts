@@ -28,6 +28,8 @@ export type FeatureToManager =
   | SleepToManager
   | ({ readonly kind: "stack-report" } & StackReport)
   /** Earlier releases ignore it. */
+  | { readonly kind: "images-removed"; readonly imageIds: readonly string[] }
+  /** Earlier releases ignore it. */
   | { readonly kind: "volume-report"; readonly report: VolumeReport }
   /** The responses of the node's HTTP proxy since its last report. Earlier releases ignore it. */
   | { readonly kind: "http-traffic"; readonly samples: readonly TrafficSample[] };
@@ -407,6 +409,8 @@ export interface NamedImage {
    * is false or unknown.
    */
   readonly isOwn?: boolean;
+  /** True if the node has no such tag, but a copy of an image that had it on another node. */
+  readonly isCopy?: true;
   /** What a service with this image is pinned to. Earlier releases do not send it. */
   readonly pin?: { readonly digest: string; readonly platform: Platform };
 }

@@ -19,6 +19,8 @@ export interface ImageNeed {
   readonly reference: string;
   /** The ID of the image that the manager keeps for the reference. Earlier releases promise none. */
   readonly keptId?: string;
+  /** The ID of the worker that keeps the second copy of a current image, which no prune removes. */
+  readonly secondNodeId?: string;
 }
 
 export interface UsedImagesReply {

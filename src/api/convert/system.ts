@@ -202,6 +202,8 @@ function writeLocalSwarm(swarm: LocalSwarm): object {
         ? null
         : swarm.managers.map(({ nodeId, address }) => ({ NodeID: nodeId, Addr: address })),
     ...(swarm.controlAvailable && { Nodes: swarm.nodeCount, Managers: swarm.managerCount }),
+    // An extension, for which `shoal swarm create` waits.
+    ...(!!swarm.uncopiedImageCount && { UncopiedImages: swarm.uncopiedImageCount }),
     ...(swarm.cluster !== null && { Cluster: writeClusterInfo(swarm.cluster) }),
   };
 }

@@ -1,4 +1,5 @@
 /** Connects `shoal swarm create` to the terminal, the servers and the operator's contexts. */
+
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describeRestoredSwarm, formatPlan } from "../../features/swarm-backups/cli/report.ts";
@@ -20,6 +21,7 @@ import {
 } from "../../tools/install/check.ts";
 import { openPackageSource, type PackageSource } from "../../tools/install/packages.ts";
 import type { Remark } from "../../tools/install/plan.ts";
+import { describeReadiness } from "../../tools/install/readiness.ts";
 import { cleanUpScript } from "../../tools/install/scripts.ts";
 import {
   closeLogin,
@@ -219,11 +221,15 @@ async function run(
       warn(cli, "The work is not complete. Run the same command again to continue it.");
       return 1;
     }
-    const isComplete =
-      restorePlan === null ||
-      (await finishRestore(cli, connectionTo(installation, findFirstManager(plan.servers)).api));
+    const api = () => connectionTo(installation, findFirstManager(plan.servers)).api;
+    const isComplete = restorePlan === null || (await finishRestore(cli, api()));
     if (restorePlan !== null) printLines(cli, describeRestoredSwarm(restorePlan, isComplete));
-    else printLine(cli, installsOnly ? "\nShoal is installed." : "\nThe swarm is ready.");
+    else if (installsOnly) printLine(cli, "\nShoal is installed.");
+    else
+      printLine(
+        cli,
+        `\n${await describeReadiness(api(), (line) => report(null, line), cli.signal)}`,
+      );
     if (host !== null) {
       printLine(cli, `The context "${name}" connects to it through ${host}. To select it, run:\n`);
       printLine(cli, `    shoal context use ${name}`);

@@ -21,6 +21,7 @@ import {
 import type { NodeLogReader } from "../../features/http/backend/access-logs.ts";
 import { reviewCertificates } from "../../features/http/backend/certificate-renewal.ts";
 import { createHttpBackend } from "../../features/http/backend/http.ts";
+import { warnAboutOnlyCopies } from "../../features/image-copies/control/warnings.ts";
 import { createIssuerBackend } from "../../features/login/backend/issuers.ts";
 import type { LoadProviders } from "../../features/login/backend/providers.ts";
 import type { ArchiveConnector } from "../../features/logs/backend/archives.ts";
@@ -217,10 +218,12 @@ export function createClusterBackend(
         await waitForDemotion(manager, node.id, clock);
       }
       const warnings = await warnAboutNodeChange(store, { reference, spec });
-      await change(reference, (view, manager) =>
-        updateNode(view, reference, version, spec, manager.raft.status()),
-      );
-      return warnings;
+      const { imageWarnings } = await change(reference, (view, manager) => {
+        const { node, group } = updateNode(view, reference, version, spec, manager.raft.status());
+        const isDemoted = node.spec.role === "manager" && spec.role === "worker";
+        return { group, imageWarnings: isDemoted ? warnAboutOnlyCopies(node, view) : [] };
+      });
+      return [...warnings, ...imageWarnings];
     },
     async remove(reference, force) {
       const { manager, view } = await linearizedState();

@@ -105,6 +105,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "http":
     case "httpHosts":
     case "hostedManifests":
+    case "imageCopies":
     case "clusters":
       return null;
     default:

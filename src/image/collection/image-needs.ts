@@ -1,5 +1,7 @@
 /** Tells a node, on a manager, which of its images the swarm needs. */
+
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
+import { findSecondWorker } from "../../manager/control/image-holders.ts";
 import { listCurrentImages, listUsedImages } from "../../manager/control/used-images.ts";
 import type { RaftNode } from "../../manager/raft-node.ts";
 import { isImageId, matchKeys } from "../../specs/image/retention.ts";
@@ -38,7 +40,13 @@ export function findImageNeeds(
         // The next task would fetch a current image again, and no task fetches an image by ID alone.
         const staysOnNode = current.has(reference) || isImageId(reference);
         const keptId = staysOnNode ? null : keep?.(reference);
-        needs.push({ key, reference, ...(keptId && { keptId }) });
+        const secondNodeId = findSecondWorker(view, reference);
+        needs.push({
+          key,
+          reference,
+          ...(keptId && { keptId }),
+          ...(secondNodeId && { secondNodeId }),
+        });
       }
     });
     return needs;

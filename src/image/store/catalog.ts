@@ -73,6 +73,7 @@ export class ImageCatalog {
   /** The images that no build has kept yet, each with the workspace whose release removes it. */
   readonly temporaryImages: Map<Digest, ImageWorkspace> = new Map();
   onImageStored: () => void = () => {};
+  onImageDeleted: (id: Digest) => void = () => {};
   /** Collects garbage. It must not be awaited within `runExclusive`. */
   makeRoom: MakeRoom = async () => null;
   readonly #clock: Clock;
@@ -369,6 +370,7 @@ export class ImageCatalog {
     const entry = this.#images.get(id);
     if (entry === undefined) return [];
     this.#images.delete(id);
+    this.onImageDeleted(id);
     this.names.origins.delete(id);
     const held = this.holds.releaseWithImage(id);
     await this.#records.remove(id);

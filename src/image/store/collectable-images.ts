@@ -168,6 +168,10 @@ export class CatalogCollection implements CollectableImages {
     this.#catalog.onImageStored = listener;
   }
 
+  onImageDeleted(listener: (id: string) => void): void {
+    this.#catalog.onImageDeleted = listener;
+  }
+
   onRoomNeeded(makeRoom: MakeRoom): void {
     this.#catalog.makeRoom = makeRoom;
   }

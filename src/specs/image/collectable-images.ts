@@ -78,6 +78,8 @@ export interface CollectableImages {
   save(): Promise<void>;
   /** Sets the function that is called after each pull, load and build step. */
   onImageStored(listener: () => void): void;
+  /** Sets the function that is called with the ID of each image that is deleted. */
+  onImageDeleted(listener: (id: string) => void): void;
   /** Sets the function that is called before layers are downloaded, unpacked or archived. */
   onRoomNeeded(makeRoom: MakeRoom): void;
 }

@@ -2,10 +2,12 @@
  * Matches the image references in service specs with the images of a node that no registry has. A
  * key is the part of a reference that selects an image: `name:tag` in short form, or a digest.
  */
+
 import { ShoalError } from "../../lib/errors.ts";
+import { sha256 } from "../../lib/sha256.ts";
 import type { Image } from "../../model/image.ts";
 import { isFromRegistry } from "./origin.ts";
-import { familiarReference, parseReference, withDefaultTag } from "./reference.ts";
+import { familiarReference, parseReference, type Reference, withDefaultTag } from "./reference.ts";
 
 type ImageNames = Pick<Image, "id" | "tags" | "digests" | "localDigests">;
 
@@ -18,6 +20,36 @@ export function toSourceTag(key: string): string {
 
 export function isSourceTag(name: string): boolean {
   return name.startsWith(toSourceTag(""));
+}
+
+/**
+ * Returns the key under which a copy of an image records a tag that the image has on another node.
+ * A tag of its own would hide a later change of the original. With `digest`, the key records that
+ * the tag was pinned to that manifest instead of the image's ID.
+ */
+export function toNameKey(tag: string, digest?: string): string {
+  return `name-${sha256(digest === undefined ? tag : `${tag}@${digest}`)}`;
+}
+
+export function isNameKey(key: string): boolean {
+  return key.startsWith("name-");
+}
+
+/** Returns null for an image ID, and for an invalid reference. A short ID such as `db` is a name. */
+export function readImageReference(text: string): Reference | null {
+  if (/^(?:sha256:[0-9a-f]+|[0-9a-f]{12,64})$/.test(text)) return null;
+  try {
+    return parseReference(text);
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    return null;
+  }
+}
+
+/** Returns `name:tag` in short form, or null for a reference that has only a digest. */
+export function readTag(reference: Reference): string | null {
+  const { tag } = withDefaultTag(reference);
+  return tag === null ? null : familiarReference({ ...reference, tag, digest: null });
 }
 
 /** Returns the keys of an image that a registry cannot resolve. No registry resolves an image ID. */
@@ -44,7 +76,9 @@ export function matchKeys(reference: string, keys: ReadonlySet<string>): readonl
   const idPrefix = isImageId(reference) ? `sha256:${reference.replace("sha256:", "")}` : null;
   const ids = idPrefix === null ? [] : [...keys].filter((key) => key.startsWith(idPrefix));
   const key = toKey(reference);
-  return key !== null && keys.has(key) ? [key, ...ids] : ids;
+  if (key === null) return ids;
+  const names = key.startsWith("sha256:") ? [key] : [key, toSourceTag(toNameKey(key))];
+  return [...names.filter((name) => keys.has(name)), ...ids];
 }
 
 function toKey(reference: string): string | null {

@@ -97,6 +97,28 @@ export async function waitUntilReady(manager: Api, nodeId: string): Promise<void
   });
 }
 
+/**
+ * Waits until each image of a service that no registry has is on a second node. Returns the number
+ * of those that are not at the deadline. `onWait` is called once if there are any.
+ */
+export async function waitForImageCopies(
+  manager: Api,
+  onWait: () => void,
+  signal: AbortSignal,
+  msMax: number = waitMsMax,
+): Promise<number> {
+  const count = async () =>
+    (await request<InfoJson>(manager, "GET", "/info")).Swarm?.UncopiedImages ?? 0;
+  const deadline = performance.now() + msMax;
+  let remaining = await count();
+  if (remaining > 0) onWait();
+  while (remaining > 0 && performance.now() < deadline && !signal.aborted) {
+    await delay(pollIntervalMs);
+    remaining = await count();
+  }
+  return remaining;
+}
+
 export async function checkNetwork(manager: Api): Promise<readonly NetworkCheckJson[]> {
   const signal = AbortSignal.timeout(requestTimeoutMs);
   const path = "/shoal/v1/networks/doctor";

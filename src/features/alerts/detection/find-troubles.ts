@@ -10,6 +10,7 @@ import { findReceiverProblem } from "../control/receivers.ts";
 import { formatTime, type Receiver, type Subject } from "../model/alert.ts";
 import type { RuleName } from "../model/rules.ts";
 import { listEntryOutages, listHostOutages } from "./down-services.ts";
+import { findImageTrouble } from "./image-troubles.ts";
 import { addImpact } from "./impact.ts";
 import { findNodeTroubles, type LeaderFacts } from "./node-troubles.ts";
 import { findServiceTroubles } from "./service-troubles.ts";
@@ -24,6 +25,7 @@ export function* findTroubles(view: View, facts: LeaderFacts, now: InstantMs): S
   const findings = new Findings(facts.isClockDoubted);
   yield* findNodeTroubles(findings, view, facts);
   findSwarmBackupTroubles(findings, view, now);
+  findImageTrouble(findings, view);
   for (const receiver of view.table("alertReceivers").all())
     findReceiverTrouble(findings, receiver, view);
   for (const volume of [...view.table("volumes").all()]) {

@@ -26,6 +26,8 @@ export const transferStalledMsMax: number = 10 * minuteMs;
 /** This many transfers of a volume must fail within an hour. */
 export const transferFailuresMin = 3;
 export const missedStandbyRunsMax = 3;
+/** The time in which the swarm normally copies an image to a second node. */
+export const imageCopyGraceMs: number = 10 * minuteMs;
 
 /** Metrics about the whole swarm are taken from the leader, so that each alert fires once. */
 const onLeader = (expression: string) =>
@@ -78,6 +80,7 @@ export type RuleName =
   | "SwarmStateRestricted"
   | "SwarmStateFrozen"
   | "SwarmWithoutLeader"
+  | "SwarmImageCopyMissing"
   | "SwarmBackupFails"
   | "SwarmBackupOverdue"
   | "VolumeStandbyStale"
@@ -257,6 +260,14 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     recovery: "The swarm has a leader again",
     expression: "sum(swarm_manager_leader) == 0",
     nameLabel: "instance",
+  },
+  SwarmImageCopyMissing: {
+    ...repeated("SwarmImageCopyMissing"),
+    severity: "warning",
+    delayMs: imageCopyGraceMs,
+    summary: "An image that no registry has lacks a second copy",
+    advise: () => say`Run ${command("info")} on a manager.`,
+    recovery: "No image of a service lacks a copy anymore",
   },
   SwarmBackupFails: {
     ...swarmBackup,

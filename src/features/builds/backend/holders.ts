@@ -1,16 +1,18 @@
 /** Finds the image of a source on the managers, and has it copied to the nodes that must hold it. */
+import type { Duplex } from "node:stream";
 import { abortable } from "../../../lib/abortable.ts";
+import type { Clock } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import type { Node } from "../../../model/node.ts";
-import type { View } from "../../../store/types.ts";
-import { type Channel, fromFailed } from "../channel.ts";
+import type { Store, View } from "../../../store/types.ts";
+import { Channel, fromFailed } from "../channel.ts";
 import { listHolders, nameNode, planHolders } from "../control/nodes.ts";
 import type { BaseImageReply, NodeReply, NodeRequest } from "../model/messages.ts";
 
 /** A manager that takes longer counts as not having the images. */
-const findMsMax = 5_000;
+export const findMsMax = 5_000;
 /** @limit Builds: Copy of a built image to another node, in milliseconds. */
-const copyMsMax = 1_800_000;
+export const copyMsMax = 1_800_000;
 
 export type NodeChannel = Channel<NodeReply, NodeRequest | BaseImageReply>;
 
@@ -24,6 +26,24 @@ export interface HeldImage {
   readonly imageId: string;
   /** The IDs of the nodes that have it. */
   readonly holders: readonly string[];
+}
+
+export interface NodeDialer {
+  ownId(): string;
+  /** Opens a connection to the builder of a node, which may be this one. */
+  connect(node: Node): Promise<Duplex>;
+  readonly clock: Clock;
+}
+
+export function connectNodes(dialer: NodeDialer, store: Pick<Store, "view">): Nodes {
+  return {
+    ownId: dialer.ownId(),
+    view: () => store.view(),
+    async connect(node) {
+      const connection = await dialer.connect(node);
+      return new Channel(connection, connection, `node ${nameNode(node)}`, dialer.clock);
+    },
+  };
 }
 
 /** Returns the newest image for each key. */

@@ -1,34 +1,28 @@
 /** The manager's part in making images from source: rights, the choice of a node, and the copies. */
 
-import type { Duplex } from "node:stream";
 import type { SourceImageBackend } from "../../../backend/source-images.ts";
 import type { StoreAccess } from "../../../daemon/common/store-access.ts";
 import { say } from "../../../lib/advice.ts";
-import { after, type Clock, monotonic } from "../../../lib/clock.ts";
+import { after, monotonic } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
-import type { Node } from "../../../model/node.ts";
 import { Channel, toFailed } from "../channel.ts";
-import { findArchitecture, nameNode, requireUpgradedManagers } from "../control/nodes.ts";
+import { findArchitecture, requireUpgradedManagers } from "../control/nodes.ts";
 import { checkSource, checkStack } from "../control/rights.ts";
 import { computeImageKey } from "../digests.ts";
 import type { ClientMessage, ImageLookup } from "../model/messages.ts";
 import { readJob } from "../model/read-messages.ts";
 import type { BuildLogs } from "../node/build-logs.ts";
 import { type BaseImageHost, coordinateBuild } from "./coordinate.ts";
-import { findImages, holdImage, type Nodes } from "./holders.ts";
+import { connectNodes, findImages, holdImage, type NodeDialer } from "./holders.ts";
 import { listBuilds } from "./list-builds.ts";
 
 /** The time in which a client must describe its build. */
 const jobMsMax = 300_000;
 
 /** What the daemon provides. */
-export interface BuildHost extends BaseImageHost {
-  ownId(): string;
-  /** Opens a connection to the builder of a node, which may be this one. */
-  connect(node: Node): Promise<Duplex>;
+export interface BuildHost extends BaseImageHost, NodeDialer {
   readonly buildLogs: Pick<BuildLogs, "record">;
-  readonly clock: Clock;
   readonly log: Log;
 }
 
@@ -42,14 +36,7 @@ export function createSourceImageBackend(
     if (host === undefined) throw failure("not-implemented", "this daemon cannot build images");
     const { manager, view } = await store.linearizedState();
     if (!onlyReads) requireUpgradedManagers(view);
-    const nodes: Nodes = {
-      ownId: host.ownId(),
-      view: () => manager.store.view(),
-      async connect(node) {
-        const connection = await host.connect(node);
-        return new Channel(connection, connection, `node ${nameNode(node)}`, host.clock);
-      },
-    };
+    const nodes = connectNodes(host, manager.store);
     return { host, nodes };
   };
   return {

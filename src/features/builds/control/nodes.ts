@@ -14,11 +14,10 @@ import { normalizePlatform, parsePlatform } from "../../../specs/image/platform.
 import type { View } from "../../../store/types.ts";
 import { mayUseManagers } from "../../access/control/managers.ts";
 import type { UserSpec } from "../../access/model/user.ts";
+import { copiesMin } from "../../image-copies/model/image-copies.ts";
 import { buildConstraints } from "../model/labels.ts";
 import type { ImageTarget } from "../model/messages.ts";
 
-/** The number of nodes that hold an image before it is deployed. */
-const copiesMin = 2;
 /** The number of workers that can have the second copy. Each lookup asks them. */
 const workersMax = 3;
 

@@ -2,6 +2,7 @@
 
 import type { ErrorCode } from "../../../lib/errors.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
+import type { CopyOrder, SurveyedImage } from "../../image-copies/model/image-copies.ts";
 import type { BuildJson } from "./build-log.ts";
 import type { BuildSource } from "./source.ts";
 
@@ -120,6 +121,8 @@ export type NodeRequest =
   /** With an ID, the reply has only that build, with its output. */
   | { readonly type: "builds"; readonly stack: string; readonly id: string | null }
   | { readonly type: "find"; readonly keys: readonly string[] }
+  | { readonly type: "survey"; readonly references: readonly string[] }
+  | ({ readonly type: "copy" } & CopyOrder)
   | {
       readonly type: "hold";
       readonly name: string;
@@ -171,6 +174,7 @@ export type NodeReply =
   | BaseImageQuery
   | Failed
   | { readonly type: "found"; readonly images: readonly (IndexedImage | null)[] }
+  | { readonly type: "surveyed"; readonly images: readonly (SurveyedImage | null)[] }
   | { readonly type: "held" }
   | { readonly type: "builds"; readonly builds: readonly BuildJson[] }
   | { readonly type: "built"; readonly imageId: string; readonly contentKey: string };

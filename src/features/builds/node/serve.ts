@@ -7,6 +7,7 @@ import { toSourceTag } from "../../../specs/image/retention.ts";
 import { Channel, toFailed } from "../channel.ts";
 import type { NodeReply } from "../model/messages.ts";
 import type { BuildLogs } from "./build-logs.ts";
+import { storeCopy, surveyStore } from "./copies.ts";
 import { fetchImage } from "./images.ts";
 import { type JobOptions, type ManagerChannel, runJob } from "./run-job.ts";
 
@@ -47,6 +48,11 @@ async function handle(options: ServeOptions, channel: ManagerChannel): Promise<N
     case "hold":
       await fetchImage(options, request, channel.signal);
       await images.collection.addSourceKeys(request.imageId, request.keys, false);
+      return { type: "held" };
+    case "survey":
+      return { type: "surveyed", images: await surveyStore(images, request.references) };
+    case "copy":
+      await storeCopy(options, request, channel.signal);
       return { type: "held" };
     case "build":
       return await runJob(options, channel, request);

@@ -40,6 +40,7 @@ const unusedTables: readonly TableName[] = [
   "serviceRevisions",
   "stackRevisions",
   "hostedManifests",
+  "imageCopies",
 ];
 
 export interface RehearsedStep extends StepDecision {

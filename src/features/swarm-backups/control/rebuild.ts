@@ -50,7 +50,8 @@ export function rebuildSwarm(
 function removeNodes(view: View, { isDrill }: RestorePlan): ActionGroup {
   const cluster = requireCluster(view);
   const nodeIds = [...view.table("nodes").all()].map(({ id }) => id);
-  const removeAll = <T extends "nodes" | "volumes" | "nodeVolumes" | "hostedManifests">(table: T) =>
+  const tables = ["nodes", "volumes", "nodeVolumes", "hostedManifests", "imageCopies"] as const;
+  const removeAll = <T extends (typeof tables)[number]>(table: T) =>
     [...view.table(table).all()].map((row) => removeRow(table, row));
   // The tasks of a job record which of its work is done.
   const tasks = [...view.table("tasks").all()].filter((task) => task.jobIteration === undefined);
@@ -60,7 +61,7 @@ function removeNodes(view: View, { isDrill }: RestorePlan): ActionGroup {
       isDrill: isDrill || undefined,
     }),
     ...tasks.map((task) => removeRow("tasks", task)),
-    ...(["nodes", "volumes", "nodeVolumes", "hostedManifests"] as const).flatMap(removeAll),
+    ...tables.flatMap(removeAll),
   ];
 }
 

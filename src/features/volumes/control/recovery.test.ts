@@ -7,7 +7,7 @@ import { removeNode } from "../../../manager/control/nodes.ts";
 import { requireImageOwners } from "../../../manager/control/registry-logins.ts";
 import type { ClusterFixture } from "../../../manager/testing/cluster-fixture.ts";
 import { featureLevels } from "../../../model/feature-level.ts";
-import { removeRow } from "../../../store/actions.ts";
+import { insertRow, removeRow } from "../../../store/actions.ts";
 import type { VolumeProbe } from "../../../wire/volumes.ts";
 import { isOwnVolumeName } from "../../access/control/names.ts";
 import { findSpareCopy } from "../model/copies.ts";
@@ -523,4 +523,17 @@ test("a standby node is sent the images of the volume's services, may pull them,
   expect(volumeNoticeText(volume("db"), view())).toContain("n2 lacks an image: No such image");
   fixture.proposer.commit([present(report("n2", null), "a write")]);
   expect(volumeNoticeText(volume("db"), view())).toBeNull();
+});
+
+test("a standby node fetches an image again as soon as a manager has got it from a worker", async () => {
+  const { fixture, view, setVolume } = await start();
+  setVolume("db", { copies: [testCopy("next-standby", "n2", otherCopyId)] });
+  const record = { id: db.task.container.image, imageId: "sha256:1", nodeIds: ["n3"] };
+  const before = volumeAssignments(view(), "n2");
+  fixture.setNode("n3", { manager: null });
+  const fields = { isCurrent: true, isReleased: false, keys: [], isNamed: false, problem: null };
+  fixture.proposer.commit([insertRow("imageCopies", { ...record, ...fields })]);
+  expect(volumeAssignments(view(), "n2")).toEqual(before);
+  fixture.setNode("n3", { manager: { raftId: "3", address: "192.0.2.3:2377" } });
+  expect(volumeAssignments(view(), "n2")).not.toEqual(before);
 });

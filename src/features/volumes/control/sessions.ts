@@ -60,6 +60,7 @@ export class VolumeSessions implements SessionPart {
       for (const [nodeId, list] of [...this.#heldLists]) this.#storeList(nodeId, list);
     }
     if (change.table === "services") this.#observeService(change.before, change.after);
+    if (change.table === "imageCopies" && change.after?.isCurrent) this.#observeImage();
     if (change.table === "stackLifetimes") {
       const pending = new Set(change.after?.nodeIds);
       for (const id of change.before?.nodeIds ?? []) if (!pending.has(id)) this.#markStale(id);
@@ -119,6 +120,12 @@ export class VolumeSessions implements SessionPart {
         this.#markStale(nodeId);
       for (const copy of copies.filter(isStandbyCopy)) this.#markStale(copy.nodeId);
     }
+  }
+
+  /** A standby node that lacks an image may be able to fetch it now. */
+  #observeImage(): void {
+    for (const { copies } of this.#options.store.view().table("volumes").all())
+      for (const copy of copies.filter(isStandbyCopy)) this.#markStale(copy.nodeId);
   }
 
   #storeList(nodeId: string, list: VolumeList): void {

@@ -13,11 +13,18 @@ export function createImageLookup(view: View): (name: string) => StandbyImages {
   return (name) => {
     servicesByVolume ??= groupServices(view);
     const services = servicesByVolume.get(name) ?? [];
-    return {
-      pulls: services.flatMap(({ spec }) => listImagePulls(spec.task.container)),
-      version: services.map(({ id, specVersion }) => `${id}/${specVersion}`).join(),
-    };
+    const pulls = services.flatMap(({ spec }) => listImagePulls(spec.task.container));
+    const versions = services.map(({ id, specVersion }) => `${id}/${specVersion}`);
+    // A fetch that has failed is repeated as soon as a manager can serve the image.
+    const served = pulls.flatMap(({ image }) => findServedImageId(view, image) ?? []);
+    return { pulls, version: [...versions, ...served].join() };
   };
+}
+
+function findServedImageId(view: View, image: string): string | null {
+  const row = view.table("imageCopies").get(image);
+  const isManager = (id: string) => view.table("nodes").get(id)?.manager != null;
+  return row?.nodeIds.some(isManager) ? row.imageId : null;
 }
 
 export function imageNotice(volume: ManagedVolume, view: View): string | null {

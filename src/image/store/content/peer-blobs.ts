@@ -15,6 +15,12 @@ import type { ImageContents, ImageStore } from "../../../specs/image/image-store
 import { getPin, isFromRegistry } from "../../../specs/image/origin.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import type { BlobSource } from "../../../specs/image/registry.ts";
+import {
+  readImageReference,
+  readTag,
+  toNameKey,
+  toSourceTag,
+} from "../../../specs/image/retention.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { computeDigest } from "./content-store.ts";
 import { manifestBytesMax } from "./peer-images.ts";
@@ -150,6 +156,8 @@ export class PeerBlobs {
 
   /** Looks up a local image by name. Rejects with "not-found". */
   async findByName(name: string, platform: string | null): Promise<NamedImage> {
+    const copy = await this.#findCopy(name, platform);
+    if (copy !== null) return copy;
     const image = await this.#images.get(name, platform);
     const reference = parseReference(name);
     const isOwn = !isFromRegistry(image, reference);
@@ -175,6 +183,21 @@ export class PeerBlobs {
       blob: (descriptor, offset) => images.openBlob(descriptor.digest, offset),
     };
     return { digest: rootDigest, source };
+  }
+
+  /** Finds the copy of an image that has this tag on another node, unless this node has the tag. */
+  async #findCopy(name: string, platform: string | null): Promise<NamedImage | null> {
+    const reference = readImageReference(name);
+    const tag = reference?.digest === null ? readTag(reference) : null;
+    if (reference === null || tag === null || this.#images.find(tag) !== null) return null;
+    if (this.#images.find(toSourceTag(toNameKey(tag))) === null) return null;
+    const image = await this.#images.get(toSourceTag(toNameKey(tag)), platform);
+    // A transfer adds a digest of its own, and a deployment with another pin would replace tasks.
+    const digest = image.digests
+      .map((one) => one.slice(one.indexOf("@") + 1))
+      .find((one) => image.tags.includes(toSourceTag(toNameKey(tag, one))));
+    const pin = { ...getPin(image, reference), digest: digest ?? image.id };
+    return { id: image.id, createdAt: image.createdAt, isOwn: true, isCopy: true, pin };
   }
 
   #recordRecipient(digest: Digest, address: string, size: number): void {

@@ -246,7 +246,8 @@ test("waits for a recipient that is still verifying a large blob", async () => {
 
 test("a name resolves to the newest image, or to null if no node has it", async () => {
   const nodeWith = (has: string, createdAt: number | null) => {
-    const store: Pick<ImageStore, "get"> = {
+    const store: Pick<ImageStore, "get" | "find"> = {
+      find: () => null,
       async get(name, platform) {
         if (name !== "app:1" || platform !== "linux/arm64") throw failure("not-found", name);
         return { id: has, createdAt, digests: [] as readonly string[] } as Awaited<

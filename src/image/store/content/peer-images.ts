@@ -107,10 +107,13 @@ export async function findImageByName(
   return newestImage(await Promise.all(options.addresses().map(queryNode)));
 }
 
-/** Returns the most recently created image, or null if there is none. */
+/** Returns the most recently created image, or null if there is none. A copied name comes last. */
 export function newestImage(images: readonly (NamedImage | null)[]): NamedImage | null {
   const matches = images.filter((image) => image !== null);
-  return matches.sort((a, b) => (b.createdAt ?? 0) - (a.createdAt ?? 0))[0] ?? null;
+  const compare = (a: NamedImage, b: NamedImage) =>
+    Number(a.isCopy ?? false) - Number(b.isCopy ?? false) ||
+    (b.createdAt ?? 0) - (a.createdAt ?? 0);
+  return matches.sort(compare)[0] ?? null;
 }
 
 class PeerSource implements BlobSource {
