@@ -2,6 +2,9 @@
 import { formatDiskSize } from "../../../model/disk-usage.ts";
 import type { Garbage } from "../../../model/garbage.ts";
 
+/** Less is not worth a notice, unless revisions have lost their images. */
+const reportedBytesMin = 1_000_000;
+
 const kindNames: Readonly<Record<Garbage["kind"], string>> = {
   download: "interrupted downloads",
   "build cache": "build cache",
@@ -12,13 +15,14 @@ const kindNames: Readonly<Record<Garbage["kind"], string>> = {
   "image of old revisions": "images of old revisions",
 };
 
-/** Names only the kinds, because the items may belong to other stacks. Returns null if nothing was freed. */
+/** Names only the kinds, because the items may belong to other stacks. Returns null if little was freed. */
 export function describeRemovals(
   removed: readonly Pick<Garbage, "kind" | "bytes">[],
 ): string | null {
   const parts = [...Map.groupBy(removed, ({ kind }) => kind)].flatMap(([kind, items]) => {
     const bytes = items.reduce((sum, item) => sum + item.bytes, 0);
-    return bytes === 0 ? [] : `${formatDiskSize(bytes)} of ${kindNames[kind]}`;
+    const isReported = bytes >= reportedBytesMin || kind === "image of old revisions";
+    return isReported ? `${formatDiskSize(bytes)} of ${kindNames[kind]}` : [];
   });
   if (parts.length === 0) return null;
   const loss = removed.some(({ kind }) => kind === "image of old revisions")
