@@ -1,7 +1,4 @@
-/**
- * Deploys large changes to one server with a small disk, and then adds a worker with more room. With
- * SHOAL_LONG_TESTS=1, a disk of 2 GB also takes 50 deployments of 100 MB.
- */
+/** Deploys large changes to servers with small disks. At full size, one takes 50 deployments. */
 
 import { randomBytes } from "node:crypto";
 import { mkdir, writeFile } from "node:fs/promises";
@@ -102,26 +99,30 @@ class Site {
   }
 }
 
-test("old revisions make room for a build, and the previous one can be restored", async () => {
-  const site = new Site("small", 0);
-  await site.start("400m");
-  for (let count = 0; count < 3; count++) await site.deploy("RUN", 40 * megabyte);
-  expect(await site.shoal(0, "node", "df")).toMatch(/images of old revisions +shop +40MB/);
-  await site.fill(site.server, 40);
-  expect(await site.deploy("COPY", 20 * megabyte)).toMatch(/removed .*40 MB of images of old/);
-  expect(await site.shoal(1, "stack", "rollback", "--to", "1", "shop")).toContain(
-    'shoal stack history shop" does not show "images removed"',
-  );
-  expect(await site.listRestorable()).not.toContain("1");
-  expect(await site.deploy("RUN", 300 * megabyte, 1)).toContain("ran out of disk space");
-  expect(await site.listRestorable()).toEqual(["3", "4"]);
-  // The containers of the finished tasks outlive their images.
-  const containers = await site.swarm.docker(site.server, "ps", "-asq");
-  await site.swarm.docker(site.server, "inspect", "--size", ...containers.split("\n"));
-  expect(containers.split("\n")).toHaveLength(4);
-  await site.shoal(0, "stack", "rollback", "--wait", "shop");
-  expect(await site.request()).toBe("3");
-}, 180_000);
+test.runIf(isLong)(
+  "old revisions make room for a build, and the previous one can be restored",
+  async () => {
+    const site = new Site("small", 0);
+    await site.start("400m");
+    for (let count = 0; count < 3; count++) await site.deploy("RUN", 40 * megabyte);
+    expect(await site.shoal(0, "node", "df")).toMatch(/images of old revisions +shop +40MB/);
+    await site.fill(site.server, 40);
+    expect(await site.deploy("COPY", 20 * megabyte)).toMatch(/removed .*40 MB of images of old/);
+    expect(await site.shoal(1, "stack", "rollback", "--to", "1", "shop")).toContain(
+      'shoal stack history shop" does not show "images removed"',
+    );
+    expect(await site.listRestorable()).not.toContain("1");
+    expect(await site.deploy("RUN", 300 * megabyte, 1)).toContain("ran out of disk space");
+    expect(await site.listRestorable()).toEqual(["3", "4"]);
+    // The containers of the finished tasks outlive their images.
+    const containers = await site.swarm.docker(site.server, "ps", "-asq");
+    await site.swarm.docker(site.server, "inspect", "--size", ...containers.split("\n"));
+    expect(containers.split("\n")).toHaveLength(4);
+    await site.shoal(0, "stack", "rollback", "--wait", "shop");
+    expect(await site.request()).toBe("3");
+  },
+  180_000,
+);
 
 test.runIf(isLong)(
   "a build moves to a node with room, and a copy is neither unpacked nor stored in the reserve",
