@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { TestProject } from "../../src/features/builds/testing/project.ts";
 import type { InfoJson } from "../../src/specs/engine-types.ts";
-import { programs, run, until } from "../lib/command.ts";
+import { isLong, programs, run, until } from "../lib/command.ts";
 import { ociArchive } from "../lib/images.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
@@ -85,57 +85,61 @@ test("a standby node gets the image of an update that only its neighbour has", a
   await services.remove("db");
 });
 
-test("the services return without a command, and an unchanged deployment changes nothing", async () => {
-  await Promise.all(
-    [second, third].map((machine) => swarm.docker(machine, "swarm", "leave", "-f")),
-  );
-  await swarm.docker(first, "node", "rm", "--force", second, third);
-  const project = new TestProject(files);
-  await startServices(project);
-  expect(JSON.stringify(await shoal(first, "info"))).not.toContain("no registry has");
+test.runIf(isLong)(
+  "the services return without a command, and an unchanged deployment changes nothing",
+  async () => {
+    await Promise.all(
+      [second, third].map((machine) => swarm.docker(machine, "swarm", "leave", "-f")),
+    );
+    await swarm.docker(first, "node", "rm", "--force", second, third);
+    const project = new TestProject(files);
+    await startServices(project);
+    expect(JSON.stringify(await shoal(first, "info"))).not.toContain("no registry has");
 
-  const token = await swarm.docker(first, "swarm", "join-token", "-q", "manager");
-  const address = `${(await swarm.addresses()).get(first)}:2377`;
-  for (const machine of [second, third])
-    await swarm.docker(machine, "swarm", "join", "--token", token, address);
-  await swarm.allReady(first);
-  await until("the copies", async () => (await countUncopied(first)) === 0 || null);
-  expect(await shoal(first, "simulate", "--without", first)).toMatchObject({ code: 0 });
-
-  // A copy that a user removes is made again.
-  const id = await swarm.docker(first, "image", "inspect", "--format={{.Id}}", "base:1");
-  const findCopy = async () => {
+    const token = await swarm.docker(first, "swarm", "join-token", "-q", "manager");
+    const address = `${(await swarm.addresses()).get(first)}:2377`;
     for (const machine of [second, third])
-      if ((await swarm.dockerRun(machine, ["image", "inspect", id])).code === 0) return machine;
-    return null;
-  };
-  await swarm.docker((await findCopy()) ?? "", "image", "rm", "--force", id);
-  await until("another copy", findCopy);
-  await until("its record", async () => (await countUncopied(first)) === 0 || null);
+      await swarm.docker(machine, "swarm", "join", "--token", token, address);
+    await swarm.allReady(first);
+    await until("the copies", async () => (await countUncopied(first)) === 0 || null);
+    expect(await shoal(first, "simulate", "--without", first)).toMatchObject({ code: 0 });
 
-  expect(await shoal(first, "system", "prune", "--all-nodes", "--force")).toMatchObject({
-    code: 0,
-  });
-  const firstId = (await swarm.api<InfoJson>(first, "/info")).Swarm?.NodeID;
-  await swarm.machine("kill", first);
-  const services = new Services(swarm, second);
-  const listTasks = async () => {
-    const find = (name: string) =>
-      until(
-        `a task of ${name} on another node`,
-        async () =>
-          (await swarm.running(second, name)).find(({ NodeID }) => NodeID !== firstId) ?? null,
-        90_000,
-      );
-    return await Promise.all(names.map(find));
-  };
-  const tasks = await listTasks();
-  const [web] = await services.settled("shop_web", 1);
-  const container = web?.Status.ContainerStatus?.ContainerID ?? "";
-  expect(await services.docker("exec", container, "cat", "/conf/site.conf")).toBe("mounted");
+    // A copy that a user removes is made again.
+    const id = await swarm.docker(first, "image", "inspect", "--format={{.Id}}", "base:1");
+    const findCopy = async () => {
+      for (const machine of [second, third])
+        if ((await swarm.dockerRun(machine, ["image", "inspect", id])).code === 0) return machine;
+      return null;
+    };
+    await swarm.docker((await findCopy()) ?? "", "image", "rm", "--force", id);
+    await until("another copy", findCopy);
+    await until("its record", async () => (await countUncopied(first)) === 0 || null);
 
-  expect(await deploy(project, third)).not.toContain("Building");
-  expect((await listTasks()).map(({ ID }) => ID)).toEqual(tasks.map(({ ID }) => ID));
-  project.write({ Dockerfile: "FROM base:1\nCMD exec sleep 2d\n" });
-  expect(await deploy(project, second)).toContain("Building");
-}, 240_000);
+    expect(await shoal(first, "system", "prune", "--all-nodes", "--force")).toMatchObject({
+      code: 0,
+    });
+    const firstId = (await swarm.api<InfoJson>(first, "/info")).Swarm?.NodeID;
+    await swarm.machine("kill", first);
+    const services = new Services(swarm, second);
+    const listTasks = async () => {
+      const find = (name: string) =>
+        until(
+          `a task of ${name} on another node`,
+          async () =>
+            (await swarm.running(second, name)).find(({ NodeID }) => NodeID !== firstId) ?? null,
+          90_000,
+        );
+      return await Promise.all(names.map(find));
+    };
+    const tasks = await listTasks();
+    const [web] = await services.settled("shop_web", 1);
+    const container = web?.Status.ContainerStatus?.ContainerID ?? "";
+    expect(await services.docker("exec", container, "cat", "/conf/site.conf")).toBe("mounted");
+
+    expect(await deploy(project, third)).not.toContain("Building");
+    expect((await listTasks()).map(({ ID }) => ID)).toEqual(tasks.map(({ ID }) => ID));
+    project.write({ Dockerfile: "FROM base:1\nCMD exec sleep 2d\n" });
+    expect(await deploy(project, second)).toContain("Building");
+  },
+  240_000,
+);
