@@ -129,6 +129,26 @@ END
   expect(output).toContain("WARNING: the image shop_app contains /srv/.env");
 });
 
+test("a new copy of the swarm's own base image causes a build, and its removal does not", async () => {
+  const project = new TestProject({ Dockerfile: "FROM ourbase:1\nRUN cp /version /copy\n" });
+  const provideApp = () => get(project, [project.build("shop_based")]);
+  const buildBase = async (version: number) => {
+    project.write({
+      "base/Dockerfile": "FROM busybox\nCOPY version /",
+      "base/version": `${version}`,
+    });
+    await swarm.docker(m2, "build", "-q", "-t", "ourbase:1", project.path("base"));
+  };
+  await buildBase(1);
+  await provideApp();
+  expect((await provideApp()).output).toBe("");
+  await buildBase(2);
+  const { references } = await provideApp();
+  expect(await run(m1, references[0], "cat /copy")).toBe("2");
+  await swarm.docker(m2, "image", "rm", "ourbase:1");
+  expect(await provideApp()).toEqual({ references, areNew: [false], output: "" });
+});
+
 test("stacks share neither cached steps nor cache mounts", async () => {
   const project = new TestProject({
     Dockerfile:

@@ -25,7 +25,7 @@ import {
 import { checkJob, findCacheScope, mayUseHostNetwork } from "../control/rights.ts";
 import { computeImageKey, digestDefinition } from "../digests.ts";
 import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
-import { toWarning } from "../model/messages.ts";
+import { toWarning, withoutOwnBases } from "../model/messages.ts";
 import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
 import { receiveMasked } from "./masked-builder.ts";
 
@@ -94,8 +94,12 @@ export async function coordinateBuild(
     const resultKey = computeImageKey(stack, `${kind} result`, architecture, built.contentKey);
     const [earlier = null] = job.usesCache ? await findImages(nodes, [resultKey], signal) : [];
     const image = earlier ?? { imageId: built.imageId, holders: [node.id] };
-    const sourceKey = computeImageKey(stack, kind, architecture, digestDefinition(definition));
-    await holdImage(nodes, { ...image, name, keys: [sourceKey, resultKey] }, [], signal);
+    // If the swarm loses its copy of a base image, the unchanged source still finds its latest image.
+    const sourceKeys = [definition, withoutOwnBases(definition)].map((one) =>
+      computeImageKey(stack, kind, architecture, digestDefinition(one)),
+    );
+    const keys = [...new Set(sourceKeys), resultKey];
+    await holdImage(nodes, { ...image, name, keys }, [], signal);
     return { imageId: image.imageId, isNew: earlier === null };
   } catch (error) {
     if (error instanceof NoRoom && architecture !== null) {

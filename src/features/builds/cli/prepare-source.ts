@@ -32,7 +32,7 @@ export interface PreparedSource {
   readonly lists: ReadonlyMap<string, FileList>;
   /** The names of the earlier sources that it is built from, by the name of the context. */
   readonly dependencies: ReadonlyMap<string, string>;
-  /** The images that the Dockerfile names. */
+  /** The images that the Dockerfile and its contexts name. */
   readonly baseImages: readonly string[];
 }
 
@@ -101,7 +101,7 @@ async function prepareBuild(
   const localImages = new Map(
     Object.entries(source.localImages).map(([image, name]) => [normalizeImage(image), name]),
   );
-  const baseImages = [...source.cacheFrom];
+  const baseImages: string[] = [];
   for (const name of inputs?.names ?? []) {
     if (contexts.has(name) || dependencies.has(name)) continue;
     const earlier = localImages.get(normalizeImage(name));

@@ -14,6 +14,7 @@ import { digestDefinition } from "../digests.ts";
 import { privatePathsMax } from "../model/limits.ts";
 import type { BuildJob, ImageDefinition, ImageLookup, ImageQuery } from "../model/messages.ts";
 import type { ImageSource, ProvidedImage, ProvideOptions } from "../model/source.ts";
+import { findOwnBases, type OwnBases } from "./own-bases.ts";
 import { type PreparedSource, prepareSource } from "./prepare-source.ts";
 import { sendJob } from "./send-job.ts";
 
@@ -45,7 +46,11 @@ export async function provideImages(
     }
     waiting.push(prepared);
   }
-  const provision = new Provision(cli, options);
+  const ownBases = await findOwnBases(
+    cli,
+    waiting.flatMap(({ baseImages }) => baseImages),
+  );
+  const provision = new Provision(cli, options, ownBases);
   while (waiting.length > 0) {
     const ready = waiting.filter((prepared) => provision.hasDependencies(prepared));
     waiting = waiting.filter((prepared) => !ready.includes(prepared));
@@ -62,11 +67,13 @@ class Provision {
   /** The images that this command has had made, by their key. */
   readonly #made = new Map<string, { readonly imageId: string; readonly isNew: boolean }>();
   readonly #queries = new Map<string, ImageQuery>();
+  readonly #ownBases: OwnBases;
   readonly #startedAt: number;
 
-  constructor(cli: Cli, options: ProvideOptions) {
+  constructor(cli: Cli, options: ProvideOptions, ownBases: OwnBases) {
     this.#cli = cli;
     this.#options = options;
+    this.#ownBases = ownBases;
     this.#startedAt = cli.now();
   }
 
@@ -165,12 +172,16 @@ class Provision {
   }
 
   /** A dependency that was not built has no reference, which gives a definition that no image has. */
-  #define({ definition, dependencies }: PreparedSource): ImageDefinition {
+  #define({ definition, dependencies, baseImages }: PreparedSource): ImageDefinition {
     const built = [...dependencies].map(
       ([context, name]) =>
         [context, { kind: "image", image: this.get(name).reference ?? "" }] as const,
     );
-    return { ...definition, contexts: { ...definition.contexts, ...Object.fromEntries(built) } };
+    const bases = baseImages
+      .map((name) => this.#ownBases.get(name))
+      .filter((one) => one !== undefined);
+    const added = Object.fromEntries([...built, ...bases]);
+    return { ...definition, contexts: { ...definition.contexts, ...added } };
   }
 
   #toQuery(prepared: PreparedSource): ImageQuery {
@@ -185,7 +196,9 @@ class Provision {
     const secrets = Object.entries(build?.secrets ?? {}).map(
       ([id, bytes]) => [id, Buffer.from(bytes).toString("base64")] as const,
     );
-    const withAuth = this.#options.withRegistryAuth ? baseImages : [];
+    const withAuth = this.#options.withRegistryAuth
+      ? [...(build?.cacheFrom ?? []), ...baseImages]
+      : [];
     const credentials = withAuth.map((image) => [
       parseReference(image).domain,
       registryAuthHeader(this.#cli.env, image)["x-registry-auth"] ?? "",

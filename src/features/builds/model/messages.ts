@@ -23,7 +23,13 @@ export type ContextDefinition =
 /** The name under which `contexts` has the main context. */
 export const mainContext = "";
 
-/** Everything that decides the content of an image, apart from its platform and base images. */
+/**
+ * Begins the name of a context that only records the swarm's own copy of a base image, so that a new
+ * copy changes the definition. No Dockerfile can name it, and nodes of all releases ignore it.
+ */
+export const ownBasePrefix = "own base ";
+
+/** Everything that decides the content of an image, apart from its platform and the images of registries. */
 export interface ImageDefinition
   extends Pick<
     BuildSource,
@@ -33,6 +39,12 @@ export interface ImageDefinition
   /** A path selects a file of a context that is a URL. */
   readonly dockerfile: BuildSource["dockerfile"];
   readonly contexts: Readonly<Record<string, ContextDefinition>>;
+}
+
+export function withoutOwnBases(definition: ImageDefinition): ImageDefinition {
+  const contexts = Object.entries(definition.contexts);
+  const named = contexts.filter(([name]) => !name.startsWith(ownBasePrefix));
+  return { ...definition, contexts: Object.fromEntries(named) };
 }
 
 /** The nodes that run an image. */
