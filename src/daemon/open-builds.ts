@@ -146,6 +146,7 @@ function measureRoom({ cgroupParent, dataRoot }: Config): Omit<BuildRoom, "colle
   const supplies = new HostSupplies(cgroupParent);
   return {
     freeMemoryBytes: () => supplies.memory()?.free ?? 0,
+    freeSwapBytes: () => supplies.freeSwapBytes(),
     freeProcessIds: () => supplies.processIds()?.free ?? Number.POSITIVE_INFINITY,
     readDisk: () => readScarcerSpace(dataRoot),
     hasReachedProcessLimit: (containerId) => supplies.countRefusedForks(containerId) > 0,

@@ -83,6 +83,22 @@ export class HostSupplies {
     return scarcest([host, ...limited]);
   }
 
+  freeSwapBytes(): number {
+    const host = findCounter(this.#read("/proc/meminfo"), "SwapFree:") * 1024;
+    const limited = directories(this.memoryCgroups).map((path) => this.#freeSwapBytesOf(path));
+    return Math.max(0, Math.min(host, ...limited));
+  }
+
+  #freeSwapBytesOf(directory: string): number {
+    const read = (file: string) => this.#read(join(directory, `memory.${file}`));
+    if (this.memoryCgroups?.isV2) return toLimit(read("swap.max")) - Number(read("swap.current"));
+    // Cgroup v1 limits the sum of memory and swap space.
+    const sum = toLimit(read("memsw.limit_in_bytes"));
+    if (sum > Number.MAX_SAFE_INTEGER) return Number.POSITIVE_INFINITY;
+    const usedBytes = Number(read("memsw.usage_in_bytes")) - Number(read("usage_in_bytes"));
+    return sum - this.memoryLimit(directory) - Math.max(0, usedBytes);
+  }
+
   memoryStallPercent(): number {
     return Number(/^full avg10=([\d.]+)/m.exec(this.#read("/proc/pressure/memory"))?.[1] ?? 0);
   }

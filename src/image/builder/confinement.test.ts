@@ -3,14 +3,17 @@ import { readCreateRequest } from "../../api/convert/create-container.ts";
 import type { BuildLine, BuildRequest } from "../../backend/builds.ts";
 import { abortable } from "../../lib/abortable.ts";
 import { createTestClock } from "../../manager/testing/clock.ts";
+import { projectLabel } from "../../model/image.ts";
 import { Confinement, type StepGuard } from "./confinement.ts";
 
 const mebibyte = 1024 * 1024;
 type Emit = (line: BuildLine) => Promise<void>;
 
-function setUp() {
+function setUp(changes: Partial<BuildRequest> = {}) {
+  const [labels, container] = [{ [projectLabel]: "shop" }, createRequest({})];
+  const build = { tags: [], labels, platform: "linux/amd64", container, ...changes };
   const clock = createTestClock();
-  const node = { memory: 1_000 * mebibyte, disk: 500 * mebibyte, refusesForks: false };
+  const node = { memory: 1_000 * mebibyte, swap: 0, disk: 500 * mebibyte, refusesForks: false };
   const actions: string[] = [];
   const garbage = { bytes: 0 };
   const room = {
@@ -19,6 +22,7 @@ function setUp() {
       node.disk += garbage.bytes;
     },
     freeMemoryBytes: () => node.memory,
+    freeSwapBytes: () => node.swap,
     freeProcessIds: () => 1_000,
     readDisk: async () => ({ sizeBytes: 1_000 * mebibyte, availableBytes: node.disk }),
     hasReachedProcessLimit: () => node.refusesForks,
@@ -38,7 +42,7 @@ function setUp() {
     signal = new AbortController().signal,
   ) =>
     confinement.run(
-      { signal } as BuildRequest,
+      { ...build, signal } as BuildRequest,
       { scope: "shop", allowsHostNetwork: false },
       async (line) => void ("text" in line && lines.push(line.text.slice(0, 80))),
       (request, emit, guard) => abortable(work(guard, emit), request.signal),
@@ -72,6 +76,38 @@ test("a step gets the limits, whatever it asks for", async () => {
   node.memory = 140 * mebibyte;
   await expect(run(async (guard) => guard.limit(greedy))).rejects.toThrow("has only");
 });
+
+test.each([
+  [0, 750, 750 + 1_500],
+  [100, 100, 200],
+])(
+  "with swap space, --memory %d gives %d MiB of RAM and %d MiB in all",
+  async (asked, ram, sum) => {
+    const { run, node } = setUp();
+    node.swap = 2_000 * mebibyte;
+    const request = createRequest({ Memory: asked * mebibyte });
+    expect(await run(async (guard) => guard.limit(request))).toMatchObject({
+      limits: { memoryBytes: ram * mebibyte },
+      host: { resources: { memorySwapBytes: sum * mebibyte } },
+    });
+  },
+);
+
+test.each([
+  [[], 0, /no swap space.*add swap space.*linux.amd64 -t shop_app:1 .*"image: shop_app:1"/],
+  [["shop_web:2"], 0, /-t shop_web:2 \.", .* shop_web:2" and "shoal load -i image.tar"$/],
+  [["shop_web:2"], 100, /; raise --memory$/],
+])(
+  "a build of %j with --memory %d that runs out of memory has a way out",
+  async (tags, asked, advice) => {
+    const container = createRequest({ Memory: asked * mebibyte });
+    const building = setUp({ tags, container }).run((guard) => {
+      guard.limit(container);
+      return guard.onExited("a", 137);
+    });
+    await expect(building).rejects.toThrow(advice);
+  },
+);
 
 test.each([
   ["ran out of disk space", { disk: 60 * mebibyte }, 1_000],

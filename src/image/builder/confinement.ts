@@ -3,13 +3,14 @@
 import type { BuildConfinement, BuildLine, BuildRequest } from "../../backend/builds.ts";
 import type { ContainerControl, CreateRequest } from "../../backend/containers.ts";
 import { abortable } from "../../lib/abortable.ts";
-import { command, say } from "../../lib/advice.ts";
+import { type Advice, command, say } from "../../lib/advice.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { type DiskSpace, diskLevel } from "../../model/disk-level.ts";
 import { NoRoom, spaceAboveReserve } from "../../model/disk-reserve.ts";
 import { formatDiskSize } from "../../model/disk-usage.ts";
+import { projectLabel } from "../../model/image.ts";
 import { BuildQueue } from "./queue.ts";
 
 const mebibyte = 1024 * 1024;
@@ -19,7 +20,7 @@ const buildMsMax = 3_600_000;
 const processesMax = 4_096;
 /** @limit Builds: Output of a build on the swarm, in characters. The rest is dropped. */
 const outputLengthMax: number = 16 * 1024 * 1024;
-/** The share of the free memory that a step may use, and the memory that it always leaves free. */
+/** The share of the free memory and swap space that a step may use, and the memory that it always leaves free. */
 const memoryShare = 0.75;
 const keptMemoryBytes: number = 128 * mebibyte;
 const stepMemoryBytesMin: number = 32 * mebibyte;
@@ -31,6 +32,8 @@ const checkIntervalMs = 200;
 /** What the node has left for a build. */
 export interface BuildRoom {
   freeMemoryBytes(): number;
+  /** It is 0 on a node without swap space. */
+  freeSwapBytes(): number;
   freeProcessIds(): number;
   readDisk(): Promise<DiskSpace>;
   /** Collects garbage if the disk is low. It never rejects. */
@@ -82,7 +85,7 @@ export class Confinement {
     const leave = confinement.onlyCopies
       ? null
       : await this.#queue.enter(emit, request.signal, confinement.hasLowPriority);
-    const watch = new BuildWatch(this.#options, confinement);
+    const watch = new BuildWatch(this.#options, confinement, request);
     try {
       const { keptContainers: _, ...rest } = request;
       const signal = AbortSignal.any([request.signal, watch.signal]);
@@ -102,16 +105,18 @@ export class Confinement {
 class BuildWatch implements StepGuard {
   readonly #options: ConfinementOptions;
   readonly #confinement: BuildConfinement;
+  readonly #build: BuildRequest;
   readonly #stop = new AbortController();
   readonly #cancelDeadline: () => void;
   #cancelCheck: (() => void) | null = null;
-  #limits = { memoryBytes: 0, pids: 0 };
+  #limits = { memoryBytes: 0, swapBytes: 0, pids: 0 };
   #runningId: string | null = null;
   /** True if garbage collection has left the disk low. It is then tried again only at the reserve. */
   #staysLow = false;
 
-  constructor(options: ConfinementOptions, confinement: BuildConfinement) {
+  constructor(options: ConfinementOptions, confinement: BuildConfinement, build: BuildRequest) {
     this.#options = options;
+    this.#build = build;
     this.#confinement = confinement;
     const { clock } = options;
     const message = `the build was stopped after its limit of ${buildMsMax / 60_000} minutes; the finished steps are cached, so it continues if you run it again`;
@@ -133,11 +138,11 @@ class BuildWatch implements StepGuard {
         "a build step may not use the host's network: this requires the role admin or the grant host-network",
       );
     }
-    const { memoryBytes, pids } = findStepLimits(this.#options.room, limits.memoryBytes);
-    this.#limits = { memoryBytes, pids };
+    this.#limits = findStepLimits(this.#options.room, limits.memoryBytes, this.#build);
+    const { memoryBytes, swapBytes, pids } = this.#limits;
     const resources = {
       ...host.resources,
-      memorySwapBytes: memoryBytes,
+      memorySwapBytes: memoryBytes + swapBytes,
       memoryReservationBytes: 0,
       oomKillDisable: false,
       cpuShares: lowestCpuShares,
@@ -157,12 +162,7 @@ class BuildWatch implements StepGuard {
   async onExited(containerId: string, exitCode: number): Promise<void> {
     this.#runningId = null;
     if (exitCode === 0) return;
-    if ((await this.#options.container(containerId)).oomKilled) {
-      throw failure(
-        "invalid",
-        `the build ran out of memory: a step may use ${formatDiskSize(this.#limits.memoryBytes)}, which is most of what the node has free; ${largerNodeAdvice}`,
-      );
-    }
+    if ((await this.#options.container(containerId)).oomKilled) throw this.#memoryError();
     if (this.#options.room.hasReachedProcessLimit(containerId)) throw this.#processError();
   }
 
@@ -204,6 +204,18 @@ class BuildWatch implements StepGuard {
     if (spaceAboveReserve(space) < 0) throw createOutOfSpaceError();
   }
 
+  #memoryError(): ShoalError {
+    const { memoryBytes, swapBytes } = this.#limits;
+    const swap = swapBytes === 0 ? "no" : `${formatDiskSize(swapBytes)} of`;
+    const allowed = `a step may use ${formatDiskSize(memoryBytes)} of RAM and ${swap} swap space`;
+    if (memoryBytes === this.#build.container.limits.memoryBytes)
+      return failure("invalid", `the build ran out of memory: ${allowed}; raise --memory`);
+    return failure(
+      "invalid",
+      say`the build ran out of memory: ${allowed}, which is most of what the node has free; add swap space to the node, or ${adviseOtherBuilder(this.#build)}`,
+    );
+  }
+
   #processError(): ShoalError {
     return failure(
       "invalid",
@@ -212,25 +224,36 @@ class BuildWatch implements StepGuard {
   }
 }
 
-const largerNodeAdvice =
-  'use less, or select a larger node with "shoal swarm update --build-constraint-add"';
+function adviseOtherBuilder({ tags, labels, platform }: BuildRequest): Advice {
+  // A build of `shoal stack deploy` has no tag, and always has the label.
+  const [name = `${labels[projectLabel]}_app:1`] = tags;
+  const build = ["docker build", ...(platform ? ["--platform", platform] : []), "-t", name, "."];
+  const load = command("load", null, { rest: ["-i", "image.tar"] });
+  const steps = say`build the image with the Docker on your own computer: run "${build.join(" ")}", "docker save -o image.tar ${name}" and ${load}`;
+  if (tags.length > 0) return steps;
+  const rest = ["--build-constraint-add", { placeholder: "CONSTRAINT" }];
+  return say`${steps}, and replace the service's key build with "image: ${name}". If the swarm has a larger node, select it with ${command("swarm update", null, { rest })}`;
+}
 
 /** `requestedBytes` is the memory limit that the user has asked for, or 0. */
-function findStepLimits(room: BuildRoom, requestedBytes: number) {
+function findStepLimits(room: BuildRoom, requestedBytes: number, build: BuildRequest) {
   const freeBytes = room.freeMemoryBytes();
   const usableBytes = Math.min(freeBytes * memoryShare, freeBytes - keptMemoryBytes);
   if (usableBytes < stepMemoryBytesMin) {
     throw failure(
       "unavailable",
-      `the build ran out of memory: the node has only ${formatDiskSize(freeBytes)} free; ${largerNodeAdvice}`,
+      say`the build ran out of memory: the node has only ${formatDiskSize(freeBytes)} free; ${adviseOtherBuilder(build)}`,
     );
   }
   const pids = Math.min(processesMax, Math.floor(room.freeProcessIds() / 4));
   if (pids < stepProcessesMin) {
     throw failure("unavailable", "the build ran out of processes: the node has almost none left");
   }
-  const roundedBytes = Math.floor(usableBytes / mebibyte) * mebibyte;
-  return { memoryBytes: Math.min(roundedBytes, requestedBytes || roundedBytes), pids };
+  // As in Docker, a requested limit allows as much swap space again.
+  const toLimit = (bytes: number) =>
+    Math.min(Math.floor(bytes / mebibyte) * mebibyte, requestedBytes || Number.POSITIVE_INFINITY);
+  const swapBytes = toLimit(room.freeSwapBytes() * memoryShare);
+  return { memoryBytes: toLimit(usableBytes), swapBytes, pids };
 }
 
 function limitOutput(emit: Emit): Emit {
