@@ -3,7 +3,7 @@
  * DATA_ROOT/images/build-cache.json.
  */
 
-import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
+import { readChecked, writeCheckedUnsynced } from "../../io/files/checked-json.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
@@ -76,9 +76,9 @@ export class BuildCache {
     this.#entries.delete(key);
   }
 
-  /** Writes the cache to disk. Concurrent calls are serialized. */
+  /** Writes the cache to disk, without waiting for the device. Concurrent calls are serialized. */
   async save(): Promise<void> {
-    const write = () => writeChecked(this.#path, [...this.#entries]);
+    const write = () => writeCheckedUnsynced(this.#path, [...this.#entries]);
     this.#lastWrite = this.#lastWrite.then(write, write);
     await this.#lastWrite;
   }

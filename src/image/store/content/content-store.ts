@@ -28,8 +28,8 @@ export async function openContentStore(root: string): Promise<ContentStore> {
     return failure(code, `reading content ${digest} from ${path(digest)}: ${String(error)}`, error);
   };
   const remove = async (digest: Digest) => {
-    stored.delete(digest);
-    await removeDurably(path(digest));
+    // The end of each build asks for its layers, few of which have a blob.
+    if (stored.delete(digest)) await removeDurably(path(digest));
   };
   return {
     path,
